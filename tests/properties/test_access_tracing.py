@@ -14,7 +14,7 @@ from sequencer.testing.simulation.reference import translate
 from sequencer.vm.interface import BlockContext, LegFailure
 from sequencer.vm.registry import BUILTIN_VMS, make_vm_factories
 from sequencer_spec.execution.access import read_access
-from sequencer_spec.execution.legs import RollupTable
+from sequencer_spec.execution.rollup_table import RollupTable
 from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.genesis import Genesis
 from tests.support.core.execution import ALICE, BETA, BOB, GENESIS, EngineHarness, make_leg

@@ -34,6 +34,7 @@ from sequencer_spec.ethereum import EvmTerms, decode_transaction
 from sequencer_spec.execution.block import apply_block
 from sequencer_spec.execution.commitment import compute_commitment
 from sequencer_spec.execution.genesis import make_genesis_state
+from sequencer_spec.execution.plugins import PluginVm
 from sequencer_spec.execution.state import ChainState, Environment
 from sequencer_spec.execution.vm import BlockPosition
 from sequencer_spec.generators.evm_programs import run_program
@@ -120,7 +121,9 @@ class ReferenceInterpreter(ChainState):
             result = replay_evm_step(self.network, rollup, root, witness, translate_back(step, Step))
             return None if result is None else translate(result, steps.StepResult)
 
-        environment = Environment(run_program, replay if replay_evm_step else None, plugins={PLUGIN_VM: "amm"})
+        environment = Environment(
+            run_program, replay if replay_evm_step else None, plugins={PLUGIN_VM: PluginVm("amm")}
+        )
         if check_plaintext is not None:
             environment = replace(environment, check_plaintext=check)
         super().__init__(**vars(make_genesis_state(translate(network, genesis.Genesis), environment)))

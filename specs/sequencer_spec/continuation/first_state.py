@@ -6,10 +6,9 @@ from sequencer_spec.continuation.states import States, decode_states, hash_state
 from sequencer_spec.encoding import U64_MAX, require
 from sequencer_spec.evm_blocks import decode_header
 from sequencer_spec.execution.evm.rollup import EvmRollup, list_head_entries
-from sequencer_spec.execution.fees import measure
 from sequencer_spec.execution.genesis import make_declared_state
 from sequencer_spec.execution.state import ChainState, Environment
-from sequencer_spec.execution.vm import State
+from sequencer_spec.execution.vm import State, measure
 from sequencer_spec.state_tree import compute_state_root
 from sequencer_spec.types.genesis import Genesis
 

@@ -64,7 +64,9 @@ def compute_withheld(genesis: Genesis, bundle: Bundle) -> int:
     entry.parents = {rollup: [] for rollup in bundle.rollups}
     entry.evm_rollups = frozenset(state.evms).intersection(bundle.rollups)
     embedded = [leg for leg in bundle.legs if leg.rollup not in state.rollups.external]
-    deposits = compute_key_fee(state, entry, genesis.blocking_heights) + state.accounts.compute_state_deposit(embedded)
+    plugins = [each.id for each in genesis.rollups if each.plugin is not None]
+    deposits = compute_key_fee(state, entry, genesis.blocking_heights)
+    deposits += state.accounts.compute_state_deposit(embedded, plugins)
     return state.accounts.compute_max_fee(bundle) + deposits
 
 

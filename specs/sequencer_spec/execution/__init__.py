@@ -11,13 +11,13 @@ needs journals and indexes.
 | atomicity.md, execution | `access` (A7), `commit_rule`, `verdicts`, `legs` and `decisions` (A8), |
 | | `entry` and `certificates` (A9), `commitment` (A11), `executor` (A12), `dependencies` (A16) |
 | atomicity.md, the rest | `fees` (A17), `growth` and `quotas` (A28), `deliveries` and `messages` (A19), |
-| | `reserves` (A24), `system_items` (A27), `waiting` (A25), `vm` |
-| evm.md, wrappers.md | The package `evm` |
+| | `reserves` (A24), `system_items` (A27), `waiting` (A25), `vm`, `plugins` (A40) |
+| evm.md, wrappers.md, execution-clients.md | The package `evm` |
 | security.md, validity.md | The package `security` |
 | encryption.md | `decryption` |
 | epochs.md, staking.md | `epochs`, `staking`, `election`, `service` |
 | settlement.md, solvency.md | `inbox`, `deliveries`, `claims` |
-| directory.md | `directory` |
+| directory.md | `directory`, `rollup_table` |
 
 atomicity.md defines the terms. In addition, an item's *parents* on a rollup are its direct ancestors there.
 """

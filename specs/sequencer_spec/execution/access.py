@@ -6,26 +6,42 @@ The keys of a leg that declares none follow from the arguments of its conditions
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any
+from typing import Any, TypeAlias
 
-from sequencer_spec.execution.entry import Access
-from sequencer_spec.execution.legs import RollupTable
+from sequencer_spec.execution.rollup_table import RollupTable
 from sequencer_spec.execution.vm import OPERATIONS, LegView, Revert, check_arguments
 from sequencer_spec.types.bundle import AccessMode, AtLeast, Bundle, Equals, InRange, Leg, NonceIs, OutputReference
 from sequencer_spec.types.primitives import RollupId
 
+Access: TypeAlias = dict[str, bool] | None
+"""Maps each key to whether it is written. None means write access to the whole rollup."""
+
 
 def read_access(bundle: Bundle, rollups: RollupTable) -> dict[RollupId, Access]:
-    """Merge the legs' access sets by rollup. An external leg without an access set claims its whole rollup."""
+    """Merge the legs' access sets by rollup. A leg whose keys are unknown claims its whole rollup (A7)."""
     found: dict[RollupId, Access] = {rollup: {} for rollup in bundle.rollups}
     for leg in bundle.legs:
-        merged = found[leg.rollup]
-        if merged is None or (leg.access is None and leg.rollup in rollups.external):
+        keys, merged = leg.access, found[leg.rollup]
+        if keys is None and leg.rollup not in rollups.external:
+            keys = find_implied_access(leg, rollups)
+        if keys is None or merged is None:
             found[leg.rollup] = None
-        else:
-            for key, mode in _list_implied_access(leg, rollups) if leg.access is None else leg.access:
-                merged[key] = merged.get(key, False) or mode is AccessMode.WRITE
+            continue
+        for key, mode in keys:
+            merged[key] = merged.get(key, False) or mode is AccessMode.WRITE
     return found
+
+
+def find_implied_access(leg: Leg, rollups: RollupTable) -> tuple[tuple[str, AccessMode], ...] | None:
+    """Return the leg's implied access set, or None if its plug-in cannot determine it (A7)."""
+    keys, plugin = list(_list_implied_access(leg, rollups)), rollups.plugins.get(leg.rollup)
+    for operation in leg.operations:
+        if plugin is not None and operation.name in plugin.dynamic_operations:
+            return None
+        if plugin is not None and operation.name in plugin.implied_keys:
+            keys += plugin.implied_keys[operation.name](*operation.arguments)
+    written = {key for key, mode in keys if mode is AccessMode.WRITE}
+    return tuple({key: AccessMode.WRITE if key in written else AccessMode.READ for key, _ in keys}.items())
 
 
 def _list_implied_access(leg: Leg, rollups: RollupTable) -> Iterator[tuple[str, AccessMode]]:

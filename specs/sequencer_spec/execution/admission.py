@@ -109,12 +109,13 @@ def compute_deposit(state: ChainState, entry: LogEntry, bundle: Bundle) -> int:
         return 0
     embedded = [leg for leg in bundle.legs if leg.rollup not in state.rollups.external]
     key_deposit = compute_key_fee(state, entry, state.genesis.blocking_heights)
-    return key_deposit + state.accounts.compute_state_deposit(embedded)
+    return key_deposit + state.accounts.compute_state_deposit(embedded, state.rollups.plugins)
 
 
 def check_may_wait(state: ChainState, entry: LogEntry, bundle: Bundle, deposit: int) -> str:
     """Return the abort reason of a bundle that would wait but may not (A26)."""
-    if bundle.no_wait and entry.is_contended:
+    has_unknown_keys = any(keys is None for each, keys in entry.access.items() if each not in state.rollups.external)
+    if (bundle.no_wait and entry.is_contended) or (has_unknown_keys and entry.would_wait):
         return "CONTENDED"
     if state.fee_balances.get(bundle.payer, 0) < entry.held_fee + deposit:
         return "DEPOSIT_UNFUNDED"

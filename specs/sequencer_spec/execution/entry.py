@@ -14,8 +14,8 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
-from typing import TypeAlias
 
+from sequencer_spec.execution.access import Access
 from sequencer_spec.execution.legs import get_inputs, select_outputs
 from sequencer_spec.execution.vm import BlockPosition, Exports
 from sequencer_spec.types.attestation import VerdictAttestation, compute_assumption
@@ -23,9 +23,6 @@ from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.cross_rollup import CrossRollupMessage
 from sequencer_spec.types.outcome import Status
 from sequencer_spec.types.primitives import Digest, Height, RollupId, StateValue
-
-Access: TypeAlias = dict[str, bool] | None
-"""Maps each declared key to whether it is written. None means write access to the whole rollup."""
 
 
 @dataclass(eq=False)

@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence, Sized
+from collections.abc import Container, Sequence, Sized
 
 from sequencer_spec.encoding import encode
 from sequencer_spec.execution.messages import count_sends
-from sequencer_spec.execution.vm import State
-from sequencer_spec.types.bundle import Bundle, Leg, NonceIs, OutputReference
+from sequencer_spec.execution.plugins import compute_max_growth
+from sequencer_spec.execution.vm import State, measure
+from sequencer_spec.types.bundle import Bundle, Leg, OutputReference
 from sequencer_spec.types.genesis import Genesis
-from sequencer_spec.types.primitives import Address, Height
+from sequencer_spec.types.primitives import Address, Height, RollupId
 
 CHANNEL_BYTES = 108
 DELIVERY_BYTES = 223
@@ -49,12 +50,9 @@ class FeeAccounts:
         )
         return fee + prices.fee_per_state_byte * count_prepaid_bytes(bundle)
 
-    def compute_state_deposit(self, legs: Sequence[Leg]) -> int:
+    def compute_state_deposit(self, legs: Sequence[Leg], plugins: Container[RollupId]) -> int:
         """Return the amount that is withheld for the state growth of a waiting bundle's embedded legs (A28)."""
-        operations = [operation for leg in legs for operation in leg.operations]
-        nonces = [condition for leg in legs for condition in leg.conditions if type(condition) is NonceIs]
-        values = b"".join(value for operation in operations for value in operation.arguments if type(value) is bytes)
-        return self._prices.fee_per_state_byte * (len(values) + 320 * (len(operations) + len(nonces)))
+        return self._prices.fee_per_state_byte * sum(compute_max_growth(leg, leg.rollup in plugins) for leg in legs)
 
     def check_admission(self, bundle: Bundle, height: Height, held_fee: int, is_decrypted: bool = False) -> str:
         """Return the reason why the bundle is inadmissible, or an empty string (A3, H8)."""
@@ -106,11 +104,6 @@ def count_bytes(bundle: Bundle) -> int:
 def count_prepaid_bytes(bundle: Bundle) -> int:
     """Return the system state that a bundle pays for at admission (A28)."""
     return (0 if bundle.sequence else CHANNEL_BYTES) + DELIVERY_BYTES * count_sends(bundle).total()
-
-
-def measure(state: State) -> int:
-    """Return the total size of the entries (A28)."""
-    return sum(32 + len(key) + (0 if isinstance(value, int) else len(value)) for key, value in state.items() if value)
 
 
 def measure_growth(before: State, after: State) -> int:

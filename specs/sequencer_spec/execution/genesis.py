@@ -11,10 +11,10 @@ from sequencer_spec.execution.epochs import Epochs
 from sequencer_spec.execution.evm.rollup import make_evm_rollup
 from sequencer_spec.execution.fees import FeeAccounts
 from sequencer_spec.execution.inbox import Inbox
-from sequencer_spec.execution.legs import RollupTable
 from sequencer_spec.execution.messages import MessageTracker
 from sequencer_spec.execution.quotas import Quotas
 from sequencer_spec.execution.reserves import Reserves
+from sequencer_spec.execution.rollup_table import RollupTable
 from sequencer_spec.execution.security.rollup import SecuredRollup
 from sequencer_spec.execution.security.uploads import Uploads
 from sequencer_spec.execution.security.validity import ValidityRollup
@@ -28,6 +28,10 @@ from sequencer_spec.types.genesis import EVM_VM, Genesis, Rollup, Security
 def make_genesis_state(genesis: Genesis, environment: Environment) -> ChainState:
     """Return the state at height 0, or raise `InvalidError` if no node may start from it (A19, A27)."""
     require(genesis.predecessor is None, "a continuation needs its inherited state (U4)")
+    for rollup in genesis.rollups:
+        if rollup.plugin is not None and not rollup.executors:
+            plugin = environment.plugins.get(rollup.vm)
+            require(plugin and plugin.version == rollup.plugin.version, "the plug-in has this version (A40)")
     return make_declared_state(genesis, environment)
 
 
@@ -63,9 +67,11 @@ def make_declared_state(genesis: Genesis, environment: Environment) -> ChainStat
 
 
 def make_rollup_table(genesis: Genesis, environment: Environment) -> RollupTable:
-    """Return the rollups of a directory, with each plug-in replaced by its built-in equivalent (A40, A50)."""
+    """Return the rollups of a directory, with their plug-ins (A40, A50)."""
     table = RollupTable.from_genesis(genesis)
-    return replace(table, vms={rollup: environment.plugins.get(vm, vm) for rollup, vm in table.vms.items()})
+    plugins = {rollup: environment.plugins[vm] for rollup, vm in table.vms.items() if vm in environment.plugins}
+    vms = {**table.vms, **{rollup: plugin.base for rollup, plugin in plugins.items()}}
+    return replace(table, vms=vms, plugins=plugins)
 
 
 def start_rollup(state: ChainState, rollup: Rollup) -> None:

@@ -10,8 +10,11 @@ rollup is run by dedicated nodes, its executors.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, MutableMapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
+from sequencer_spec.execution.access import find_implied_access
+from sequencer_spec.execution.plugins import are_valid_outputs, compute_max_growth, is_valid_code, run_plugin_operation
+from sequencer_spec.execution.rollup_table import RollupTable
 from sequencer_spec.execution.vm import (
     OPERATIONS,
     BlockPosition,
@@ -21,10 +24,10 @@ from sequencer_spec.execution.vm import (
     State,
     check_arguments,
     check_condition,
+    measure,
     require,
 )
 from sequencer_spec.types.bundle import Bundle, Operation, OutputReference
-from sequencer_spec.types.genesis import Genesis
 from sequencer_spec.types.primitives import RollupId, StateValue
 
 
@@ -42,26 +45,6 @@ class LegsResult:
     """Whether all of the rollup's legs succeeded."""
     writes: State = field(default_factory=dict)
     """The changed keys, with 0 for a deleted key. It is empty unless all legs succeeded."""
-
-
-@dataclass(frozen=True)
-class RollupTable:
-    """The names and VMs of the rollups in the directory, and the ids of the external ones."""
-
-    names: Mapping[RollupId, str]
-    vms: Mapping[RollupId, str]
-    external: frozenset[RollupId]
-    has_l1: bool = False
-    secured: frozenset[RollupId] = frozenset()
-    first_heights: Mapping[RollupId, int] = field(default_factory=dict)
-    """Those of the registered rollups. The bundles of earlier blocks cannot send to them (A53)."""
-
-    @classmethod
-    def from_genesis(cls, genesis: Genesis) -> RollupTable:
-        rollups = genesis.rollups
-        external = frozenset(rollup.id for rollup in rollups if rollup.kind.value == "external")
-        names, vms = {each.id: each.name for each in rollups}, {each.id: each.vm for each in rollups}
-        return cls(names, vms, external, genesis.l1 is not None, genesis.secured_rollups)
 
 
 def run_legs(
@@ -108,6 +91,9 @@ def run_leg(
 ) -> Exports | str:
     """Run one leg in place, and return its outputs or the reason for which it fails."""
     leg, path = bundle.legs[index], ""
+    is_plugin = leg.rollup in rollups.plugins
+    if is_plugin and leg.access is None:  # It is confined to its implied keys (A40).
+        leg = replace(leg, access=find_implied_access(leg, rollups))
     started = {key: vm for key, vm in rollups.vms.items() if rollups.first_heights.get(key, 0) <= block.height}
     view = LegView(state, leg, bundle.id, index, started)
     try:
@@ -119,11 +105,21 @@ def run_leg(
             view.operation = number
             _run_operation(operation, view, known, rollups)
     except Revert as revert:
-        return f"{revert}@{path}"
+        return f"{revert}@{path}" if is_valid_code(str(revert)) else f"VM_ERROR@legs[{index}]"
+    if is_plugin:
+        growth = measure(view.written) - measure(view.overwritten)
+        if growth > compute_max_growth(leg, is_plugin) or not are_valid_outputs(view.exports):
+            return f"VM_ERROR@legs[{index}]"
     return view.exports
 
 
 def _run_operation(operation: Operation, view: LegView, known: Mapping[int, Exports], rollups: RollupTable) -> None:
+    plugin = rollups.plugins.get(view.rollup)
+    if plugin is not None and operation.name in plugin.operations:
+        run_plugin_operation(
+            plugin.operations[operation.name], view, [_resolve(each, known) for each in operation.arguments]
+        )
+        return
     operations = OPERATIONS[view.vms[view.rollup]]
     require(operation.name in operations, "UNKNOWN_OPERATION")
     run, pattern = operations[operation.name]

@@ -13,7 +13,7 @@ from collections import Counter
 from collections.abc import Container, Mapping
 
 from sequencer_spec.encoding import encode
-from sequencer_spec.execution.legs import RollupTable
+from sequencer_spec.execution.rollup_table import RollupTable
 from sequencer_spec.execution.vm import OUTBOX, State
 from sequencer_spec.merkle import compute_root
 from sequencer_spec.types.bundle import Bundle

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from sequencer_spec.execution.claims import GWEI, WITHDRAWALS_ADDRESS
-from sequencer_spec.execution.fees import FEE_BALANCE_BYTES, measure
-from sequencer_spec.execution.vm import State
+from sequencer_spec.execution.fees import FEE_BALANCE_BYTES
+from sequencer_spec.execution.vm import State, measure
 from sequencer_spec.types.genesis import EVM_VM, Genesis
 from sequencer_spec.types.primitives import RollupId, StateValue
 

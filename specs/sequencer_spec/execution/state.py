@@ -17,10 +17,11 @@ from sequencer_spec.execution.evm.rollup import EvmRollup
 from sequencer_spec.execution.evm.transactions import RunCode, refuse_code
 from sequencer_spec.execution.fees import FeeAccounts
 from sequencer_spec.execution.inbox import Inbox
-from sequencer_spec.execution.legs import RollupTable
 from sequencer_spec.execution.messages import MessageTracker
+from sequencer_spec.execution.plugins import PluginVm
 from sequencer_spec.execution.quotas import Quotas
 from sequencer_spec.execution.reserves import Reserves
+from sequencer_spec.execution.rollup_table import RollupTable
 from sequencer_spec.execution.security.rollup import SecuredRollup
 from sequencer_spec.execution.security.uploads import Uploads
 from sequencer_spec.execution.security.validity import ValidityRollup
@@ -41,7 +42,7 @@ from sequencer_spec.types.steps import Step, StepResult
 
 @dataclass(frozen=True)
 class Environment:
-    """What the specification takes from outside. A test vector supplies only `run_code`."""
+    """What the specification takes from outside."""
 
     run_code: RunCode = refuse_code
     """Gives the result of the EVM code that a transaction runs."""
@@ -49,8 +50,8 @@ class Environment:
     """Gives the result of a challenged EVM step, whose reads are those of a particular engine (W9)."""
     check_plaintext: Callable[[bytes, Bundle, Genesis], CheckedItem] = item_checks.check_plaintext
     """The stateless checks of a plaintext (H5), which a simulation with other signatures replaces."""
-    plugins: Mapping[str, str] = field(default_factory=dict)
-    """For each plug-in, the built-in VM that has the same operations (A40)."""
+    plugins: Mapping[str, PluginVm] = field(default_factory=dict)
+    """The plug-in VMs by name (A40)."""
 
 
 class Decision(NamedTuple):

@@ -9,12 +9,13 @@ from sequencer_spec.execution.admission import admit, check_admission, compute_m
 from sequencer_spec.execution.decisions import decide, get_result
 from sequencer_spec.execution.entry import LogEntry
 from sequencer_spec.execution.evm.development import check_control
-from sequencer_spec.execution.fees import FEE_BALANCE_BYTES, measure, measure_growth
-from sequencer_spec.execution.legs import RollupTable, run_legs
+from sequencer_spec.execution.fees import FEE_BALANCE_BYTES, measure_growth
+from sequencer_spec.execution.legs import run_legs
 from sequencer_spec.execution.quotas import EXIT_OPERATIONS, SYSTEM
+from sequencer_spec.execution.rollup_table import RollupTable
 from sequencer_spec.execution.security.challenges import apply_part
 from sequencer_spec.execution.state import ChainState
-from sequencer_spec.execution.vm import Revert, State
+from sequencer_spec.execution.vm import Revert, State, measure
 from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.control import read_control
 from sequencer_spec.types.outcome import ItemResult, Status

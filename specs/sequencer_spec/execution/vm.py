@@ -59,6 +59,11 @@ def write_all(state: State, writes: Mapping[str, StateValue]) -> None:
             state.pop(key, None)
 
 
+def measure(state: State) -> int:
+    """Return the total size of the entries (A28)."""
+    return sum(32 + len(key) + (0 if isinstance(value, int) else len(value)) for key, value in state.items() if value)
+
+
 class Revert(Exception):
     """A condition or operation failed. The message is the revert code."""
 
@@ -81,6 +86,8 @@ class LegView:
         self.exports: Exports = {}
         self.operation = 0
         """The index of the running operation."""
+        self.overwritten: State = {}
+        """The value that each key had before the leg first wrote it."""
         self._declared = None if leg.access is None else dict(leg.access)
         self._bundle_id = bundle_id
         self._index = index
@@ -102,9 +109,19 @@ class LegView:
             raise Revert("ACCESS")
         if isinstance(value, int) and value > U64_MAX:
             raise Revert("OVERFLOW")
+        self.store(key, value)
+
+    def store(self, key: str, value: StateValue) -> None:
+        """Write without any check."""
+        self.overwritten.setdefault(key, self.state.get(key, 0))
         self.state[key] = value
         if not value:
             del self.state[key]
+
+    @property
+    def written(self) -> State:
+        """The current value of each key that the leg has written."""
+        return {key: self.state.get(key, 0) for key in self.overwritten}
 
     def send(self, destination: RollupId, asset: str, to: Address, amount: int) -> None:
         """Add a message to the outbox. This needs no declared access, because no leg can read the outbox (A19)."""
@@ -112,7 +129,7 @@ class LegView:
         require(self._sent <= MAX_SENDS_PER_LEG, "TOO_MANY_MESSAGES")
         origin = (self._bundle_id, self._index, self.operation)
         message = CrossRollupMessage(self.rollup, destination, asset, self.signer, to, amount, *origin)
-        self.state[OUTBOX + message.id.hex()] = encode(message)
+        self.store(OUTBOX + message.id.hex(), encode(message))
 
 
 def check_condition(condition: Condition, view: LegView, block: BlockPosition) -> None:

@@ -21,7 +21,7 @@ from sequencer_spec.evm_calls import CALLS_ADDRESS, compute_alias
 from sequencer_spec.execution.evm.budgets import ENCRYPTED_BUDGET
 from sequencer_spec.execution.evm.rollup import EMPTY_CODE_HASH, Account, EvmRollup
 from sequencer_spec.execution.evm.transactions import CodeResult, RunCode
-from sequencer_spec.execution.fees import measure
+from sequencer_spec.execution.vm import measure
 from sequencer_spec.generators import encrypted_bundles, samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
 from sequencer_spec.generators.code_results import CODE_DESCRIPTION, read_results, record_results, render_results

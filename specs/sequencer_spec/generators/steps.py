@@ -10,7 +10,7 @@ from sequencer_spec.encoding import U64_MAX, decode, encode
 from sequencer_spec.execution.claims import GWEI, WITHDRAWALS_ADDRESS
 from sequencer_spec.execution.evm.rollup import Account, make_evm_rollup
 from sequencer_spec.execution.evm.transactions import CodeResult, RunCode
-from sequencer_spec.execution.legs import RollupTable
+from sequencer_spec.execution.rollup_table import RollupTable
 from sequencer_spec.execution.security.evm_steps import run_evm_step
 from sequencer_spec.execution.security.steps import StepRun, run_step
 from sequencer_spec.execution.security.witness import MAX_LOAD, MAX_WITNESS_SIZE, PartialTree, measure_nodes

@@ -21,11 +21,14 @@ from sequencer.protocol.primitives import SYSTEM_NAME, SYSTEM_NAMESPACE, Digest,
 from sequencer.protocol.results.executed import Decision, ExecutedBlock
 from sequencer.protocol.share_allocation import ValidatorShares
 from sequencer.protocol.state.state_tree import StateTree
+from sequencer.testing.conformance.probe_vm import PROBE
 from sequencer.testing.conformance.vectors import Json
+from sequencer.vm.registry import BUILTIN_VMS
 
 BLOCK_INTERVAL_MS = 1_000
 WORK_PER_STEP = 4
 """A small budget, so that the vectors also cover blocks that are executed in several steps."""
+_VMS = {**BUILTIN_VMS, "probe": PROBE}
 
 
 class _LacksSharesError(Exception):
@@ -49,7 +52,7 @@ class _Chain:
     def __init__(self, given: Json) -> None:
         self.genesis = Genesis.from_bytes(read_hex(given["genesis"], "genesis"))
         self.executes = frozenset([given["executes"]] if "executes" in given else [])
-        self.engine = ExecutionEngine(self.genesis, self.executes)
+        self.engine = ExecutionEngine(self.genesis, self.executes, _VMS)
         self.bundles: dict[Digest, Bundle] = {}
 
     @property
@@ -58,7 +61,7 @@ class _Chain:
 
     def restart(self) -> None:
         self.engine = ExecutionEngine.restore(
-            self.genesis, self.engine.take_snapshot(), self.engine.header, self.executes
+            self.genesis, self.engine.take_snapshot(), self.engine.header, self.executes, _VMS
         )
 
     def execute(self, items: list[bytes], shares: Sequence[str] = (), skipped_views: int = 0) -> ExecutedBlock:
@@ -203,6 +206,7 @@ _SUBJECTS = (
     "limits",
     "messages",
     "operations",
+    "plugins",
     "security",
     "staking",
     "timeouts",

@@ -17,8 +17,7 @@ from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.checkers.log import LogObserver
 from sequencer.testing.simulation.reference import ReferenceInterpreter, translate
-from sequencer_spec.execution.access import read_access
-from sequencer_spec.execution.entry import Access
+from sequencer_spec.execution.access import Access, read_access
 from sequencer_spec.types import bundle as spec_bundle
 
 

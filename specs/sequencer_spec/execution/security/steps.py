@@ -11,7 +11,8 @@ from sequencer_spec.claims import ETHER
 from sequencer_spec.encoding import U64_MAX, InvalidError, decode, encode, require
 from sequencer_spec.evm_mailbox import Log
 from sequencer_spec.execution.claims import GWEI, WITHDRAWALS_ADDRESS
-from sequencer_spec.execution.legs import RollupTable, run_leg
+from sequencer_spec.execution.legs import run_leg
+from sequencer_spec.execution.rollup_table import RollupTable
 from sequencer_spec.execution.security.witness import LoadError, PartialTree
 from sequencer_spec.execution.vm import OUTBOX, BlockPosition, Exports, State
 from sequencer_spec.types.bundle import Bundle

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from sequencer_spec.claims import ETHER
 from sequencer_spec.encoding import encode
-from sequencer_spec.execution.legs import RollupTable
+from sequencer_spec.execution.rollup_table import RollupTable
 from sequencer_spec.execution.security.rollup import SEGMENT_MS, AdmittedAssertion, SecuredRollup
 from sequencer_spec.execution.security.steps import list_legs, run_step
 from sequencer_spec.execution.security.witness import PartialTree

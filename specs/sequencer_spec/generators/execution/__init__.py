@@ -17,6 +17,7 @@ from sequencer_spec.generators.execution import (
     inbox,
     operations,
     outcomes,
+    plugins,
     security,
     staking,
     validity,
@@ -30,6 +31,7 @@ from sequencer_spec.generators.execution.run import (
     run_blocks,
     run_genesis,
 )
+from sequencer_spec.generators.plugins import PLUGIN_DESCRIPTION
 
 _FORMAT = "All handlers execution_* except execution_genesis compute the same function." + DESCRIPTION
 _GENESIS = """
@@ -37,6 +39,7 @@ _GENESIS = """
     Output: `valid` says whether a node may start from it. If so, `system` is the system state, with amounts as decimal
     strings. `roots` has the `state_root`, `receipt_root` and `outbox_root` of each namespace under the exec root, by
     name. `commitment` has the five roots, `next_validators_hash` and the `digest` of the commitment of height 0.
+    The node has the plug-ins that `execution_plugins` describes.
     """
 
 HANDLERS = [
@@ -109,6 +112,9 @@ HANDLERS = [
         f"\n{_FORMAT}{EXECUTOR_DESCRIPTION}",
         run_blocks,
         clients.CLIENTS.list_cases,
+    ),
+    Handler(
+        "execution_plugins", f"Plug-in VMs.\n{_FORMAT}{PLUGIN_DESCRIPTION}", run_blocks, plugins.PLUGINS.list_cases
     ),
     Handler("execution_genesis", _GENESIS, run_genesis, genesis.list_cases),
 ]

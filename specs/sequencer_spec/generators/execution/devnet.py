@@ -13,8 +13,7 @@ from sequencer_spec.evm_calls import CALLS_ADDRESS, COLD_GAS, FIRST_WRITE_GAS, S
 from sequencer_spec.evm_mailbox import MAILBOX_ADDRESS, Log, Message
 from sequencer_spec.execution.evm.rollup import Account
 from sequencer_spec.execution.evm.transactions import CodeResult, compute_contract_address
-from sequencer_spec.execution.fees import measure
-from sequencer_spec.execution.vm import State
+from sequencer_spec.execution.vm import State, measure
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.evm_programs import MARKER_CONTRACT, PROGRAMS, encode_crossing, encode_send, encode_take
 from sequencer_spec.generators.execution.network import ALICE, ALPHA, BETA, BOB, GAMMA, make_genesis
@@ -202,10 +201,9 @@ def _(s: Scenario) -> None:
 
 
 def _fail_with_authorization(s: Scenario) -> None:
-    changes: dict[str, Any]
-    for nonce, (code, changes) in enumerate((("REVERT", {"data": fill(1) + b"!"}), ("HALT", {"gas": 55_000}))):
+    for code, data, gas in (("REVERT", fill(1) + b"!", 200_000), ("HALT", fill(1), 55_000)):
         authorization = authorize("alice", nonce=s.state.evms[ONE].get_account(pay(ONE).sender).nonce + 1, chain_id=0)
-        fields: dict[str, Any] = {"chain_id": 900 + ONE, "to": MARKER_CONTRACT, "data": fill(nonce), **changes}
+        fields: dict[str, Any] = {"chain_id": 900 + ONE, "to": MARKER_CONTRACT, "data": data, "gas": gas}
         transaction = make_delegation(authorization, nonce=authorization.nonce - 1, **fields)
         transact(s, transaction, expect=f"NO:evm-a:{code}@legs[0]")
         s.advance()

@@ -17,11 +17,12 @@ from sequencer_spec.generators.execution.network import (
     make_genesis,
     make_rollup,
 )
+from sequencer_spec.generators.execution.plugins import make_plugin_genesis
 from sequencer_spec.generators.execution.security import make_secured_genesis
 from sequencer_spec.generators.execution.validity import make_validity_genesis
 from sequencer_spec.generators.inbox import add_l1
 from sequencer_spec.generators.samples import list_validators
-from sequencer_spec.types.genesis import Genesis
+from sequencer_spec.types.genesis import Genesis, Plugin
 from sequencer_spec.types.primitives import StateValue
 
 _STAKE = 1_000_000
@@ -92,6 +93,8 @@ def list_cases() -> Iterator[Case]:
             _change_validity(ALPHA, balance(BOB, "gold"), 2**62),
             False,
         ),
+        ("an embedded rollup with an installed plug-in is valid", "A40.1 A40.2", make_plugin_genesis(), True),
+        ("one with another version of it is invalid", "A40.1", make_plugin_genesis(Plugin("2", True)), False),
         ("an external data rollup is invalid", "A22.1", _add_rollup({}, "data"), False),
     ):
         yield Case(name, rules, {"genesis": to_hex(encode(genesis))}, not is_valid)

@@ -21,6 +21,7 @@ from sequencer_spec.execution.vm import BlockPosition, State
 from sequencer_spec.generators.case import Json, from_hex, to_hex
 from sequencer_spec.generators.code_results import read_results
 from sequencer_spec.generators.encrypted_bundles import ShareSource, read_shares
+from sequencer_spec.generators.plugins import PLUGIN_VMS
 from sequencer_spec.hashing import ZERO_DIGEST
 from sequencer_spec.item_checks import check_item
 from sequencer_spec.types.attestation import ExecutorCertificate, VerdictAttestation
@@ -74,7 +75,7 @@ class Chain:
     """The specification's state, and the commitment of the latest block."""
 
     def __init__(self, genesis: Genesis, executes: RollupId | None = None, run_code: RunCode = refuse_code) -> None:
-        self.state = make_genesis_state(genesis, Environment(run_code))
+        self.state = make_genesis_state(genesis, Environment(run_code, plugins=PLUGIN_VMS))
         self.header = genesis.header
         self.commitment = compute_commitment(self.state, self.header, ZERO_DIGEST)
         self.executor = None if executes is None else Executor(self.state, executes)

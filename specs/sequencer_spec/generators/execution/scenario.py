@@ -40,6 +40,7 @@ from sequencer_spec.generators.execution.network import (
 )
 from sequencer_spec.generators.execution.run import BLOCK_INTERVAL_MS
 from sequencer_spec.generators.inbox import certify, force
+from sequencer_spec.generators.plugins import PLUGIN_VMS
 from sequencer_spec.generators.samples import get_seed
 from sequencer_spec.item_checks import check_forced_item, check_item
 from sequencer_spec.merkle import MerklePath, compute_root
@@ -116,7 +117,9 @@ class Scenario:
         self.blocks: list[Json] = [{"height": 1, "items": []}]
         self.code_results: dict[Digest, CodeResult] = {}
         """By transaction hash. Those that a case does not state are the results of `evm_programs`."""
-        self.state = make_genesis_state(genesis, Environment(record_results(self.code_results, run_program)))
+        self.state = make_genesis_state(
+            genesis, Environment(record_results(self.code_results, run_program), plugins=PLUGIN_VMS)
+        )
         self.own_roots: dict[tuple[RollupId, Height], RootAttestation] = {}
         """The roots that the executors of each client rollup compute."""
         self._view = 0

@@ -21,7 +21,7 @@ from sequencer_spec.ethereum import (
 from sequencer_spec.evm_calls import CALLS_ADDRESS
 from sequencer_spec.evm_mailbox import MAILBOX_ADDRESS, Message
 from sequencer_spec.execution.evm.rollup import Account
-from sequencer_spec.execution.fees import measure
+from sequencer_spec.execution.vm import measure
 from sequencer_spec.generators.evm_programs import MARKER_CONTRACT, PROGRAMS, encode_crossing, encode_send, encode_take
 from sequencer_spec.generators.execution.network import ALICE, ALPHA, BOB, DELTA, FEED, make_genesis
 from sequencer_spec.generators.execution.scenario import WRITE, Scenario, Suite, fail, leg, op, put, ref

@@ -1,0 +1,41 @@
+"""The plug-in `probe`, which makes whichever mistake a leg asks for. The vectors of `execution_plugins` define it."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from sequencer.vm.builtin.context import LegContext, Revert
+from sequencer.vm.definition import VMDefinition
+from sequencer.vm.registry import BUILTIN_VMS
+
+
+def _crash(context: LegContext, arguments: tuple[Any, ...]) -> None:
+    raise ZeroDivisionError
+
+
+def _refuse(context: LegContext, arguments: tuple[Any, ...]) -> None:
+    raise Revert(arguments[0])
+
+
+def _write(context: LegContext, arguments: tuple[Any, ...]) -> None:
+    context.set(*arguments)
+
+
+def _pad(context: LegContext, arguments: tuple[Any, ...]) -> None:
+    for index, length in enumerate(arguments):
+        context.set(f"kv/{index}", bytes(length))
+
+
+def _export(context: LegContext, arguments: tuple[Any, ...]) -> None:
+    prefix, count = arguments
+    context.outputs.update({f"{prefix}{index}": 1 for index in range(count)})
+
+
+def _follow(context: LegContext, arguments: tuple[Any, ...]) -> None:
+    context.set(f"kv/{context.get_amount(arguments[0])}", 1)
+
+
+_OPERATIONS = {"crash": _crash, "refuse": _refuse, "write": _write, "pad": _pad, "export": _export, "follow": _follow}
+PROBE = VMDefinition(
+    operations={**BUILTIN_VMS["transfer"].operations, **_OPERATIONS}, dynamic_operations=("write", "pad")
+)

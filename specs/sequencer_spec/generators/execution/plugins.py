@@ -1,0 +1,90 @@
+"""Cases for plug-in VMs (A40), in which `alpha` runs `probe` and the external rollup `delta` another plug-in."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+from sequencer_spec.generators.execution.network import ALICE, ALPHA, BETA, BOB, DELTA, balance, make_genesis
+from sequencer_spec.generators.execution.scenario import READ, WRITE, Scenario, Suite, leg, op, put
+from sequencer_spec.types.bundle import Operation
+from sequencer_spec.types.genesis import Genesis, Plugin
+
+
+def make_plugin_genesis(plugin: Plugin | None = None, **options: Any) -> Genesis:
+    """Give alpha and delta their plug-ins. `plugin` is what the genesis records about that of alpha."""
+    genesis, installed = make_genesis(has_executors=True, **options), Plugin("1", has_balances=True)
+    changed = {
+        ALPHA: replace(genesis.get_rollup(ALPHA), vm="probe", plugin=plugin or installed),
+        DELTA: replace(genesis.get_rollup(DELTA), vm="private", plugin=installed),
+    }
+    return replace(genesis, rollups=tuple(changed.get(each.id, each) for each in genesis.rollups))
+
+
+PLUGINS = Suite(make_plugin_genesis)
+_IN_OPERATION, _IN_LEG = "NO:alpha:VM_ERROR@legs[1].operations[0]", "NO:alpha:VM_ERROR@legs[1]"
+
+
+def _run(s: Scenario, *operations: Operation, expect: str = "COMMIT") -> None:
+    s.bundle(put(BETA), leg(ALPHA, *operations), expect=expect)
+
+
+@PLUGINS.case("a node needs no plug-in of an external rollup, not even to deliver to it", "A40.2")
+def _(s: Scenario) -> None:
+    s.yes(s.bundle(leg(ALPHA, op("send", DELTA, "usd", BOB, 5)), put(DELTA)))
+    s.advance()
+    s.deliver(ALPHA, 1)
+
+
+@PLUGINS.case("an unexpected error or an invalid write fails its operation, and later ones do not run", "A40.3")
+def _(s: Scenario) -> None:
+    for operation in (
+        op("crash"),
+        op("write", "no key", 1),
+        op("write", balance(BOB, "gold"), b"1"),
+        op("write", "pool/a-b/a", b"1"),
+        op("write", "outbox/00", b"1"),
+        op("pad", 1_025),
+    ):
+        _run(s, operation, op("refuse", "LATER"), expect=_IN_OPERATION)
+    _run(s, op("write", "anything", b"1"), op("pad", 1_024))
+
+
+@PLUGINS.case("an invalid code fails the leg", "A40.3")
+def _(s: Scenario) -> None:
+    for code in ("", "lower", "1ST", "_A", "A-B", "A" * 33):
+        _run(s, op("refuse", code), expect=_IN_LEG)
+    _run(s, op("refuse", "A" + "_9" * 15 + "Z"), expect="NO:alpha:A_9*Z@legs[1].operations[0]")
+
+
+@PLUGINS.case("outputs and growth are checked after all operations have succeeded", "A40.3")
+def _(s: Scenario) -> None:
+    for operation in (op("export", "a", 33), op("export", "A", 1), op("pad", 1_024, 1_024, 213)):
+        _run(s, operation, expect=_IN_LEG)
+        _run(s, operation, op("refuse", "LATER"), expect="NO:alpha:LATER@legs[1].operations[1]")
+    _run(s, op("export", "a", 32))
+    _run(s, op("pad", 1_024, 1_024, 212))
+
+
+@PLUGINS.case("only burn and mint change the supply, even if a later operation would restore it", "A40.5")
+def _(s: Scenario) -> None:
+    for key, amount in ((balance(BOB), 101), (balance(BOB), 0), (balance(BOB, "gold"), 1), ("pool/a-b/a", 1)):
+        _run(s, op("write", key, amount), expect=_IN_OPERATION)
+    _run(s, op("write", balance(ALICE), 999), op("write", balance(BOB), 101), expect=_IN_OPERATION)
+    _run(s, op("burn", "usd", 5), op("write", balance(ALICE), 995), op("mint", "usd", BOB, 5))
+
+
+@PLUGINS.case("a leg cannot leave its implied access set, but may declare a larger one", "A40.6")
+def _(s: Scenario) -> None:
+    _run(s, op("set", "kv/one", 1), op("follow", "kv/one"))
+    _run(s, op("follow", "kv/n"), expect="NO:alpha:ACCESS@legs[1].operations[0]")
+    s.bundle(leg(ALPHA, op("follow", "kv/n"), access={"kv/n": READ, "kv/7": WRITE}))
+
+
+@PLUGINS.case("a leg whose keys are unknown cannot wait, and any other has a larger deposit", "A26.1 A28")
+def _(s: Scenario) -> None:
+    holder = s.hold("kv/1")
+    _run(s, op("write", "kv/other", 1), expect="CONTENDED")
+    _run(s, op("set", "kv/one", 1), op("follow", "kv/one"))
+    s.advance(restart=True)
+    s.yes(holder)

@@ -1,0 +1,61 @@
+"""The plug-ins that the cases use. `probe` makes whichever mistake a leg asks for."""
+
+from __future__ import annotations
+
+from sequencer_spec.execution.plugins import PluginVm
+from sequencer_spec.execution.vm import LegView, Revert
+from sequencer_spec.types.bundle import AccessMode
+from sequencer_spec.types.primitives import StateValue
+
+PLUGIN_DESCRIPTION = """
+    The node has version 1 of the plug-in `probe`, and no other plug-in. It is a table with the operations of the VM
+    `transfer` and these, whose arguments are always well-formed:
+    - `crash()` raises an unexpected error, and `refuse(code)` fails with that code.
+    - `write(key, value)` writes without any check of its own. The VM cannot determine its keys.
+    - `pad(length, ...)` writes that many zero bytes to kv/0, kv/1 and so on. The VM cannot determine its keys.
+    - `export(prefix, count)` exports 1 under the prefix followed by each decimal number below the count.
+    - `follow(key)` reads an amount n and writes 1 to kv/<n>. It implies reading the key and writing kv/1.
+    """
+
+
+def _crash(view: LegView) -> None:
+    raise ZeroDivisionError
+
+
+def _refuse(view: LegView, code: str) -> None:
+    raise Revert(code)
+
+
+def _write(view: LegView, key: str, value: StateValue) -> None:
+    view.store(key, value)
+
+
+def _pad(view: LegView, *lengths: int) -> None:
+    for index, length in enumerate(lengths):
+        view.write(f"kv/{index}", bytes(length))
+
+
+def _export(view: LegView, prefix: str, count: int) -> None:
+    view.exports |= {f"{prefix}{index}": 1 for index in range(count)}
+
+
+def _follow(view: LegView, key: str) -> None:
+    view.write(f"kv/{view.amount(key)}", 1)
+
+
+PLUGIN_VMS = {
+    "probe": PluginVm(
+        "transfer",
+        operations={
+            "crash": _crash,
+            "refuse": _refuse,
+            "write": _write,
+            "pad": _pad,
+            "export": _export,
+            "follow": _follow,
+        },
+        implied_keys={"follow": lambda key: [(key, AccessMode.READ), ("kv/1", AccessMode.WRITE)]},
+        dynamic_operations=("write", "pad"),
+    ),
+    "private": PluginVm("transfer"),  # Only the executors of its rollup have it.
+}
