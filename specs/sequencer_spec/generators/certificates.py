@@ -54,7 +54,7 @@ class Draft:
         own = {"network": chain_id, "epoch": epoch, "kind": kind, "number": number, "digest": digest}
         other = {
             "network": fill(0xEE),
-            "epoch": epoch + 1,
+            "epoch": epoch ^ 1,
             "kind": kind - 1,
             "number": number + 1,
             "digest": fill(0xEE),

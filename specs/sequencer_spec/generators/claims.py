@@ -30,7 +30,7 @@ from sequencer_spec.signatures import SignatureKind
 from sequencer_spec.state_tree import TreeProof, compute_state_root
 from sequencer_spec.types.commitment import Commitment, CommitmentCertificate, ExecutionEntry
 from sequencer_spec.types.cross_rollup import CrossRollupMessage
-from sequencer_spec.types.genesis import Genesis, Plugin, Rollup, RollupKind
+from sequencer_spec.types.genesis import Genesis, Plugin, Predecessor, Rollup, RollupKind
 from sequencer_spec.types.l1 import L1Config
 
 PLUGIN = 8
@@ -186,20 +186,26 @@ def _verify_solvency(given: Json) -> Json:
 def _prove(asset: str, account: bytes, claims: list[Claim], *indices: tuple[int, int], **options: Any) -> SolvencyProof:
     """Return the proof of the claims at these (rollup, index) pairs, under a commitment that certifies the tree."""
     system: State = {"ether_deposited": 12, "burned": 12}
-    entry = ExecutionEntry(0, 5, compute_state_root(system), fill(1), fill(2))
+    entry = ExecutionEntry(options.get("namespace", 0), 5, compute_state_root(system), fill(1), fill(2))
     assets = [encode_asset_entry(asset, options.get("root", compute_sum_root(claims))), fill(3) + bytes(16) + b"zinc"]
-    names = (GENESIS.chain_id, 0, 5, fill(4), GENESIS.time_ms, fill(5), GENESIS.committee.digest)
+    genesis = options.get("genesis", GENESIS)
+    names = (genesis.chain_id, 0, 5, fill(4), genesis.time_ms, fill(5), genesis.committee.digest)
     commitment = Commitment(
         *names, fill(6), fill(7), fill(8), compute_root([encode(entry)]), fill(9), compute_root(assets)
     )
     signatures = samples.sign_quorum(
-        SignatureKind.COMMITMENT, 5, commitment.digest, options.get("signers", (0, 1, 2)), genesis=GENESIS
+        SignatureKind.COMMITMENT, 5, commitment.digest, options.get("signers", (0, 1, 2)), genesis=genesis
     )
     chain = CertifiedChain((commitment,), CommitmentCertificate(0, 5, commitment.digest, *signatures))
-    key = options.get("key", "ether_deposited")
-    deposits = KeyProof(0, key, 12, TreeProof.build(system, key), 5, fill(1), fill(2), MerklePath(0, 1, ()))
+    key, path = options.get("key", "ether_deposited"), MerklePath(0, 1, ())
+    deposits = KeyProof(entry.namespace, key, 12, TreeProof.build(system, key), 5, fill(1), fill(2), path)
     balances = tuple((rollup, ClaimProof.build(claims, index)) for rollup, index in indices)
     return SolvencyProof(chain, asset, account, balances, MerklePath.build(assets, 0), deposits)
+
+
+def prove_sample() -> SolvencyProof:
+    """Return a valid proof that Alice holds all usd."""
+    return _prove("usd", ALICE, [Claim(ClaimKind.BALANCE, compute_claim_id(ALPHA, ALICE_USD), PAYEE, 100)], (ALPHA, 0))
 
 
 def _list_solvency_proofs() -> list[Case]:
@@ -262,6 +268,7 @@ def _list_solvency_proofs() -> list[Case]:
             "S8.1",
             _prove("usd", WALLET, [replace(eth[0], amount=100)], (EVM, 0)),
         ),
+        ("Deposits that are read from a rollup", "S8.1", _prove("eth", WALLET, eth, (EVM, 0), namespace=ALPHA)),
         ("A tree without a quorum", "S8.1", _prove("usd", ALICE, usd, (ALPHA, 0), signers=(0, 1))),
     ]
     rollups = (ALPHA, BETA, EXTERNAL)
@@ -280,9 +287,25 @@ def _list_solvency_proofs() -> list[Case]:
             claims = list(put(tuple(spread), [i], replace(claim, amount=10)))
             proof = _prove("usd", ALICE, claims, *((rollup, index) for index, rollup in enumerate(rollups)))
             invalid.append((f"A proof whose {position} claim is {text}", "S8.1", proof))
-    return samples.list_validity_cases(
-        _verify_solvency, lambda file: {"genesis": to_wire(GENESIS), "file": to_wire(file)}, valid, invalid
-    )
+        other_payee = put(three.balances, [i, 1, 0], replace(spread[i], payee=WALLET))
+        invalid.append(
+            (f"A proof whose {position} claim has another payee", "S8.1", replace(three, balances=other_payee))
+        )
+
+    def give(file: SolvencyProof) -> Json:
+        return {"genesis": to_wire(networks[file.chain.commitments[-1].chain_id]), "file": to_wire(file)}
+
+    alpha, beta = (replace(each, state=()) for each in GENESIS.rollups[:2])
+    pooled = (replace(alpha, state=((ALICE_USD, 60), ("kv/usd", 5))), replace(beta, state=(("pool/a-usd/usd", 40),)))
+    predecessor = Predecessor(fill(1), 9, fill(2), fill(3), (("usd", 100),))
+    networks = {GENESIS.chain_id: GENESIS}
+    for subject, genesis in (
+        ("A supply from a balance and a pool", replace(GENESIS, rollups=pooled)),
+        ("A supply that a continuation inherits", replace(GENESIS, rollups=(alpha,), predecessor=predecessor)),
+    ):
+        networks[genesis.chain_id] = genesis
+        valid.append((subject, "S8.1", _prove("usd", ALICE, usd, (ALPHA, 0), genesis=genesis)))
+    return samples.list_validity_cases(_verify_solvency, give, valid, invalid)
 
 
 HANDLERS = [

@@ -233,11 +233,10 @@ def _list_derived_changes() -> list[Case]:
     invalid += [(subject, rules, n.give(change)) for subject, rules, change in tampered]
 
     def elect(*validators: Validator) -> Json:
-        """Return a change that is properly signed for these next validators."""
-        following = make_committee(single.genesis.chain_id, 1, validators)
-        return single.give(
-            replace(single.end(0, (0,), next_validators_hash=following.digest), next_validators=validators)
-        )
+        """Return a history that properly elects these validators for epoch 2, the first after the genesis's."""
+        following = make_committee(single.genesis.chain_id, 2, validators)
+        change = single.end(1, (0,), next_validators_hash=following.digest)
+        return single.give(single.end(0, (0,)), replace(change, next_validators=validators))
 
     members, constraints = tuple(map(_make_validator, range(3))), Constraints()
     constraints.add("A next validator", "objects#validator", members[0])

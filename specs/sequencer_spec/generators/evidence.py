@@ -44,10 +44,10 @@ def _equivocate(rule: int, first: int = 1, second: int = 2, signer: int = 2, epo
     return Equivocation(rule, epoch, signer, 7, one, other)
 
 
-def _propose(tip: Tip, lanes: int = 4, lane: int = 0, **changes: Any) -> InvalidProposal:
-    header = BlockHeader(0, 7, 4, 6, PARENT.digest, 2_000, 0, put(PARENT.cut, [lane], tip)[:lanes])
+def _propose(tip: Tip, lanes: int = 4, lane: int = 0, base: BlockHeader = PARENT, **changes: Any) -> InvalidProposal:
+    header = BlockHeader(0, 7, 4, 6, base.digest, 2_000, 0, put(PARENT.cut, [lane], tip)[:lanes])
     signature = samples.sign_digest(1, SignatureKind.PROPOSAL, 7, header.digest, genesis=GENESIS)
-    return replace(InvalidProposal(7, 1, 1, header, signature, PARENT), **changes)
+    return replace(InvalidProposal(7, 1, 1, header, signature, base), **changes)
 
 
 def _sign_batch(declared: int, payload: bytes) -> InvalidBatch:
@@ -92,6 +92,11 @@ def _list_cases() -> list[Case]:
         ("The same vote twice", "6", _equivocate(1, 1, 1)),
         ("A pair with descending digests", "6", _equivocate(1, 2, 1)),
         ("A proposal with another parent", "7", _propose(backwards, parent=replace(PARENT, time_ms=1))),
+        (
+            "A proposal whose parent has five tips",
+            "8",
+            _propose(backwards, base=replace(PARENT, cut=PARENT.cut[:1] * 5)),
+        ),
         ("A proposal with three tips", "8", _propose(backwards, lanes=3)),
         ("A proposal that advances a tip by four batches", "9", _propose(Tip(9, fill(3)))),
         ("A proposal that keeps every tip", "9", _propose(PARENT.cut[0])),

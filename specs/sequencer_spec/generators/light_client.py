@@ -106,6 +106,13 @@ def _list_cases() -> list[Case]:
         ("A chain that starts in an earlier epoch of another network", "E8.2", h.ask(changes, foreign, naturalized)),
         ("A trusted commitment that does not close its epoch", "E10.1", h.ask([unclosed], new, trust=unclosed)),
     ]
+    for subject, end_ms, known, commitment in (
+        ("A receipt of epoch 1, whose start is unknown,", START_MS + 2 * EPOCH_MS, None, old),
+        ("A receipt of an epoch that ended late,", first.commitment.time_ms, first, h.commit(0, 5)),
+    ):
+        for rows, text, offset in ((valid, "just before", -1), (invalid, "at", 0)):
+            given = h.ask([known] if known else [], commitment, trust=known, now_ms=end_ms + PERIOD_MS + offset)
+            rows.append((f"{subject} {text} the end of its trusting period,", "E9.1", given))
     for epoch, position in name_positions(3).items():
         weak = h.end(epoch, (0, 1), time_ms=changes[epoch].commitment.time_ms)
         history = put(tuple(changes), [epoch], weak)

@@ -16,7 +16,7 @@ from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
 from sequencer_spec.generators.certificates import Draft, certify_as_executors, list_certificate_rows
 from sequencer_spec.generators.samples import ALPHA, BETA, DATA, EXTERNAL, GENESIS, MESSAGE, fill, make_leg, to_wire
-from sequencer_spec.generators.variants import Rows, list_tamperings, name_positions, put
+from sequencer_spec.generators.variants import Constraints, Rows, list_tamperings, name_positions, put
 from sequencer_spec.item_checks import check_item
 from sequencer_spec.merkle import MerklePath, compute_root
 from sequencer_spec.proofs import (
@@ -40,7 +40,13 @@ from sequencer_spec.proofs import (
 )
 from sequencer_spec.signatures import SignatureKind, decode_signers, encode_signers
 from sequencer_spec.state_tree import TreeProof, compute_state_root, get_digit
-from sequencer_spec.types.attestation import HeartbeatAttestation, RootAttestation, Verdict, VerdictAttestation
+from sequencer_spec.types.attestation import (
+    Assertion,
+    HeartbeatAttestation,
+    RootAttestation,
+    Verdict,
+    VerdictAttestation,
+)
 from sequencer_spec.types.bundle import Operation
 from sequencer_spec.types.commitment import (
     Commitment,
@@ -52,10 +58,11 @@ from sequencer_spec.types.commitment import (
     list_namespace_entries,
 )
 from sequencer_spec.types.committee import make_committee
-from sequencer_spec.types.cross_rollup import MessageDelivery
+from sequencer_spec.types.cross_rollup import CrossRollupMessage, MessageDelivery
 from sequencer_spec.types.genesis import Genesis
 from sequencer_spec.types.item import compute_item_id, get_item_kind, list_leaves, list_legs
 from sequencer_spec.types.outcome import OutcomeLeaf, Status
+from sequencer_spec.types.steps import Applied, Void
 
 Leaves: TypeAlias = Mapping[int, Sequence[bytes]]
 
@@ -302,8 +309,18 @@ def _list_inclusions() -> tuple[Rows, Rows]:
 def _list_lists() -> tuple[Rows, Rows]:
     good, envelopes = (ListProof(CHAIN, key, tuple(LEAVES[key]), _prove_entry(key).path) for key in (ALPHA, 0))
     empty = _certify([_make_commitment(batch_root=_compute_root([(ALPHA, 0, EMPTY_ROOT)]))])
+
+    def list_envelope_at(index: int) -> ListProof:
+        leaves = put(good.leaves, [index], envelopes.leaves[0])
+        chain = _certify([_make_commitment(batch_root=compute_batch_root({ALPHA: leaves}))])
+        return ListProof(chain, ALPHA, leaves, MerklePath(0, 1, ()))
+
     return [("The list of a rollup's legs", "15 16", good), ("The list of all envelopes", "15 16", envelopes)], [
         ("An empty list under a certified root", "15", ListProof(empty, ALPHA, (), MerklePath(0, 1, ()))),
+        *(
+            (f"A certified list of legs whose {position} leaf is an envelope", "1", list_envelope_at(i))
+            for i, position in name_positions(len(good.leaves)).items()
+        ),
         ("A list without its last leaf", "16", replace(good, leaves=good.leaves[:-1])),
         ("A list in reverse order", "16", replace(good, leaves=good.leaves[::-1])),
         ("A list that is attributed to another rollup", "16", replace(good, namespace=BETA)),
@@ -390,7 +407,16 @@ def _list_messages() -> tuple[Rows, Rows]:
     commitment, path = _commit_to(ExecutionEntry(ALPHA, 4, fill(1), fill(2), compute_root(OUTBOX)))
     good = MessageProof(_certify([commitment]), MESSAGE, MerklePath.build(OUTBOX, 0), 4, fill(1), fill(2), path)
     foreign, foreign_path = _commit_to(ExecutionEntry(EXTERNAL, 4, fill(1), fill(2), compute_root(OUTBOX)))
+
+    def send(message: CrossRollupMessage) -> MessageProof:
+        entry = ExecutionEntry(message.source, 4, fill(1), fill(2), _compute_root([message]))
+        chain, only = _certify([_make_commitment(exec_root=_compute_root([entry]))]), MerklePath(0, 1, ())
+        return MessageProof(chain, message, only, 4, fill(1), fill(2), only)
+
+    constraints = Constraints()
+    constraints.add("A certified message", "1", MESSAGE)
     return [("A message in its source's outbox", "25", good)], [
+        *((subject, rules, send(message)) for subject, rules, message in constraints.invalid),
         ("A message with a larger amount", "25", replace(good, message=replace(MESSAGE, amount=6))),
         (
             "A message in another rollup's outbox",
@@ -406,8 +432,8 @@ def _list_effects() -> tuple[Rows, Rows]:
         return b"\x02" + bytes(rlp.encode([1, 0, bytes(256), logs]))
 
     def seal(raw: bytes, others: int = 0) -> CommittedEvmBlock:
-        """The other transactions precede `raw`. Only their hashes matter, so they are short."""
-        transactions = (*(bytes([2, number]) for number in range(others)), raw)
+        """The other transactions precede `raw`. Only their hashes matter, so they have 2 to 31 bytes."""
+        transactions = (*(bytes([2, number]).ljust(number % 32, b"\0") for number in range(others)), raw)
         receipts = (*transactions[:-1], make_receipt([bytes(20), [fill(1)], b"data"]))
         header = Header(transactions_root=compute_trie_root(transactions), receipts_root=compute_trie_root(receipts))
         return CommittedEvmBlock(rlp.encode(header), transactions, receipts)
@@ -425,6 +451,10 @@ def _list_effects() -> tuple[Rows, Rows]:
     system = encode_system_transaction(902, 901, digest)
     source, remote = seal(TRANSACTIONS[0].raw), seal(system)
     good = prove(source, remote)
+    outer = replace(GENESIS, rollups=(*GENESIS.rollups[:-1], replace(GENESIS.rollups[-1], vm="evm")))
+    entries = put(good.entries, [-1], good.entries[-1]._replace(receipt_root=fill(3)))
+    beside = _make_commitment(chain_id=outer.chain_id, exec_root=_compute_root(entries))
+    beside_outer = _give(replace(good, chain=_certify([beside], genesis=outer), entries=entries), outer)
     return [
         ("A transaction that changed another chain", "28 29 30 31", prove(seal(TRANSACTIONS[0].raw, 2), remote)),
         ("A transaction that is alone in its blocks", "28 29 30 31", good),
@@ -433,6 +463,7 @@ def _list_effects() -> tuple[Rows, Rows]:
             "30",
             prove(seal(TRANSACTIONS[0].raw, 130)),
         ),
+        ("A transaction beside an external EVM rollup, whose block the file omits", "29", beside_outer),
         ("A transaction at whose height the other chain sealed no block", "29", prove(source)),
         ("A transaction that did not change the other chain's block", "31", prove(source, seal(TRANSACTIONS[1].raw))),
     ], [
@@ -457,19 +488,37 @@ def _list_certificates() -> tuple[Rows, Rows]:
         genesis, certificate = certify_as_executors(draft)
         return _give(CertificateFile(certificate.attestation, draft.bitmap, certificate.signatures), genesis)
 
+    constraints, assertion = (
+        Constraints(),
+        Assertion(EXTERNAL, 9, 0, fill(1), (Applied(fill(2), MESSAGE), Void(fill(3)))),
+    )
+    constraints.add_rules("A signed YES", "1", replace(verdict, outputs=((0, "a", 5), (0, "b", 5))))
+    constraints.add_rules("A signed root", "1", RootAttestation(EXTERNAL, 9, 8, fill(1), fill(2), fill(3)))
+    refusal = replace(verdict, verdict=Verdict.NO, reason="TOO_LOW@legs[0]")
     signed, unsigned = list_certificate_rows("A heartbeat", "26", "27", build, of_executors=True)
     return [
         ("A verdict by two of three executors", "26 27", sign(verdict)),
         *signed,
+        ("An assertion by two of three executors", "26 27", sign(assertion)),
+        ("A NO by two of three executors", "26 27", sign(replace(refusal, outputs=()))),
         ("A heartbeat by all executors", "26 27", sign(HeartbeatAttestation(EXTERNAL, 9), (0, 1, 2))),
         ("A root by two of three executors", "26 27", sign(RootAttestation(EXTERNAL, 9, 8, fill(1), fill(2), fill(3)))),
     ], [
         ("A verdict by one of three executors", "26", sign(verdict, (1,))),
         ("A verdict with a signer beyond the executors", "26", sign(verdict, (0, 3))),
+        ("A signed NO with outputs", "1", sign(refusal)),
+        *((subject, rules, sign(attestation)) for subject, rules, attestation in constraints.invalid),
         ("A verdict for an embedded rollup", "26", sign(replace(verdict, rollup=ALPHA))),
         ("A verdict whose output has changed", "27", replace(sign(verdict), attestation=replace(verdict, outputs=()))),
         *unsigned,
     ]
+
+
+def get_sample_file(layout: Any) -> Any:
+    """Return the first valid file of a format."""
+    listers = (_list_inclusions, _list_lists, _list_absences, _list_messages, _list_effects, _list_certificates)
+    files = (file for list_rows in listers for _, _, file in list_rows()[0])
+    return prove_outcome(SWAP) if layout is Receipt else next(file for file in files if isinstance(file, layout))
 
 
 def _describe_inclusion(proof: InclusionProof, _: Genesis) -> Json:
@@ -580,6 +629,10 @@ def _list_data_cases() -> list[Case]:
     first, last = ([(each.id, index, Status.ABORT, ()) for index in each.leg_indices] for each in aborts)
     three = prove(aborts[0], committed, aborts[1], root=_compute_root([*first, receipts[-1], *last]))
     valid.append(("A proof of three bundles", root, three))
+    posts = samples.make_bundle(leg, replace(leg, entries=()), replace(leg, entries=(b"third",)))
+    posted = _compute_root((posts.id, index, Status.COMMIT, ()) for index in range(3))
+    several = prove(CommittedBundle(*to_array(posts)[1:]), root=posted)
+    valid.append(("A proof of a bundle with three legs, of which one has no entries,", f"{root} A23.1", several))
     for subject, rules, proof in list_tamperings(
         "A proof", "objects#data-proofs", decode(from_hex(three["proof"]), DataProof)
     ):

@@ -140,6 +140,7 @@ def _make_certificate_handler(name: str, layout: Any, kind: SignatureKind, rule:
         valid, invalid = list_certificate_rows("A certificate", f"{rule} G1", f"{rule} G2", build)
         invalid += [
             ("A certificate of epoch 1", f"{rule} G2", build(Draft(), epoch=1)),
+            ("A certificate that names epoch 1 but is signed for 0", f"{rule} G2", build(Draft(other="epoch"), 1)),
             ("A certificate of NOTARIZE votes", f"{rule} G2", build(Draft(), signed_kind=SignatureKind.NOTARIZE)),
         ]
         return samples.list_validity_cases(run, lambda given: given, valid, invalid)

@@ -133,8 +133,8 @@ def _is_new(seen: set[object], *keys: object) -> bool:
 def list_tamperings(subject: str, rules: str, sample: Any, *skipped: str) -> Rows:
     """Return variants of a sample of which every byte is authenticated, without signing or hashing anything again.
 
-    Each field is changed once. Each list is changed and shortened at its three positions, and extended. The fields
-    named in `skipped`, such as `Receipt.chain`, stay as they are.
+    Each field is changed once. Each list is changed and shortened at its three positions, emptied and extended. The
+    fields named in `skipped`, such as `Receipt.chain`, stay as they are.
     """
     sample, seen, rows = decode(encode(sample), type(sample)), set[object](), []
     sites = list(_walk(sample, type(sample)))
@@ -150,6 +150,8 @@ def list_tamperings(subject: str, rules: str, sample: Any, *skipped: str) -> Row
             for i, position in name_positions(len(site.value)).items():
                 if _is_new(seen, (site.field, position, "removed")):
                     edits.append((f"{site.name}[{i}] removed", site.value[:i] + site.value[i + 1 :]))
+            if _is_new(seen, (site.field, "emptied")):
+                edits.append((f"empty {site.name}", ()))
             if _is_new(seen, (site.field, "extended")):
                 edits.append((f"the last of {site.name} repeated", site.value + site.value[-1:]))
         rows += [(f"{subject} with {text}", rules, put(sample, site.path, new)) for text, new in edits]
@@ -210,6 +212,7 @@ def _list_edits(site: _Site, sites: list[_Site]) -> Iterator[tuple[str, object, 
         for i, position in name_positions(max(0, len(value) - 1)).items():
             swapped = (*value[:i], value[i + 1], value[i], *value[i + 2 :])
             yield f"{name}[{i}] and its successor swapped", (position, "swapped"), swapped
+            yield f"{name}[{i}] in place of its successor", (position, "repeated"), put(value, [i + 1], value[i])
     elif isinstance(value, enum.Enum):
         yield from ((f"{name} {member.name}", None, member) for member in site.kind)
     elif site.is_scalar and not isinstance(value, bool):

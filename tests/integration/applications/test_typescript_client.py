@@ -13,13 +13,15 @@ from pathlib import Path
 
 import pytest
 
-from sequencer.api.encoding import to_json
-from sequencer.sdk import Account, BundleBuilder, SyncClient, operation, sign_bundle
-from tests.support.devnet import COMMAND_TIMEOUT_SECONDS, start_devnet
+from sequencer.testing.conformance.vectors import DEFAULT_DIRECTORY
+from tests.support.devnet import start_devnet
 from tests.support.repository import ROOT
 from tests.support.tools import NODE_MODULES, needs_node
 
-pytestmark = [pytest.mark.slow, needs_node]
+TIMEOUT_SECONDS = 300
+"""The vectors and the mutants take about 20 s of CPU time each, and CI shares its cores."""
+
+pytestmark = [pytest.mark.slow, needs_node, pytest.mark.timeout(2 * TIMEOUT_SECONDS)]
 
 SOURCE = ROOT / "docs/clients/typescript"
 TSC = NODE_MODULES / "typescript/bin/tsc"
@@ -27,6 +29,10 @@ ROLLUPS = "alpha:transfer,beta:amm,gamma:transfer:executors=1,blobs:data,evm-a:e
 HANDLERS = {
     *("bundle_signing", "commitment_certificate", "evm_binding", "genesis", "merkle_path", "protocol_signing"),
     *("object_decoding", "receipt_proof", "signature_verification", "state_proof", "tree_proof", "light_client"),
+    *("inclusion_proof", "list_proof", "absence_proof", "message_proof", "effects_proof", "solvency_proof", "evidence"),
+    *("executor_certificate", "data_proof", "directory_proof", "proof_request", "block_stream", "epoch_change"),
+    *("current_state", "fork_detection", "next_committee", "share_allocation"),
+    *("pvss_encryption", "pvss_verification", "pvss_decryption"),
 }
 
 
@@ -38,7 +44,7 @@ def run_node(directory: Path, *arguments: str | Path, **environment: str) -> str
         env={**os.environ, **environment},
         capture_output=True,
         text=True,
-        timeout=COMMAND_TIMEOUT_SECONDS,
+        timeout=TIMEOUT_SECONDS,
         check=False,
     )
     assert result.returncode == 0, result.stdout + result.stderr
@@ -77,7 +83,7 @@ def test_adapter_passes_every_case_of_its_handlers_and_skips_the_others(package:
         cwd=package,
         capture_output=True,
         text=True,
-        timeout=COMMAND_TIMEOUT_SECONDS,
+        timeout=TIMEOUT_SECONDS,
         check=False,
     )
     assert result.returncode == 0, result.stdout + result.stderr
@@ -85,47 +91,30 @@ def test_adapter_passes_every_case_of_its_handlers_and_skips_the_others(package:
     assert {name for name in counts if counts[name]["passed"] and not counts[name]["skipped"]} == HANDLERS
 
 
+def test_vectors_catch_every_mutant_that_a_small_file_can_reveal(package: Path) -> None:
+    result = json.loads(run_node(package, "dist/test/mutation.js", DEFAULT_DIRECTORY))
+    assert result["survivors"] == ["chain accepts files of any size"]  # Its case would have more than 8 MB.
+
+
 def test_wait_ends_correctly_when_a_node_fails_or_lies(package: Path) -> None:
     run_node(package, "dist/test/waiting.test.js")
 
 
 def test_bundles_commit_and_abort_on_a_devnet_with_verified_receipts(package: Path, rpc_url: str) -> None:
-    run_node(package, "dist/test/devnet.test.js", RPC=rpc_url)
+    run_node(package, "--experimental-websocket", "dist/test/devnet.test.js", RPC=rpc_url)
 
 
 def test_examples_in_the_readme_commit(package: Path, rpc_url: str) -> None:
     program = "".join(re.findall(r"```js\n(.*?)```", (SOURCE / "README.md").read_text(), re.DOTALL))
     (package / "readme.js").write_text(program.replace("http://127.0.0.1:8600", rpc_url))
     *statuses, balance = run_node(package, "readme.js", NO_COLOR="1").split()
-    assert statuses == ["committed"] * 3
+    assert statuses == ["committed"] * 4
     assert re.fullmatch(r"\d+n", balance)
 
 
-def test_receipts_of_an_encrypted_bundle_and_its_plaintext_verify(package: Path, rpc_url: str) -> None:
-    with SyncClient(rpc_url) as client:
-        genesis, payer = client.fetch_genesis(), Account(client.get_dev_accounts()[0].seed)
-        builder = BundleBuilder(genesis).add_leg("alpha", payer, [operation("set", "kv/secret", 1)])
-        signed = sign_bundle(builder.build(payer, 0, client.get_status().height, channel=9), [payer])
-        item = client.encrypt(signed, payer)
-        client.send(item.signed)
-        client.wait_for_plaintext(item)
-    legs = [{"rollup": leg.rollup, "digest": leg.digest} for leg in signed.bundle.legs]
-    items = [{"id": item.signed.id, "kind": 6, "legs": []}, {"id": signed.id, "kind": 1, "legs": legs}]
-    (package / "encrypted.js").write_text(
-        f"""import {{ hexToBytes }} from "viem";
-        import {{ Client, verifyReceipt }} from "sequencer-client";
-        const client = await Client.connect("{rpc_url}");
-        for (const item of {json.dumps(to_json(items))}) {{
-          const {{ proof }} = await client.request("seq_getTransactionReceipt", {{ id: item.id }});
-          console.log(verifyReceipt(client.genesis, hexToBytes(proof), item).status);
-        }}"""
-    )
-    assert run_node(package, "encrypted.js", NO_COLOR="1").split() == ["committed"] * 2
-
-
-def test_A50_client_learns_a_registered_rollup_only_from_a_proven_directory(package: Path, tmp_path: Path) -> None:
+def test_A50_client_verifies_the_directory_and_solvency_in_later_epochs(package: Path, tmp_path: Path) -> None:
     with start_devnet(
-        tmp_path, "--validators", "1", "--rollups", "alpha:executors=1", "--epoch-seconds", "1"
+        tmp_path, "--validators", "1", "--rollups", "alpha:executors=1,beta", "--epoch-seconds", "1"
     ) as devnet:
         devnet.run_json("rollup", "register", "notes", "--vm", "key_value", "--key", "alice", "--wait")
         (package / "directory.js").write_text(
@@ -136,6 +125,8 @@ def test_A50_client_learns_a_registered_rollup_only_from_a_proven_directory(pack
             const legs = [{ rollup: "notes", operations: [operation("set", "kv/a", 1n)] }];
             const signed = await signBundle(await client.prepareBundle({ payer: payer.address, legs }), [payer]);
             console.log((await client.sendAndWait(signed)).status);
+            const solvency = await client.getProof({ kind: "solvency", address: payer.address, asset: "gold" });
+            console.log(solvency.balances.length);
             const { directory } = await client.request("seq_getDirectory");
             const forged = { directory: directory.replace(toHex("notes").slice(2), toHex("fakes").slice(2)) };
             const request = client.request.bind(client);
@@ -143,4 +134,4 @@ def test_A50_client_learns_a_registered_rollup_only_from_a_proven_directory(pack
             console.log(await client.syncRollups().catch((error) => error.constructor.name));"""
         )
         output = run_node(package, "directory.js", NO_COLOR="1", RPC=devnet.ready["validators"][0]["rpc"])
-    assert output.split() == ["committed", "VerificationError"]
+    assert output.split() == ["committed", "1", "VerificationError"]

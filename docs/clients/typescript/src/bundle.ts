@@ -30,7 +30,7 @@ export const isReference = (value: Argument): value is Reference => typeof value
 export const isBytes = (value: Argument | undefined): value is Hex =>
   typeof value === "string" && value.startsWith("0x");
 
-const reference = c.struct<Reference>({ leg: c.uint(15), output: c.name });
+const reference = c.struct<Reference>({ leg: c.legIndex, output: c.name });
 const [argumentText, argumentBytes] = [c.text(128), c.bytes(0, 1024)];
 const argument: c.Codec<Argument> = {
   write(value, path) {
@@ -67,7 +67,7 @@ export const leg = c.struct({
 });
 export type Leg = c.Decoded<typeof leg>;
 
-const header = {
+export const bundleHeader = {
   payer: c.publicKey,
   channel: c.uint(15),
   sequence: counter,
@@ -76,15 +76,18 @@ const header = {
   decideWithin: c.uint(256),
   deps: c.list(c.digest, 16),
 };
-export const bundleCodec = c.struct({ chainId: c.digest, ...header, legs: c.list(leg, 16, 1), noWait: c.bool });
-const idPreimage = c.struct({ ...header, legs: c.list(c.digest), noWait: c.bool });
+export const bundleCodec = c.struct({ chainId: c.digest, ...bundleHeader, legs: c.list(leg, 16, 1), noWait: c.bool });
+const idPreimage = c.struct({ ...bundleHeader, legs: c.list(c.digest), noWait: c.bool });
 export type Bundle = c.Decoded<typeof bundleCodec>;
 
 export const legDigest = (fields: Leg): Hex => hash("LEG", c.serialize(leg, fields, "leg"));
 
+/** Returns the id of a bundle whose legs are given as their digests. */
+export const idFromDigests = (chainId: Hex, fields: c.Decoded<typeof idPreimage>): Hex =>
+  hash("BUNDLE", chainId, c.serialize(idPreimage, fields, "bundle"));
+
 /** Returns the id, which covers everything except the signatures (A1). */
-export const bundleId = (bundle: Bundle): Hex =>
-  hash("BUNDLE", bundle.chainId, c.serialize(idPreimage, { ...bundle, legs: bundle.legs.map(legDigest) }, "bundle"));
+export const bundleId = (bundle: Bundle): Hex => idFromDigests(bundle.chainId, { ...bundle, legs: bundle.legs.map(legDigest) });
 
 /** Returns the accounts that have to sign, in the order of their signatures. */
 export const requiredSigners = ({ payer, legs }: Bundle): Hex[] => [

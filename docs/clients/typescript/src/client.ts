@@ -2,15 +2,18 @@
 import { toHex, type Hex } from "viem";
 import { buildBundle, type BundleRequest, type LegRequest } from "./builder.js";
 import type { Bundle } from "./bundle.js";
-import { bytes } from "./codec.js";
-import { hash } from "./crypto.js";
+import { anyBytes } from "./codec.js";
+import type { Account } from "./crypto.js";
+import { encryptBundle, encryptEvmBundle, verifyCommittees, type Committee, type EncryptedBundle } from "./encryption.js";
 import { DroppedError, ensure, NotFinalError, RpcError, SimulationError, TransportError } from "./errors.js";
-import { UnknownEpochError } from "./errors.js";
+import { DecryptionError, UnknownEpochError } from "./errors.js";
 import { getEvmRollup, type EvmBundle, type EvmLeg } from "./evm.js";
-import { decodeDirectory, decodeGenesis, type Genesis } from "./genesis.js";
-import type { SignedBundle } from "./item.js";
+import { decodeGenesis, SYSTEM, type Genesis } from "./genesis.js";
+import type { ItemIdentity, SignedBundle } from "./item.js";
 import { LightClient, type LightClientOptions } from "./light.js";
-import { verifyReceipt, verifyState, type ProvenState, type Receipt, type StateQuery } from "./proofs.js";
+import { verifyReceipt, type Receipt } from "./receipts.js";
+import { verifyProof, type ProofKind, type ProofRequest, type Proven } from "./requests.js";
+import { amendGenesis, type ProvenState, type StateQuery } from "./state.js";
 import { buildWrapper, isTransaction, readMessages } from "./wrapper.js";
 
 const UNAVAILABLE = -32002;
@@ -20,7 +23,7 @@ const REQUEST_TIMEOUT_MS = 15_000;
 const POLL_INTERVAL_MS = 100;
 const DIRECTORY_ATTEMPTS = 30;
 const MAX_BACKOFF_MS = 2000;
-const MAX_STATE_AGE_MS = 120_000;
+const VALUE_KINDS: ProofKind[] = ["state", "sequence", "fee_balance"];
 const EVM_VALID_SECONDS = 120n;
 /** The default maximum fee as a multiple of the gas price. Congestion doubles the base fee in about 11 s (A42). */
 const FEE_HEADROOM = 2n;
@@ -58,7 +61,7 @@ async function post<T>(url: string, method: string, params: object, signal = Abo
   return response.result;
 }
 
-const parseBytes = (hex: Hex, path: string) => bytes(0, Infinity).write(hex, path) as Uint8Array;
+const parseBytes = (hex: Hex, path: string) => anyBytes.write(hex, path) as Uint8Array;
 const hasCode = (error: unknown, code: number): error is RpcError => error instanceof RpcError && error.code === code;
 const mayHaveBeenProcessed = (error: unknown) => error instanceof TransportError || hasCode(error, UNAVAILABLE);
 const isTransient = (error: unknown) => mayHaveBeenProcessed(error) || hasCode(error, LIMIT_EXCEEDED);
@@ -105,10 +108,9 @@ export class Client {
     for (let attempt = 1; ; attempt++) {
       const { directory } = await this.request<{ directory: Hex }>("seq_getDirectory");
       const data = parseBytes(directory, "directory");
-      if (data.length === 0) return;
-      const { value } = await this.getState({ rollup: "system", key: "directory" });
-      if (value === hash("DIRECTORY", data)) {
-        this.light.genesis = { ...this.genesis, rollups: decodeDirectory(data) };
+      const amended = amendGenesis(this.genesis, data, await this.getState({ rollup: SYSTEM, key: "directory" }));
+      if (amended) {
+        this.light.genesis = amended;
         return;
       }
       // A node executes a closing block before it has the certificate.
@@ -219,6 +221,44 @@ export class Client {
     return { legs, validUntil, conditions };
   }
 
+  /** Returns the verified committees that can order a bundle which is encrypted now (H11). */
+  async getRecipients(): Promise<Committee[]> {
+    const { proof, validators } = await this.request<{ proof: Hex; validators: Hex }>("seq_getNextCommittee");
+    return this.#verify(() => verifyCommittees(this.light, parseBytes(proof, "proof"), parseBytes(validators, "validators")));
+  }
+
+  /**
+   * Prepares, signs and encrypts a bundle for `sendEncrypted`. The node learns only the payer.
+   *
+   * `noWait` defaults to true, because a plaintext that waits is public while it does.
+   */
+  async encryptBundle(request: Optional<BundleRequest, "sequence" | "validFrom">, accounts: Account[]): Promise<EncryptedBundle> {
+    const bundle = await this.prepareBundle({ ...request, noWait: request.noWait ?? true });
+    return encryptBundle(this.genesis, bundle, accounts, await this.getRecipients());
+  }
+
+  /**
+   * Signs and encrypts Ethereum transactions for `sendEncrypted`. `payer` pays for the encrypted bundle.
+   *
+   * Nothing is filled in, because a simulation would reveal the transactions. Choose a distant `validUntil`, or else a
+   * node can delay the bundle until it is revealed without running.
+   */
+  async encryptEvmBundle(bundle: EvmBundle, payer: Account): Promise<EncryptedBundle> {
+    const fields = await this.prepareBundle({ payer: payer.address, legs: [{ rollup: SYSTEM }] });
+    return encryptEvmBundle(this.genesis, bundle, fields, payer, await this.getRecipients());
+  }
+
+  /**
+   * Sends an encrypted bundle and returns the verified receipt of its plaintext. Each of the two waits has `timeoutMs`.
+   *
+   * @throws DecryptionError if the plaintext did not run, and otherwise as `sendAndWait` does.
+   */
+  async sendEncrypted({ signed, plaintext }: EncryptedBundle, { timeoutMs = 60_000 } = {}): Promise<Receipt> {
+    const { status, reason } = await this.sendAndWait(signed, { timeoutMs });
+    if (status !== "committed") throw new DecryptionError(signed.id, reason);
+    return this.#wait(plaintext, null, timeoutMs);
+  }
+
   /**
    * Sends a bundle and returns its verified receipt, whose status is `committed` or `aborted`.
    *
@@ -232,6 +272,11 @@ export class Client {
    * @throws VerificationError or MalformedError if the node's proof is false.
    */
   async sendAndWait(bundle: SignedBundle, { timeoutMs = 60_000 } = {}): Promise<Receipt> {
+    return this.#wait(bundle, bundle.item, timeoutMs);
+  }
+
+  /** Waits for the receipt of `bundle`, and sends `item`, unless it is null, whenever the node lacks it. */
+  async #wait(bundle: ItemIdentity, item: Hex | null, timeoutMs: number): Promise<Receipt> {
     this.light.checkTrust();
     const deadline = performance.now() + timeoutMs;
     const remainingMs = () => Math.max(0, Math.ceil(deadline - performance.now()));
@@ -243,8 +288,8 @@ export class Client {
     while (remainingMs() > 0) {
       let sendError: unknown;
       try {
-        if (needsSending) {
-          sendError = await call("seq_sendTransaction", { transaction: { item: bundle.item } }).then(
+        if (needsSending && item !== null) {
+          sendError = await call("seq_sendTransaction", { transaction: { item } }).then(
             () => undefined,
             (error: unknown) => error,
           );
@@ -270,13 +315,18 @@ export class Client {
     throw new NotFinalError(bundle.id, { cause: lastError });
   }
 
+  /** Fetches a proof of any kind and returns what it proves. Without a height, a value is at most two minutes old. */
+  async getProof<Kind extends ProofKind>(request: ProofRequest<Kind>): Promise<Proven<Kind>> {
+    const params = Object.entries(request).map(([name, value]) => [name, typeof value === "bigint" ? Number(value) : value]);
+    const { proof } = await this.request<{ proof: Hex }>("seq_getProof", Object.fromEntries(params));
+    const proven = await this.#verify(() => verifyProof<Kind>(this.light, parseBytes(proof, "proof"), request));
+    const isLatestValue = VALUE_KINDS.includes(request.kind) && (request as Partial<StateQuery>).height === undefined;
+    if (isLatestValue) this.light.checkCurrent((proven as ProvenState).timeMs);
+    return proven;
+  }
+
   /** Returns the verified value of a state key. Without a height, it is at most two minutes old. */
-  async getState(query: StateQuery): Promise<ProvenState> {
-    const { rollup, key } = query;
-    const height = query.height === undefined ? undefined : Number(query.height);
-    const { proof } = await this.request<{ proof: Hex }>("seq_getProof", { kind: "state", rollup, key, height });
-    const state = await this.#verify(() => verifyState(this.light, parseBytes(proof, "proof"), query));
-    if (height === undefined) this.light.checkCurrent(state.timeMs, MAX_STATE_AGE_MS);
-    return state;
+  getState({ rollup, key, height }: StateQuery): Promise<ProvenState> {
+    return this.getProof({ kind: "state", rollup, key, height });
   }
 }

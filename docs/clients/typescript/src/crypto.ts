@@ -1,6 +1,6 @@
 /** Hashes and signatures (specs/objects.md, "Hashes" and "Signatures"). */
 import { ed25519 } from "@noble/curves/ed25519.js";
-import { bytesToNumberLE, concatBytes, numberToBytesBE } from "@noble/curves/utils.js";
+import { bytesToNumberBE, bytesToNumberLE, concatBytes, numberToBytesBE } from "@noble/curves/utils.js";
 import { sha256, sha512 } from "@noble/hashes/sha2.js";
 import { bytesToHex, hexToBytes, stringToBytes, type Hex } from "viem";
 
@@ -26,7 +26,31 @@ const TAGS = {
   STATE_BUCKET: "ssq-sbkt",
   STATE_NODE: "ssq-snod",
   STATE_KEY: "ssq-skey",
+  BATCH_HEADER: "ssq-bhdr",
+  BATCH_PAYLOAD: "ssq-bpay",
+  EVIDENCE: "ssq-evid",
+  ATTESTATION: "ssq-stmt",
+  MESSAGE: "ssq-mesg",
+  CLAIM: "ssq-clam",
+  RECIPIENTS: "ssq-rcpt",
+  ENCRYPTION_LABEL: "ssq-labl",
+  PLAINTEXT_MARKER: "ssq-mark",
+  PVSS_DEALING: "ssq-deal",
+  PVSS_SHARE: "ssq-shar",
+  PVSS_KEY: "ssq-ekey",
+  PVSS_NONCE: "ssq-nonc",
 };
+
+/** The purpose of a protocol signature (G2). */
+export const SignatureKind = {
+  PROPOSAL: 1,
+  NOTARIZE: 2,
+  NULLIFY: 3,
+  FINALIZE: 4,
+  BATCH_HEADER: 5,
+  COMMITMENT: 6,
+  EXECUTOR: 7,
+} as const;
 
 type Part = Uint8Array | Hex | bigint;
 
@@ -38,6 +62,9 @@ function join(prefix: string, parts: Part[]): Uint8Array {
 
 /** Returns H(tag ‖ parts). An integer part takes eight bytes in big-endian order. */
 export const hash = (tag: keyof typeof TAGS, ...parts: Part[]): Hex => bytesToHex(sha256(join(TAGS[tag], parts)));
+
+/** Returns SHA-512(tag ‖ parts) as an integer, which is long enough to be reduced to a uniform scalar. */
+export const hashWide = (tag: keyof typeof TAGS, ...parts: Part[]) => bytesToNumberBE(sha512(join(TAGS[tag], parts)));
 
 /** Returns the 36 bytes that the signers of a bundle sign (A1). */
 export const clientSigningBytes = (bundleId: Hex) => join("SSQT", [bundleId]);

@@ -24,6 +24,18 @@ export class UnknownEpochError extends VerificationError {
   }
 }
 
+/** One committee has certified two histories, so more than a third of its power is faulty (E12). */
+export class ForkError extends Error {
+  override name = "ForkError";
+  constructor(
+    height: bigint,
+    /** An evidence file against each validator that signed both. */
+    readonly evidence: Uint8Array[],
+  ) {
+    super(`height ${height} has conflicting certificates; trust no result of this network until the fork is resolved`);
+  }
+}
+
 /** The newest known committee may have withdrawn its stake, so its signatures prove nothing. */
 export class TrustExpiredError extends Error {
   override name = "TrustExpiredError";
@@ -69,6 +81,17 @@ export class NotFinalError extends Error {
     options?: ErrorOptions,
   ) {
     super(`bundle ${id} is not final yet and may still commit`, options);
+  }
+}
+
+/** An encrypted bundle was charged, but its plaintext did not run. `reason` is one of those in H9. */
+export class DecryptionError extends Error {
+  override name = "DecryptionError";
+  constructor(
+    readonly id: Hex,
+    readonly reason: string,
+  ) {
+    super(`the plaintext of bundle ${id} did not run: ${reason}`);
   }
 }
 

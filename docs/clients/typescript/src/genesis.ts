@@ -24,7 +24,7 @@ const secp256k1Keys = { l1Address: c.bytes(0, 20), encryptionKey: c.bytes(0, 33)
 const validator = c.struct({ ...member, ...hosts, account: c.nullable(c.publicKey), ...secp256k1Keys });
 
 /** A member of a committee (specs/objects.md, "Validator"). */
-export const committeeMember = c.struct({
+const committeeMember = c.struct({
   name: c.text(32),
   publicKey: c.publicKey,
   power: member.power,
@@ -37,7 +37,8 @@ export const committeeMember = c.struct({
 
 export type Member = c.Decoded<typeof committeeMember>;
 
-const committee = c.struct({ epoch: c.u64, members: c.list(committeeMember) });
+export const memberList = c.list(committeeMember, 128, 1);
+const committee = c.struct({ epoch: c.u64, members: memberList });
 
 /** Returns the validators hash of an epoch. */
 export const hashCommittee = (epoch: bigint, members: Member[]) =>
@@ -87,8 +88,12 @@ const genesis = c.struct({
   ethereumState: c.ascending(c.list(c.stateEntry, 256), (entry) => entry.key),
 });
 
-export type Rollup = c.Decoded<typeof rollup>;
-export type Genesis = c.Decoded<typeof genesis> & {
+/** A rollup that was registered after the genesis has a `firstHeight`. */
+export type Rollup = c.Decoded<typeof rollup> & { firstHeight?: bigint };
+export type Genesis = Omit<c.Decoded<typeof genesis>, "rollups"> & {
+  rollups: Rollup[];
+  /** The amount of each asset at height 0 (S6). */
+  supplies: Map<string, bigint>;
   chainId: Hex;
   validatorsHash: Hex;
   /** The committee of epochs 0 and 1. */
@@ -96,6 +101,16 @@ export type Genesis = c.Decoded<typeof genesis> & {
   /** The shortest timeout, in blocks, of a bundle that touches an external rollup (A21). */
   minDecideWithin: number;
 };
+
+function sumSupplies({ rollups, predecessor }: c.Decoded<typeof genesis>): Map<string, bigint> {
+  const supplies = new Map(predecessor?.supplies.map(({ asset, amount }) => [asset, amount]));
+  for (const { key, value } of rollups.flatMap(({ state }) => state)) {
+    const parts = key.split("/");
+    const asset = key.startsWith("balance/") ? parts[1] : key.startsWith("pool/") ? parts.at(-1) : undefined;
+    if (asset !== undefined && typeof value === "bigint") supplies.set(asset, (supplies.get(asset) ?? 0n) + value);
+  }
+  return supplies;
+}
 
 /** Decodes the bytes of `genesis.bin` or `seq_genesis`. Throws a MalformedError if they are invalid. */
 export function decodeGenesis(data: Uint8Array): Genesis {
@@ -178,6 +193,7 @@ export function decodeGenesis(data: Uint8Array): Genesis {
     chainId,
     validatorsHash: hashCommittee(0n, members),
     members,
+    supplies: sumSupplies(fields),
     minDecideWithin: Math.min(longestFaultyRun(hash("EPOCH_SEED", chainId, 0n), powers, faultyPower) + 5, 256),
   };
 }
@@ -186,7 +202,7 @@ const directory = c.list(c.struct({ rollup, fundedAddress: c.bytes(0, 20), first
 
 /** Returns the rollups of an encoded directory (A50), without their initial states. Verify its hash first. */
 export const decodeDirectory = (data: Uint8Array): Rollup[] =>
-  c.deserialize(directory, data, "directory").map((entry) => entry.rollup);
+  c.deserialize(directory, data, "directory").map(({ rollup, firstHeight }) => ({ ...rollup, firstHeight }));
 
 /** Returns the rollup with this name. The error for an unknown name refers to `path`. */
 export function getRollup({ rollups }: Genesis, name: string, path = "rollup"): Rollup {

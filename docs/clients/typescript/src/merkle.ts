@@ -10,6 +10,18 @@ const MAX_DEPTH = 64;
 export const merklePath = c.struct({ index: c.u64, count: c.u64, siblings: c.list(c.digest, 40) });
 export type MerklePath = c.Decoded<typeof merklePath>;
 
+/** Returns the root of a whole list. */
+export function listRoot(elements: (Uint8Array | Hex)[]): Hex {
+  let nodes = elements.map((element) => hash("MERKLE_LEAF", element));
+  while (nodes.length > 1) {
+    const join = (left: Hex, right?: Hex) => (right ? hash("MERKLE_NODE", left, right) : left);
+    nodes = nodes.flatMap((node, i, level) => (i % 2 === 0 ? [join(node, level[i + 1])] : []));
+  }
+  return hash("MERKLE_ROOT", BigInt(elements.length), nodes[0] ?? zeroHash);
+}
+
+export const EMPTY_ROOT = listRoot([]);
+
 /** Returns the root that a path leads to from an element. Throws a VerificationError if the path has the wrong shape. */
 export function rootFromPath(element: Uint8Array, { index, count, siblings }: MerklePath): Hex {
   ensure(index < count, "a Merkle path's index is not below its count");

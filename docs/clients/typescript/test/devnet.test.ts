@@ -12,8 +12,8 @@ import {
   signBundle,
   signEvmBundle,
 } from "sequencer-client";
-import { VerificationError, verifyReceipt, verifyState } from "sequencer-client";
-import type { Account, EvmBundleRequest, EvmCondition, LegRequest, Receipt } from "sequencer-client";
+import { BlockVerifier, encryptBundle, VerificationError, verifyReceipt, verifyState } from "sequencer-client";
+import type { Account, EvmBundleRequest, EvmCondition, FinalBlock, LegRequest, Receipt } from "sequencer-client";
 
 const url = process.env.RPC!;
 const client = await Client.connect(url);
@@ -187,4 +187,64 @@ test("a mixed bundle carries a message from an embedded to an external EVM rollu
   const receipt = await client.sendAndWait(await signBundle(wrapper, [alice]));
   assert.equal(receipt.status, "committed");
   assert.equal(await goldAfter(receipt, "alpha", payee), 3n);
+});
+
+test("an encrypted bundle commits, and no request has its content or its id before it is final", async (t) => {
+  const carol = newAddress();
+  const { mock } = t.mock.method(globalThis, "fetch");
+  const legs = [pay("alpha", carol, 7n), { ...pay("beta", carol, 8n), signer: bob.address }];
+  const encrypted = await client.encryptBundle({ payer: alice.address, legs }, [alice, bob]);
+  await client.sendAndWait(encrypted.signed);
+  const sent = mock.calls.map(({ arguments: [, options] }) => options!.body).join();
+  assert.ok(sent.includes(encrypted.signed.item));
+  for (const secret of [carol, encrypted.plaintext.id]) assert.ok(!sent.includes(secret.slice(2)));
+  const receipt = await client.sendEncrypted(encrypted);
+  assert.deepEqual([receipt.status, receipt.id, receipt.index], ["committed", encrypted.plaintext.id, 0]);
+  assert.deepEqual([await goldAfter(receipt, "alpha", carol), await goldAfter(receipt, "beta", carol)], [7n, 8n]);
+});
+
+test("a bundle for other recipients does not run, and a system item is not encrypted", async () => {
+  const bundle = await client.prepareBundle({ payer: alice.address, legs: [pay("alpha", bob.address, 1n)] });
+  const members = [...genesis.members, ...genesis.members];
+  const encrypted = await encryptBundle(genesis, bundle, [alice], [{ epoch: 0n, members }]);
+  await assert.rejects(client.sendEncrypted(encrypted), { name: "DecryptionError", reason: "WRONG_RECIPIENTS" });
+  const system = client.encryptBundle({ payer: alice.address, legs: [{ rollup: "system" }] }, [alice]);
+  await assert.rejects(system, { name: "MalformedError", path: "bundle.legs[0].rollup" });
+});
+
+test("an encrypted EVM bundle commits, and the effects of its transaction are proven", async () => {
+  const to = newAddress(20);
+  const legs = ["evm-a", "evm-b"].map((rollup) => ({ rollup, account, to, value: 5n, gas: 100_000n }));
+  const encrypted = await client.encryptEvmBundle(await client.prepareEvmBundle({ legs }), alice);
+  const receipt = await client.sendEncrypted(encrypted);
+  assert.deepEqual([receipt.status, await ether("evm-b", to)], ["committed", 5n]);
+  const { digest: id, rollup } = receipt.legs[1]!;
+  const { effects } = await client.getProof({ kind: "effects", id });
+  assert.deepEqual(effects.map((each) => [each.rollup, each.transactionHash, each.isSuccess]), [[rollup, id, true]]);
+  assert.equal((await client.getProof({ kind: "outcome", id })).id, receipt.id);
+});
+
+test("the position, the lists, the verdict and the payer's values of a bundle are proven", async () => {
+  const bundle = await client.prepareBundle({ payer: alice.address, legs: [pay("gamma", bob.address, 1n)] });
+  const { id, height, index } = await client.sendAndWait(await signBundle(bundle, [alice]));
+  assert.equal((await client.getProof({ kind: "inclusion", id })).index, index);
+  assert.deepEqual((await client.getProof({ kind: "list", rollup: "gamma", height })).ids, [id]);
+  assert.deepEqual((await client.getProof({ kind: "list", rollup: "blobs", height })).ids, []);
+  assert.equal((await client.getProof({ kind: "verdict", rollup: "gamma", id })).attestation.verdict, "yes");
+  const { address } = alice;
+  assert.equal((await client.getProof({ kind: "sequence", address, channel: 0, height })).value, bundle.sequence + 1n);
+  assert.equal(typeof (await client.getProof({ kind: "fee_balance", address })).value, "bigint");
+});
+
+test("the block stream proves what a data rollup published", async () => {
+  const { id, height } = await send({ rollup: "blobs", entries: ["0xc0ffee"] });
+  const namespace = genesis.rollups.find(({ name }) => name === "blobs")!.id;
+  const verifier = new BlockVerifier(client.light, height, namespace);
+  const socket = new WebSocket(`${url.replace("http", "ws")}/blocks?from=${height}&namespace=${namespace}`);
+  socket.binaryType = "arraybuffer";
+  const block = await new Promise<FinalBlock>((resolve, reject) => {
+    socket.onclose = reject;
+    socket.onmessage = ({ data }) => verifier.add(new Uint8Array(data)).forEach(resolve);
+  }).finally(() => socket.close());
+  assert.deepEqual(block.publications, [{ bundleId: id, leg: 0, signer: alice.address, entries: ["0xc0ffee"] }]);
 });

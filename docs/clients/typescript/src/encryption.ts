@@ -1,0 +1,106 @@
+/** Encrypts a signed item so that the validators can read it only after its position is final (H4, H5, H11). */
+import { bytesToHex, hexToBytes, type Hex } from "viem";
+import { signBundle, type Bundle } from "./bundle.js";
+import { isClosing } from "./certificates.js";
+import { chain, verifyChain } from "./chain.js";
+import * as c from "./codec.js";
+import { hash, type Account } from "./crypto.js";
+import { ensure } from "./errors.js";
+import { signEvmBundle, type EvmBundle } from "./evm.js";
+import { hashCommittee, memberList, type Genesis, type Member } from "./genesis.js";
+import type { ItemIdentity, SignedBundle } from "./item.js";
+import type { LightClient } from "./light.js";
+import { allocateShares, encrypt, hashRecipients } from "./pvss.js";
+
+const MIN_PADDED_BYTES = 512;
+/** Transfers of ether and of tokens, and most single swaps, all declare this much. */
+const MIN_DECLARED_GAS = 2n ** 17n;
+
+const slotFields = { payer: c.publicKey, channel: c.uint(15), sequence: c.u64 };
+const markerPreimage = c.struct(slotFields);
+const labelPreimage = c.struct({ ...slotFields, validFrom: c.u64, validUntil: c.u64, gas: c.u64 });
+
+/** The public fields of an encrypted bundle. */
+export type PublicFields = Pick<Bundle, "payer" | "channel" | "sequence" | "validFrom" | "validUntil">;
+
+/** An encrypted bundle, as plain JSON. Keep `plaintext` secret until `signed` is final, because its id can confirm a guess. */
+export interface EncryptedBundle {
+  signed: SignedBundle;
+  plaintext: ItemIdentity;
+}
+
+export interface Committee {
+  epoch: bigint;
+  members: Member[];
+}
+
+/** Verifies the `proof` and `validators` of `seq_getNextCommittee`, and returns the committees to encrypt for. */
+export function verifyCommittees(light: LightClient, proof: Uint8Array, validators: Uint8Array): Committee[] {
+  const certified = c.deserialize(chain, proof, "proof");
+  const recent = verifyChain(light, certified);
+  const { epoch } = recent;
+  const next = { epoch: epoch + 1n, members: c.deserialize(memberList, validators, "validators") };
+  ensure(hashCommittee(next.epoch, next.members) === recent.nextValidatorsHash, "the next validators are not certified");
+  ensure(certified.certificate.epoch === epoch && light.nextEpoch <= next.epoch, `epoch ${epoch} has ended; ask another node`);
+  light.checkCurrent(recent.timeMs);
+  return isClosing(recent) || light.nextEpoch > epoch ? [next] : [{ epoch, members: light.getMembers(epoch) }, next];
+}
+
+/** Hides an item's exact length by padding it to a power of two. */
+function pad(item: Uint8Array): Uint8Array {
+  const padded = new Uint8Array(Math.max(MIN_PADDED_BYTES, 2 ** (32 - Math.clz32(item.length))));
+  padded.set(item);
+  padded[item.length] = 0x80;
+  return padded;
+}
+
+async function seal(
+  chainId: Hex,
+  { item, ...plaintext }: SignedBundle,
+  fields: PublicFields,
+  gas: bigint,
+  accounts: Account[],
+  committees: Committee[],
+): Promise<EncryptedBundle> {
+  const label = hash("ENCRYPTION_LABEL", chainId, c.serialize(labelPreimage, { ...fields, gas }, "bundle"));
+  const distinct = new Map(
+    committees.map(({ epoch, members }) => {
+      const recipients = allocateShares(members);
+      c.check(recipients, "bundle", `sent in the clear, because a validator of epoch ${epoch} has no encryption key`);
+      return [hashRecipients(recipients), recipients];
+    }),
+  );
+  const [message, seed] = [pad(hexToBytes(item)), crypto.getRandomValues(new Uint8Array(32))];
+  const entries = [...distinct.values()].map((recipients) => bytesToHex(encrypt(message, label, recipients, seed)));
+  const { payer, channel, sequence, validFrom, validUntil } = fields;
+  const operations = [{ name: "decrypt", arguments: [gas] }];
+  const legs = [{ rollup: 0, signer: payer, conditions: [], operations, access: null, entries }];
+  const bundle = { chainId, payer, channel, sequence, validFrom, validUntil, decideWithin: 0, deps: [], legs, noWait: false };
+  return { signed: await signBundle(bundle, accounts), plaintext };
+}
+
+/** Signs a bundle and encrypts it for verified committees. `accounts` are those of `signBundle`. */
+export async function encryptBundle(genesis: Genesis, bundle: Bundle, accounts: Account[], committees: Committee[]) {
+  bundle.legs.forEach(({ rollup }, i) => {
+    // The network would charge for the encrypted bundle before it could find this fault.
+    const isAllowed = genesis.rollups.some(({ id, evmChainId }) => id === rollup && !evmChainId);
+    c.check(isAllowed, `bundle.legs[${i}].rollup`, "neither system nor an Ethereum rollup; use encryptEvmBundle for those");
+  });
+  return seal(genesis.chainId, await signBundle(bundle, accounts), bundle, 0n, accounts, committees);
+}
+
+/** Signs Ethereum transactions that are valid only inside the encrypted bundle with these fields, and encrypts them. */
+export async function encryptEvmBundle(
+  genesis: Genesis,
+  bundle: EvmBundle,
+  fields: PublicFields,
+  payer: Account,
+  committees: Committee[],
+) {
+  const marker = hash("PLAINTEXT_MARKER", genesis.chainId, c.serialize(markerPreimage, fields, "bundle"));
+  const signed = await signEvmBundle(genesis, bundle, marker);
+  const [needed, limit] = [bundle.legs.reduce((sum, { gas }) => sum + gas, 0n), BigInt(genesis.parameters.evmMaxItemGas)];
+  let declared = MIN_DECLARED_GAS;
+  while (declared < needed) declared *= 2n;
+  return seal(genesis.chainId, signed, fields, declared < limit ? declared : limit, [payer], committees);
+}

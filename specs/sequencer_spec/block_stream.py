@@ -1,0 +1,75 @@
+"""A client's checks of the block stream (rpc.md, "Block stream" and "Verifying finality"; A23)."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import ClassVar, NamedTuple
+
+from sequencer_spec.encoding import U32, decode, encode, require
+from sequencer_spec.light_client import LightClient
+from sequencer_spec.merkle import compute_root
+from sequencer_spec.proofs import DataProof
+from sequencer_spec.types.bundle import Leg
+from sequencer_spec.types.commitment import Commitment, CommitmentCertificate, NamespaceEntry, list_namespace_entries
+from sequencer_spec.types.genesis import DATA_VM
+from sequencer_spec.types.outcome import OutcomeLeaf, Status
+from sequencer_spec.types.primitives import Digest, Height, RollupId
+
+
+@dataclass(frozen=True)
+class BlockMessage:
+    """One height, reduced to the namespace that the client follows."""
+
+    KIND: ClassVar = 2
+    commitment: Commitment
+    certificate: CommitmentCertificate | None
+    entries: tuple[bytes, ...]
+    leaves: tuple[bytes, ...]
+    outcomes: tuple[OutcomeLeaf, ...]
+    undecided: tuple[tuple[U32, Status, str], ...] = ()
+    data: DataProof | None = None
+
+
+class VerifiedBlock(NamedTuple):
+    """A message that matches its commitment, and the legs that published entries at its height."""
+
+    message: BlockMessage
+    published: list[tuple[Digest, int, Leg]]
+
+
+def list_final_blocks(
+    light: LightClient, namespace: RollupId, first_height: Height, messages: Sequence[BlockMessage]
+) -> list[VerifiedBlock]:
+    """Return the blocks up to the last certificate, or raise `InvalidError` if any message is false."""
+    blocks: list[VerifiedBlock] = []
+    final_count = 0
+    for height, message in enumerate(messages, first_height):
+        commitment, certificate = message.commitment, message.certificate
+        require(commitment.chain_id == light.genesis.chain_id, "the commitment must belong to this network")
+        require(commitment.validators_hash == light.get_committee(commitment.epoch).digest, "the committee is wrong")
+        require(commitment.height == height, "the commitment must have the next height")
+        require(not blocks or commitment.parent == blocks[-1].message.commitment.digest, "the parent is wrong")
+        _verify_roots(message, namespace)
+        blocks.append(VerifiedBlock(message, _list_published(light, message, namespace)))
+        if certificate is not None:
+            subject = (certificate.epoch, certificate.height, certificate.digest)
+            require(subject == (commitment.epoch, height, commitment.digest), "the certificate names another block")
+            light.accept(certificate)
+            final_count = len(blocks)
+    return blocks[:final_count]
+
+
+def _verify_roots(message: BlockMessage, namespace: RollupId) -> None:
+    require(compute_root(message.entries) == message.commitment.batch_root, "the entries have another root")
+    entries = [decode(entry, NamespaceEntry) for entry in message.entries]
+    own = [entry for entry in entries if entry.namespace == namespace]
+    require(own == list_namespace_entries({namespace: message.leaves}), "the leaves do not match their entry")
+    outcomes = [encode(outcome) for outcome in message.outcomes]
+    require(compute_root(outcomes) == message.commitment.outcome_root, "the outcomes have another root")
+
+
+def _list_published(light: LightClient, message: BlockMessage, namespace: RollupId) -> list[tuple[Digest, int, Leg]]:
+    if not any(rollup.id == namespace and rollup.vm == DATA_VM for rollup in light.genesis.rollups):
+        return []
+    require(message.data is not None, "every height of a data rollup needs a data proof")
+    assert message.data is not None
+    return message.data.verify(namespace, message.commitment)

@@ -1,0 +1,105 @@
+"""What a client checks about a proof that is valid by itself. Each function raises `InvalidError` unless it says so."""
+
+from collections.abc import Mapping, Sequence
+from typing import Annotated, Any, TypeAlias
+
+from sequencer_spec.encoding import Range, decode, require
+from sequencer_spec.evidence import Equivocation
+from sequencer_spec.hashing import Tag, hash_tagged
+from sequencer_spec.light_client import DEVELOPMENT_TIME_MS, LightClient
+from sequencer_spec.proofs import (
+    AbsenceProof,
+    CertificateFile,
+    CertifiedChain,
+    EffectsProof,
+    InclusionProof,
+    ListProof,
+    MessageProof,
+    Receipt,
+    SolvencyProof,
+    StateProof,
+)
+from sequencer_spec.types.attestation import VerdictAttestation
+from sequencer_spec.types.commitment import Commitment, CommitmentCertificate
+from sequencer_spec.types.committee import Committee, Validators, make_committee
+from sequencer_spec.types.directory import DirectoryEntry
+from sequencer_spec.types.genesis import Genesis, Rollup
+from sequencer_spec.types.primitives import SYSTEM_NAME, SYSTEM_NAMESPACE
+
+DEFAULT_MAX_AGE_MS = 120_000
+
+Directory: TypeAlias = Annotated[tuple[DirectoryEntry, ...], Range(0, 256)]
+
+
+def check_request(request: Mapping[str, Any], file: object, genesis: Genesis) -> None:
+    """Compare a verified file with the parameters of `seq_getProof`, in which ids and addresses are bytes."""
+    namespaces = {SYSTEM_NAME: SYSTEM_NAMESPACE} | {rollup.name: rollup.id for rollup in genesis.rollups}
+    rollup = namespaces[request.get("rollup", SYSTEM_NAME)]
+    match request["kind"], file:
+        case "state", StateProof(_, proof):
+            is_answer = (proof.namespace, proof.key) == (rollup, request["key"])
+        case "sequence", StateProof(_, proof):
+            key = f"sequence/{request['address'].hex()}/{request['channel']}"
+            is_answer = (proof.namespace, proof.key) == (rollup, key)
+        case "fee_balance", StateProof(_, proof):
+            is_answer = (proof.namespace, proof.key) == (rollup, f"deposit/{request['address'].hex()}")
+        case "outcome", Receipt(outcome=outcome):
+            is_answer = outcome.bundle_id == request["id"]
+        case "inclusion", InclusionProof(item_id=item_id):
+            is_answer = item_id == request["id"]
+        case "effects", EffectsProof() as effects:
+            is_answer = request["id"] in effects.list_transactions(genesis)
+        case "list", ListProof(namespace=namespace):
+            is_answer = namespace == rollup
+        case "list", AbsenceProof() as absence:
+            is_answer = rollup in absence.list_namespaces(genesis)
+        case "message", MessageProof(message=message):
+            is_answer = (message.source, message.id) == (rollup, request["id"])
+        case "verdict", CertificateFile(VerdictAttestation() as verdict):
+            is_answer = (verdict.rollup, verdict.bundle_id) == (rollup, request["id"])
+        case "solvency", SolvencyProof(asset=asset, account=account):
+            is_answer = (account, asset) == (request["address"], request["asset"])
+        case _:
+            is_answer = False
+    require(is_answer, "the file must answer the request")
+    for field in request.keys() & {"height", "epoch"}:
+        assert hasattr(file, "chain")
+        require(getattr(file.chain.commitments[0], field) == request[field], f"the {field} must be the requested one")
+
+
+def verify_directory(data: bytes, file: StateProof, genesis: Genesis) -> Sequence[Rollup]:
+    """Return the rollups of an encoded directory. No bytes stand for the directory of the genesis (A50)."""
+    proof, digest = file.key_proof, hash_tagged(Tag.DIRECTORY, data) if data else None
+    require((proof.namespace, proof.key, proof.value) == (SYSTEM_NAMESPACE, "directory", digest), "the hash is wrong")
+    return [entry.rollup for entry in decode(data, Directory)] if data else genesis.rollups
+
+
+def check_current(verified: Sequence[Commitment], genesis: Genesis, now_ms: int, max_age_ms: int) -> None:
+    """Check that the last of the blocks that the client has verified counts as current (E11)."""
+    if genesis.time_ms <= DEVELOPMENT_TIME_MS:
+        now_ms = max(each.time_ms for each in verified)
+    require(now_ms - verified[-1].time_ms <= max_age_ms, "the block is too old")
+
+
+def list_fork_evidence(one: CommitmentCertificate, other: CommitmentCertificate) -> list[Equivocation]:
+    """Return the evidence in two valid certificates in order of signer, which is none unless they conflict (E12)."""
+    if (one.epoch, one.height) != (other.epoch, other.height) or one.digest == other.digest:
+        return []
+    first, second = (
+        {signer: (each.digest, signature) for signer, signature in zip(each.signers, each.signatures, strict=True)}
+        for each in sorted((one, other), key=lambda each: each.digest)
+    )
+    return [Equivocation(6, one.epoch, each, one.height, first[each], second[each]) for each in first if each in second]
+
+
+def list_recipient_committees(light: LightClient, chain: CertifiedChain, validators: Validators) -> list[Committee]:
+    """Return the committees to encrypt for, given the result of `seq_getNextCommittee` (H11)."""
+    commitment = chain.verify(light.genesis)
+    chain.authenticate(light)
+    following = make_committee(light.genesis.chain_id, commitment.epoch + 1, validators)
+    require(following.digest == commitment.next_validators_hash, "the commitment must name the next committee")
+    require(commitment.epoch == chain.certificate.epoch and light.epoch <= following.epoch, "both epochs have ended")
+    assert light.now_ms is not None
+    check_current([commitment], light.genesis, light.now_ms, DEFAULT_MAX_AGE_MS)
+    has_ended = commitment.is_closing or light.epoch > commitment.epoch
+    return [following] if has_ended else [light.get_committee(commitment.epoch), following]
