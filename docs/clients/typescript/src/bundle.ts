@@ -87,7 +87,8 @@ export const idFromDigests = (chainId: Hex, fields: c.Decoded<typeof idPreimage>
   hash("BUNDLE", chainId, c.serialize(idPreimage, fields, "bundle"));
 
 /** Returns the id, which covers everything except the signatures (A1). */
-export const bundleId = (bundle: Bundle): Hex => idFromDigests(bundle.chainId, { ...bundle, legs: bundle.legs.map(legDigest) });
+export const bundleId = (bundle: Bundle): Hex =>
+  idFromDigests(bundle.chainId, { ...bundle, legs: bundle.legs.map(legDigest) });
 
 /** Returns the accounts that have to sign, in the order of their signatures. */
 export const requiredSigners = ({ payer, legs }: Bundle): Hex[] => [

@@ -75,7 +75,13 @@ export function verifyCertificate(chainId: Hex, epoch: bigint, members: Member[]
   ensure(certificate.epoch === epoch, "the certificate is from another epoch");
   const signers = listSigners(members, certificate);
   ensure(isQuorum(signers, members), "the signers are not a quorum");
-  const message = protocolSigningBytes(chainId, epoch, SignatureKind.COMMITMENT, certificate.height, certificate.digest);
+  const message = protocolSigningBytes(
+    chainId,
+    epoch,
+    SignatureKind.COMMITMENT,
+    certificate.height,
+    certificate.digest,
+  );
   for (const { name, publicKey, signature } of signers)
     ensure(verifySignature(publicKey, message, signature), `the signature of ${name} is invalid`);
   return signers.map(({ index }) => index);
@@ -119,7 +125,9 @@ export function verifyL1Certificate({ l1 }: Genesis, members: Member[], change: 
   const attesters = listSigners(members, checkpoint);
   ensure(isQuorum(attesters, members), "the signers of the L1 checkpoint are not a quorum");
   const { etherRoot, etherTotal, inboxCount, inboxHash } = checkpoint.bridge;
-  const next = keccak256(concat(nextValidators.flatMap(({ l1Address, power }) => [l1Address, toHex(power, { size: 12 })])));
+  const next = keccak256(
+    concat(nextValidators.flatMap(({ l1Address, power }) => [l1Address, toHex(power, { size: 12 })])),
+  );
   const number = BigInt(l1.firstEpoch) + closing.epoch;
   const block = [number, closing.height, hashCommitment(closing)] as const;
   const state = [etherRoot, etherTotal, inboxCount, inboxHash] as const;

@@ -4,7 +4,13 @@ import { buildBundle, type BundleRequest, type LegRequest } from "./builder.js";
 import type { Bundle } from "./bundle.js";
 import { anyBytes } from "./codec.js";
 import type { Account } from "./crypto.js";
-import { encryptBundle, encryptEvmBundle, verifyCommittees, type Committee, type EncryptedBundle } from "./encryption.js";
+import {
+  encryptBundle,
+  encryptEvmBundle,
+  verifyCommittees,
+  type Committee,
+  type EncryptedBundle,
+} from "./encryption.js";
 import { DroppedError, ensure, NotFinalError, RpcError, SimulationError, TransportError } from "./errors.js";
 import { DecryptionError, UnknownEpochError } from "./errors.js";
 import { getEvmRollup, type EvmBundle, type EvmLeg } from "./evm.js";
@@ -160,9 +166,16 @@ export class Client {
    *
    * It signs the transactions with the messages of their simulation, and returns the wrapper for `signBundle` (A36).
    */
-  async prepareWrapper(request: { payer: Hex; legs: (EvmLegRequest | LegRequest)[]; deadline?: bigint }): Promise<Bundle> {
+  async prepareWrapper(request: {
+    payer: Hex;
+    legs: (EvmLegRequest | LegRequest)[];
+    deadline?: bigint;
+  }): Promise<Bundle> {
     const requests = request.legs.filter((leg) => isTransaction<EvmLegRequest>(leg)) as EvmLegRequest[];
-    const { legs, validUntil: deadline } = await this.prepareEvmBundle({ legs: requests, validUntil: request.deadline });
+    const { legs, validUntil: deadline } = await this.prepareEvmBundle({
+      legs: requests,
+      validUntil: request.deadline,
+    });
     const txs = legs.map(({ rollup, account, to, data, value = 0n, gas }) => {
       const chainId = toHex(getEvmRollup(this.genesis, rollup, "bundle.legs", true).evmChainId);
       return { chainId, from: account.address, to, data, value: toHex(value), gas: toHex(gas) };
@@ -224,7 +237,9 @@ export class Client {
   /** Returns the verified committees that can order a bundle which is encrypted now (H11). */
   async getRecipients(): Promise<Committee[]> {
     const { proof, validators } = await this.request<{ proof: Hex; validators: Hex }>("seq_getNextCommittee");
-    return this.#verify(() => verifyCommittees(this.light, parseBytes(proof, "proof"), parseBytes(validators, "validators")));
+    return this.#verify(() =>
+      verifyCommittees(this.light, parseBytes(proof, "proof"), parseBytes(validators, "validators")),
+    );
   }
 
   /**
@@ -232,7 +247,10 @@ export class Client {
    *
    * `noWait` defaults to true, because a plaintext that waits is public while it does.
    */
-  async encryptBundle(request: Optional<BundleRequest, "sequence" | "validFrom">, accounts: Account[]): Promise<EncryptedBundle> {
+  async encryptBundle(
+    request: Optional<BundleRequest, "sequence" | "validFrom">,
+    accounts: Account[],
+  ): Promise<EncryptedBundle> {
     const bundle = await this.prepareBundle({ ...request, noWait: request.noWait ?? true });
     return encryptBundle(this.genesis, bundle, accounts, await this.getRecipients());
   }
@@ -317,7 +335,10 @@ export class Client {
 
   /** Fetches a proof of any kind and returns what it proves. Without a height, a value is at most two minutes old. */
   async getProof<Kind extends ProofKind>(request: ProofRequest<Kind>): Promise<Proven<Kind>> {
-    const params = Object.entries(request).map(([name, value]) => [name, typeof value === "bigint" ? Number(value) : value]);
+    const params = Object.entries(request).map(([name, value]) => [
+      name,
+      typeof value === "bigint" ? Number(value) : value,
+    ]);
     const { proof } = await this.request<{ proof: Hex }>("seq_getProof", Object.fromEntries(params));
     const proven = await this.#verify(() => verifyProof<Kind>(this.light, parseBytes(proof, "proof"), request));
     const isLatestValue = VALUE_KINDS.includes(request.kind) && (request as Partial<StateQuery>).height === undefined;

@@ -15,7 +15,11 @@ const decidedBundle = c.union({
   committed: [1n, c.struct({ ...bundleHeader, legs: c.list(legOrDigest, 16), noWait: c.bool })],
   aborted: [2n, c.struct({ id: c.digest, indices: c.list(c.legIndex, 16, 1) })],
 });
-export const dataProof = c.struct({ entry: executionEntry, path: merklePath, bundles: c.list(decidedBundle, Infinity) });
+export const dataProof = c.struct({
+  entry: executionEntry,
+  path: merklePath,
+  bundles: c.list(decidedBundle, Infinity),
+});
 const legReceipt = c.struct({ id: c.digest, index: c.legIndex, status: c.u8, outputs: c.list(c.u64, 0) });
 
 /** The entries of one committed leg. Any account may publish, so an application may want to filter by `signer`. */
@@ -44,7 +48,8 @@ export function verifyData(proof: c.Decoded<typeof dataProof>, rollup: number, c
     bundle.legs.forEach((entry, index) => {
       if (typeof entry === "string") return;
       record(bundleId, index, 1);
-      if (entry.entries.length > 0) publications.push({ bundleId, leg: index, signer: entry.signer, entries: entry.entries });
+      if (entry.entries.length > 0)
+        publications.push({ bundleId, leg: index, signer: entry.signer, entries: entry.entries });
     });
   }
   ensure(listRoot(receipts) === proof.entry.receiptRoot, "the data proof lists other bundles than the height decided");

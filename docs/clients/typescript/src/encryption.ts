@@ -40,8 +40,14 @@ export function verifyCommittees(light: LightClient, proof: Uint8Array, validato
   const recent = verifyChain(light, certified);
   const { epoch } = recent;
   const next = { epoch: epoch + 1n, members: c.deserialize(memberList, validators, "validators") };
-  ensure(hashCommittee(next.epoch, next.members) === recent.nextValidatorsHash, "the next validators are not certified");
-  ensure(certified.certificate.epoch === epoch && light.nextEpoch <= next.epoch, `epoch ${epoch} has ended; ask another node`);
+  ensure(
+    hashCommittee(next.epoch, next.members) === recent.nextValidatorsHash,
+    "the next validators are not certified",
+  );
+  ensure(
+    certified.certificate.epoch === epoch && light.nextEpoch <= next.epoch,
+    `epoch ${epoch} has ended; ask another node`,
+  );
   light.checkCurrent(recent.timeMs);
   return isClosing(recent) || light.nextEpoch > epoch ? [next] : [{ epoch, members: light.getMembers(epoch) }, next];
 }
@@ -75,7 +81,18 @@ async function seal(
   const { payer, channel, sequence, validFrom, validUntil } = fields;
   const operations = [{ name: "decrypt", arguments: [gas] }];
   const legs = [{ rollup: 0, signer: payer, conditions: [], operations, access: null, entries }];
-  const bundle = { chainId, payer, channel, sequence, validFrom, validUntil, decideWithin: 0, deps: [], legs, noWait: false };
+  const bundle = {
+    chainId,
+    payer,
+    channel,
+    sequence,
+    validFrom,
+    validUntil,
+    decideWithin: 0,
+    deps: [],
+    legs,
+    noWait: false,
+  };
   return { signed: await signBundle(bundle, accounts), plaintext };
 }
 
@@ -84,7 +101,11 @@ export async function encryptBundle(genesis: Genesis, bundle: Bundle, accounts: 
   bundle.legs.forEach(({ rollup }, i) => {
     // The network would charge for the encrypted bundle before it could find this fault.
     const isAllowed = genesis.rollups.some(({ id, evmChainId }) => id === rollup && !evmChainId);
-    c.check(isAllowed, `bundle.legs[${i}].rollup`, "neither system nor an Ethereum rollup; use encryptEvmBundle for those");
+    c.check(
+      isAllowed,
+      `bundle.legs[${i}].rollup`,
+      "neither system nor an Ethereum rollup; use encryptEvmBundle for those",
+    );
   });
   return seal(genesis.chainId, await signBundle(bundle, accounts), bundle, 0n, accounts, committees);
 }
@@ -99,7 +120,10 @@ export async function encryptEvmBundle(
 ) {
   const marker = hash("PLAINTEXT_MARKER", genesis.chainId, c.serialize(markerPreimage, fields, "bundle"));
   const signed = await signEvmBundle(genesis, bundle, marker);
-  const [needed, limit] = [bundle.legs.reduce((sum, { gas }) => sum + gas, 0n), BigInt(genesis.parameters.evmMaxItemGas)];
+  const [needed, limit] = [
+    bundle.legs.reduce((sum, { gas }) => sum + gas, 0n),
+    BigInt(genesis.parameters.evmMaxItemGas),
+  ];
   let declared = MIN_DECLARED_GAS;
   while (declared < needed) declared *= 2n;
   return seal(genesis.chainId, signed, fields, declared < limit ? declared : limit, [payer], committees);

@@ -36,7 +36,11 @@ const batchHeader = c.struct({
   payloadBytes: c.u32,
   itemCount: c.uint(4096),
 });
-const invalidObject = (kind: number) => ({ format: c.literal(EVIDENCE_FORMAT), rule: c.uint(7, 7), kind: c.uint(kind, kind) });
+const invalidObject = (kind: number) => ({
+  format: c.literal(EVIDENCE_FORMAT),
+  rule: c.uint(7, 7),
+  kind: c.uint(kind, kind),
+});
 const proposalFile = c.struct({
   ...invalidObject(Kind.PROPOSAL),
   signer: c.u16,
@@ -94,10 +98,15 @@ export function verifyEvidence(root: TrustRoot, proof: Uint8Array): ProvenOffenc
     const { header, parent } = file;
     ensureSigned(Kind.PROPOSAL, header.view, { ...file, digest: hash("BLOCK", c.serialize(blockHeader, header)) });
     ensure(hash("BLOCK", c.serialize(blockHeader, parent)) === header.parentDigest, "the proposal has another parent");
-    ensure([header, parent].every(({ cut }) => cut.length === members.length), "a cut lacks one tip per validator");
+    ensure(
+      [header, parent].every(({ cut }) => cut.length === members.length),
+      "a cut lacks one tip per validator",
+    );
     const isInvalid = header.cut.some((tip, lane) => {
       const advance = tip.position - parent.cut[lane]!.position;
-      return advance === 0n ? tip.digest !== parent.cut[lane]!.digest : advance < 0n || advance > parameters.maxLaneAdvance;
+      return advance === 0n
+        ? tip.digest !== parent.cut[lane]!.digest
+        : advance < 0n || advance > parameters.maxLaneAdvance;
     });
     ensure(isInvalid, "the proposal's cut is valid");
   } else {
@@ -106,7 +115,10 @@ export function verifyEvidence(root: TrustRoot, proof: Uint8Array): ProvenOffenc
     ensureSigned(Kind.BATCH_HEADER, header.position, { ...file, digest });
     const isSigned = size(payload) <= parameters.maxBatchBytes && hash("BATCH_PAYLOAD", payload) === header.payloadHash;
     const isMisstated = isSigned && size(payload) !== header.payloadBytes;
-    ensure(header.payloadBytes > parameters.maxBatchBytes ? payload === "0x" : isMisstated, "the batch's size is valid");
+    ensure(
+      header.payloadBytes > parameters.maxBatchBytes ? payload === "0x" : isMisstated,
+      "the batch's size is valid",
+    );
   }
   return { id: hash("EVIDENCE", proof), rule: `X${file.rule}`, epoch, signer };
 }

@@ -83,7 +83,12 @@ export function getEvmRollup({ rollups }: Genesis, name: string, path: string, m
 const word = (value: bigint | number | Hex) => (typeof value === "string" ? pad(value) : toHex(value, { size: 32 }));
 
 /** Returns the hash that every leg signs, which makes the leg invalid outside this bundle and this network (A30). */
-export function evmBinding(networkId: Hex, { validUntil, conditions }: EvmBody, legs: BoundFields[], others = zeroHash as Hex): Hex {
+export function evmBinding(
+  networkId: Hex,
+  { validUntil, conditions }: EvmBody,
+  legs: BoundFields[],
+  others = zeroHash as Hex,
+): Hex {
   const words = conditions.flatMap(({ chainId, kind, value, address, slot }) =>
     [chainId, kind, value, address, slot].map(word),
   );
@@ -130,7 +135,11 @@ export async function signEvmBundle(genesis: Genesis, bundle: EvmBundle, plainte
 }
 
 /** Returns the raw transactions of the legs, each with the marker of a binding. */
-export async function signLegs(legs: (Omit<EvmLeg, "nonce"> & BoundFields)[], binding: Hex, plaintextMarker?: Hex): Promise<Hex[]> {
+export async function signLegs(
+  legs: (Omit<EvmLeg, "nonce"> & BoundFields)[],
+  binding: Hex,
+  plaintextMarker?: Hex,
+): Promise<Hex[]> {
   const accessList = [{ address: MARKER as Address, storageKeys: [binding] }];
   if (plaintextMarker) accessList.push({ address: PLAINTEXT_MARKER, storageKeys: [plaintextMarker] });
   const signed: Hex[] = [];

@@ -5,8 +5,22 @@ export { Client, type EvmBundleRequest } from "./client.js";
 export type { StateValue } from "./codec.js";
 export { seedToAccount, type Account } from "./crypto.js";
 export type { Publication } from "./data.js";
-export { encryptBundle, encryptEvmBundle, verifyCommittees, type Committee, type EncryptedBundle } from "./encryption.js";
-export { DecryptionError, DroppedError, ForkError, MalformedError, NotFinalError, RpcError, SimulationError } from "./errors.js";
+export {
+  encryptBundle,
+  encryptEvmBundle,
+  verifyCommittees,
+  type Committee,
+  type EncryptedBundle,
+} from "./encryption.js";
+export {
+  DecryptionError,
+  DroppedError,
+  ForkError,
+  MalformedError,
+  NotFinalError,
+  RpcError,
+  SimulationError,
+} from "./errors.js";
 export { TransportError, TrustExpiredError, UnknownEpochError, VerificationError } from "./errors.js";
 export { verifyEvidence } from "./evidence.js";
 export { signEvmBundle, type EvmBundle, type EvmCondition, type EvmLeg } from "./evm.js";

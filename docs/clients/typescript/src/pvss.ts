@@ -16,7 +16,8 @@ export interface Recipients {
   threshold: number;
 }
 
-export const hashRecipients = ({ keys, threshold }: Recipients) => hash("RECIPIENTS", numberToBytesBE(threshold, 2), ...keys);
+export const hashRecipients = ({ keys, threshold }: Recipients) =>
+  hash("RECIPIENTS", numberToBytesBE(threshold, 2), ...keys);
 export const hashToScalar = (...input: Parameters<typeof hashWide>) => Fn.create(hashWide(...input));
 
 /** Returns a polynomial's value for a share, which is that at index + 1. The constant comes first. */
@@ -31,7 +32,9 @@ export const bodyCipher = (label: Hex, secret: Uint8Array) =>
 export function encrypt(message: Uint8Array, label: Hex, recipients: Recipients, seed: Uint8Array): Uint8Array {
   const [digest, t] = [hashRecipients(recipients), recipients.threshold];
   const entropy = hash("PVSS_NONCE", seed, label, digest, message);
-  const coefficients = Array.from({ length: 2 * t }, (_, j) => hashToScalar("PVSS_NONCE", entropy, numberToBytesBE(j, 2)));
+  const coefficients = Array.from({ length: 2 * t }, (_, j) =>
+    hashToScalar("PVSS_NONCE", entropy, numberToBytesBE(j, 2)),
+  );
   const [p, r] = [coefficients.slice(0, t), coefficients.slice(t)];
   const keys = recipients.keys.map((key) => Point.fromBytes(hexToBytes(key)));
   const share = (polynomial: bigint[]) => keys.map((key, i) => key.multiply(evaluate(polynomial, i)).toBytes());
@@ -58,7 +61,9 @@ function boundFaultyShares(holders: Holder[], budget: bigint): bigint {
 }
 
 /** Returns the recipients and each member's number of shares, or null if a member lacks a valid encryption key. */
-export function allocateShares(members: Pick<Member, "power" | "encryptionKey">[]): (Recipients & { counts: number[] }) | null {
+export function allocateShares(
+  members: Pick<Member, "power" | "encryptionKey">[],
+): (Recipients & { counts: number[] }) | null {
   const isKey = (key: Hex) => size(key) === 33 && secp256k1.utils.isValidPublicKey(hexToBytes(key));
   if (!members.every(({ encryptionKey }) => isKey(encryptionKey))) return null;
   const total = sumPower(members);

@@ -20,7 +20,13 @@ export const legLeaf = c.struct({ id: c.digest, index: c.legIndex, count: c.u8, 
 const itemKind = c.uint(10);
 const position = c.struct({ namespace: c.u32, leafPath: merklePath, entryPath: merklePath });
 const positions = { envelope: position, legs: c.list(c.struct({ digest: c.digest, position }), 16) };
-const inclusionFile = c.struct({ format: c.literal("ssq-inclusion-1"), chain, kind: itemKind, id: c.digest, ...positions });
+const inclusionFile = c.struct({
+  format: c.literal("ssq-inclusion-1"),
+  chain,
+  kind: itemKind,
+  id: c.digest,
+  ...positions,
+});
 const receiptFile = c.struct({
   format: c.literal("ssq-receipt-2"),
   chain,

@@ -18,7 +18,10 @@ function matchItem<T extends Inclusion>(root: TrustRoot, item: T, id: Hex): T {
   const evms = toGenesis(root).rollups.filter(({ vm, kind }) => vm === "evm" && kind === "embedded");
   const isEthereum = item.legs.every(({ rollup }) => evms.some((evm) => evm.id === rollup));
   const ids = [item.id, ...(isEthereum ? item.legs.map(({ digest }) => digest) : [])];
-  ensure(ids.some((each) => isSame(each, id)), "the proof is for another item");
+  ensure(
+    ids.some((each) => isSame(each, id)),
+    "the proof is for another item",
+  );
   return item;
 }
 
@@ -33,11 +36,15 @@ const VERIFIERS = {
 
   outcome: (root: TrustRoot, proof: Uint8Array, { id }: { id: Hex }) => matchItem(root, openReceipt(root, proof), id),
 
-  inclusion: (root: TrustRoot, proof: Uint8Array, { id }: { id: Hex }) => matchItem(root, openInclusion(root, proof), id),
+  inclusion: (root: TrustRoot, proof: Uint8Array, { id }: { id: Hex }) =>
+    matchItem(root, openInclusion(root, proof), id),
 
   effects(root: TrustRoot, proof: Uint8Array, { id }: { id: Hex }) {
     const proven = openEffects(root, proof);
-    ensure(proven.effects.some(({ transactionHash }) => isSame(transactionHash, id)), "the proof is for another transaction");
+    ensure(
+      proven.effects.some(({ transactionHash }) => isSame(transactionHash, id)),
+      "the proof is for another transaction",
+    );
     return proven;
   },
 
@@ -62,7 +69,10 @@ const VERIFIERS = {
 
   verdict(root: TrustRoot, proof: Uint8Array, { rollup, id }: { rollup: string; id: Hex }) {
     const { attestation, ...signed } = openAttestation(root, proof);
-    ensure(attestation.kind === "verdict" && isSame(attestation.bundleId, id), "the certificate is not a verdict on this bundle");
+    ensure(
+      attestation.kind === "verdict" && isSame(attestation.bundleId, id),
+      "the certificate is not a verdict on this bundle",
+    );
     ensure(attestation.rollup === getNamespace(toGenesis(root), rollup), "the verdict is that of another rollup");
     return { attestation, ...signed };
   },

@@ -64,7 +64,10 @@ export function openSolvency(root: TrustRoot, proof: Uint8Array): ProvenSolvency
   const top = sumRootOf(file.balances[0]!.proof);
   const balances = file.balances.map(({ rollup, proof }) => {
     const { kind, id, amount, payee } = proof.claim;
-    ensure(kind === BALANCE && id === hash("CLAIM", toHex(rollup, { size: 4 }), key), "a claim is not the account's balance");
+    ensure(
+      kind === BALANCE && id === hash("CLAIM", toHex(rollup, { size: 4 }), key),
+      "a claim is not the account's balance",
+    );
     ensure(sumRootOf(proof).digest === top.digest, "the claims are in different trees");
     return { rollup, amount, payee };
   });

@@ -76,13 +76,17 @@ export class BlockVerifier {
     const { height, timeMs, epoch } = header;
     ensure(height === this.#nextHeight + BigInt(this.#uncertified.length), `block ${height} is not the next one`);
     ensure(header.chainId === this.light.genesis.chainId, "the block is from another network");
-    ensure(header.validatorsHash === hashCommittee(epoch, this.light.getMembers(epoch)), "the block has another committee");
+    ensure(
+      header.validatorsHash === hashCommittee(epoch, this.light.getMembers(epoch)),
+      "the block has another committee",
+    );
     ensure(header.parent === (this.#parent ?? header.parent), `block ${height} does not extend the previous one`);
     this.#verifyRoots(message);
     const block = { height, timeMs, leaves, outcomes, publications: this.#listPublications(message) };
     if (certificate === null) {
       this.#uncertifiedBytes += data.length;
-      const hasRoom = this.#uncertified.length < MAX_UNCERTIFIED_BLOCKS && this.#uncertifiedBytes <= MAX_UNCERTIFIED_BYTES;
+      const hasRoom =
+        this.#uncertified.length < MAX_UNCERTIFIED_BLOCKS && this.#uncertifiedBytes <= MAX_UNCERTIFIED_BYTES;
       ensure(hasRoom, "too many blocks lack a certificate");
     } else this.light.accept(header, certificate);
     this.#uncertified.push(block);

@@ -36,7 +36,9 @@ export function openCiphertext(data: Uint8Array, label: Hex, recipients: Recipie
   const rest = data.subarray(32 + 33 * keys.length);
   const body = rest.subarray(32 * (recipients.threshold + 1));
   const isValid = attempt(() => {
-    const scalars = Array.from({ length: recipients.threshold + 1 }, (_, j) => readScalar(rest.subarray(32 * j, 32 * j + 32)));
+    const scalars = Array.from({ length: recipients.threshold + 1 }, (_, j) =>
+      readScalar(rest.subarray(32 * j, 32 * j + 32)),
+    );
     const [e, z, digest] = [scalars[0]!, scalars.slice(1), hashRecipients(recipients)];
     const commitments = keys.map((key, i) => combine([evaluate(z, i), key], [-e, shares[i]!]));
     const isAddressed = bytesToHex(data.subarray(0, 32)) === digest;
@@ -44,7 +46,8 @@ export function openCiphertext(data: Uint8Array, label: Hex, recipients: Recipie
   });
   if (!isValid) return null;
 
-  const state = (i: number, point: Uint8Array) => concatBytes(hexToBytes(label), numberToBytesBE(i, 2), keys[i]!, shares[i]!, point);
+  const state = (i: number, point: Uint8Array) =>
+    concatBytes(hexToBytes(label), numberToBytesBE(i, 2), keys[i]!, shares[i]!, point);
   return {
     createShare(i: number, secretKey: Uint8Array): Uint8Array {
       const x = bytesToNumberBE(secretKey);
@@ -56,7 +59,11 @@ export function openCiphertext(data: Uint8Array, label: Hex, recipients: Recipie
 
     isValidShare: (i: number, share: Uint8Array) =>
       attempt(() => {
-        const [point, c, s] = [share.subarray(0, 33), readScalar(share.subarray(33, 65)), readScalar(share.subarray(65))];
+        const [point, c, s] = [
+          share.subarray(0, 33),
+          readScalar(share.subarray(33, 65)),
+          readScalar(share.subarray(65)),
+        ];
         const commitments = [combine([s, G], [-c, keys[i]!]), combine([s, point], [-c, shares[i]!])];
         return c === hashToScalar("PVSS_SHARE", state(i, point), ...commitments);
       }) ?? false,
@@ -64,7 +71,9 @@ export function openCiphertext(data: Uint8Array, label: Hex, recipients: Recipie
     decrypt: (released: { index: number; share: Uint8Array }[]) =>
       attempt(() => {
         const terms = released.map(({ index: i, share }): [bigint, Uint8Array] => {
-          const factors = released.flatMap(({ index: j }) => (j === i ? [] : Fn.div(BigInt(j + 1), Fn.create(BigInt(j - i)))));
+          const factors = released.flatMap(({ index: j }) =>
+            j === i ? [] : Fn.div(BigInt(j + 1), Fn.create(BigInt(j - i))),
+          );
           return [factors.reduce((product, factor) => Fn.mul(product, factor), 1n), share.subarray(0, 33)];
         });
         return bodyCipher(label, combine(...terms)).decrypt(body);

@@ -182,7 +182,11 @@ test("a mixed bundle carries a message from an embedded to an external EVM rollu
   const [owner, payee] = [account.address, newAddress()];
   const send = encodeFunctionData({ abi, functionName: "send", args: [chainId("outer"), owner, zeroHash, "0x07"] });
   const take = encodeFunctionData({ abi, functionName: "take", args: [chainId("evm-a"), owner, zeroHash] });
-  const legs = [{ ...call, rollup: "evm-a", data: send }, pay("alpha", payee, 3n), { ...call, rollup: "outer", data: take }];
+  const legs = [
+    { ...call, rollup: "evm-a", data: send },
+    pay("alpha", payee, 3n),
+    { ...call, rollup: "outer", data: take },
+  ];
   const wrapper = await client.prepareWrapper({ payer: alice.address, legs });
   const receipt = await client.sendAndWait(await signBundle(wrapper, [alice]));
   assert.equal(receipt.status, "committed");
@@ -220,7 +224,10 @@ test("an encrypted EVM bundle commits, and the effects of its transaction are pr
   assert.deepEqual([receipt.status, await ether("evm-b", to)], ["committed", 5n]);
   const { digest: id, rollup } = receipt.legs[1]!;
   const { effects } = await client.getProof({ kind: "effects", id });
-  assert.deepEqual(effects.map((each) => [each.rollup, each.transactionHash, each.isSuccess]), [[rollup, id, true]]);
+  assert.deepEqual(
+    effects.map((each) => [each.rollup, each.transactionHash, each.isSuccess]),
+    [[rollup, id, true]],
+  );
   assert.equal((await client.getProof({ kind: "outcome", id })).id, receipt.id);
 });
 

@@ -189,7 +189,11 @@ export const HANDLERS: Record<string, Handler> = {
     value: formatValue(value),
   })),
 
-  list_proof: fileVerifier(openList, ({ height, namespace, leaves }) => ({ height: String(height), namespace, leaves })),
+  list_proof: fileVerifier(openList, ({ height, namespace, leaves }) => ({
+    height: String(height),
+    namespace,
+    leaves,
+  })),
 
   absence_proof: fileVerifier(openAbsence, ({ height, namespaces }) => ({ height: String(height), namespaces })),
 
@@ -206,7 +210,10 @@ export const HANDLERS: Record<string, Handler> = {
     balances: balances.map(({ rollup, amount }) => ({ rollup, amount: String(amount) })),
   })),
 
-  executor_certificate: fileVerifier(openAttestation, ({ digest, executors }) => ({ attestation_digest: digest, executors })),
+  executor_certificate: fileVerifier(openAttestation, ({ digest, executors }) => ({
+    attestation_digest: digest,
+    executors,
+  })),
 
   evidence: fileVerifier(verifyEvidence, ({ id, rule, signer }) => ({ evidence_id: id, rule, signer })),
 
@@ -246,7 +253,9 @@ export const HANDLERS: Record<string, Handler> = {
   }),
 
   share_allocation({ powers, keys }: { powers: number[]; keys: Hex[] }) {
-    const allocation = allocateShares(powers.map((power, i) => ({ power: BigInt(power), encryptionKey: keys[i % keys.length]! })));
+    const allocation = allocateShares(
+      powers.map((power, i) => ({ power: BigInt(power), encryptionKey: keys[i % keys.length]! })),
+    );
     if (allocation === null) return { valid: false };
     const { counts, threshold } = allocation;
     return { valid: true, counts: counts.join(" "), threshold, digest: hashRecipients(allocation) };
@@ -263,7 +272,10 @@ export const HANDLERS: Record<string, Handler> = {
 
   pvss_decryption(input) {
     const { isValidShare, decrypt } = openCiphertext(hexToBytes(input.ciphertext), input.label, input)!;
-    const shares = (input.shares as { index: number; share: Hex }[]).map((each) => ({ ...each, share: hexToBytes(each.share) }));
+    const shares = (input.shares as { index: number; share: Hex }[]).map((each) => ({
+      ...each,
+      share: hexToBytes(each.share),
+    }));
     const valid = shares.map(({ index, share }) => isValidShare(index, share));
     const message = valid.every(Boolean) && shares.length >= input.threshold ? decrypt(shares) : null;
     return { valid, message: message && bytesToHex(message) };
