@@ -1,6 +1,7 @@
 """Order the tests, hide the user's keys and trusted state, and decide which tests may skip.
 
 Without the EVM engine, whatever fails for lack of it is skipped instead. In CI, which has all tools, every skip fails.
+GitHub has only the repository, so the tests that read data from outside it may skip there.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from hypothesis import HealthCheck, settings
 from sequencer.api import keys
 from sequencer.protocol.native import FAILURE, LOAD_ERROR
 from sequencer.testing.devnet.anvil import Anvil, run_l1_anvil
-from tests.support.tools import TOOL_PATH
+from tests.support.tools import SHARED_IS_MISSING, TOOL_PATH
 
 RECURSION_LIMIT = sys.getrecursionlimit()
 
@@ -63,7 +64,8 @@ def pytest_runtest_makereport(call: pytest.CallInfo[None]) -> Generator[None, py
 def _apply_skip_rules(report: pytest.CollectReport | pytest.TestReport, error: str = "") -> None:
     if LOAD_ERROR and report.failed and FAILURE in error + report.longreprtext + report.capstdout + report.capstderr:
         report.outcome, report.longrepr = "skipped", (report.fspath, 0, LOAD_ERROR)
-    if report.skipped and os.environ.get("CI") == "true":
+    may_skip = os.environ.get("GITHUB_ACTIONS") == "true" and SHARED_IS_MISSING in str(report.longrepr)
+    if report.skipped and os.environ.get("CI") == "true" and not may_skip:
         report.outcome = "failed"
         report.longrepr = f"tests must not be skipped in CI: {report.longrepr}"
 

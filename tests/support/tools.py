@@ -28,7 +28,8 @@ needs_foundry = pytest.mark.skipif(
 )
 needs_engine = pytest.mark.skipif(native.LOAD_ERROR is not None, reason=str(native.LOAD_ERROR))
 needs_chromium = pytest.mark.skipif(shutil.which("chromium") is None, reason="needs Chromium on PATH as `chromium`")
-needs_shared = pytest.mark.skipif(not (SHARED / "evm").exists(), reason="needs the Ethereum test data in ../shared/evm")
+SHARED_IS_MISSING = "needs the Ethereum test data in ../shared/evm"
+needs_shared = pytest.mark.skipif(not (SHARED / "evm").exists(), reason=SHARED_IS_MISSING)
 needs_prover = pytest.mark.skipif(
     "true" not in (os.environ.get("SEQUENCER_TEST_PROVER"), os.environ.get("CI")),
     reason="compiles the prover, which takes minutes; set SEQUENCER_TEST_PROVER=true",
