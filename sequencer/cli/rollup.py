@@ -251,7 +251,7 @@ async def _report(client: Client, name: str, seat: int | None, wait: bool) -> di
     result: dict[str, object] = {"rollup": name, "rollup_id": rollup.id}
     result |= {"evm_chain_id": rollup.evm_chain_id} if rollup.evm_chain_id else {}
     if vacant:
-        return result | {"vacant_seats": vacant}
+        return result | {"vacant_seat_indices": vacant}
     return result | {"in_force": format_time(directory.epoch_end_ms) if is_waiting and not wait else "now"}
 
 

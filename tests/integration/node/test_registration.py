@@ -113,7 +113,7 @@ async def test_A52_registered_rollups_survive_a_new_key_a_restart_and_a_continua
         await run("rollup", "register", "news", "--vm", "data", "--key", "alice")
         await run("rollup", "register", "notes", "--vm", "key_value", "--key", "alice")
         result = await run("rollup", "register", "ledger", "--vm", "transfer", "--seat", "bob", "--key", "alice")
-        assert result["vacant_seats"] == [0]
+        assert result["vacant_seat_indices"] == [0]
         await add_executor("first")
         async with cluster.nodes["val0"].client as client:
             await wait_for_rollup(client, "ledger")
