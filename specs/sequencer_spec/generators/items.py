@@ -193,6 +193,7 @@ def _list_item_cases() -> list[Case]:
             ],
             "BAD_DECIDE_WITHIN": [
                 ("A timeout one below the minimum", "A21", _sign(outer, decide_within=5)),
+                ("An embedded bundle with a timeout", "A21 rpc#signing.1", _sign(make_leg(), decide_within=6)),
                 (
                     "An embedded bundle with a timeout and a bad reference",
                     f"A21 {ORDER}",

@@ -9,6 +9,7 @@ import pytest
 
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.engine.genesis_state import make_genesis_states
+from sequencer.ordering.lanes.lanes import Lanes
 from sequencer.protocol.host.effects import PublishExecutorVotes
 from sequencer.protocol.items.attestation import Verdict, VerdictAttestation
 from sequencer.protocol.state.state_tree import StateTree
@@ -128,6 +129,11 @@ def test_A9_executor_that_signs_two_verdicts_under_one_assumption_is_reported(mo
 
     monkeypatch.setattr(Speculation, "predict", equivocate)
     assert "two verdicts" in run_seed(HONEST_SEED, CALM).violations[0].detail
+
+
+def test_A14_certificate_that_waits_behind_transactions_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(Lanes, "add_certificate", Lanes.add_item)
+    assert "behind a transaction" in run_seed(HONEST_SEED, CALM).violations[0].detail
 
 
 def test_I16_executor_that_misses_committed_writes_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -6,12 +6,14 @@ A validator accepts an item by writing it to one of its own batches.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from itertools import dropwhile
 from typing import TYPE_CHECKING
 
 from sequencer.protocol.chain.batch import Batch, decode_payload
 from sequencer.protocol.host.effects import RespondToSubmission, SubmissionResult, SubmissionStatus
+from sequencer.protocol.items.attestation import ExecutorCertificate
 from sequencer.protocol.items.bundle import Bundle
-from sequencer.protocol.items.item import CheckedItem, compute_item_id
+from sequencer.protocol.items.item import CheckedItem, ClientItem, compute_item_id
 from sequencer.protocol.items.outcome import Reason
 from sequencer.protocol.primitives import Digest
 from sequencer.testing.simulation.checkers.history import RunHistory
@@ -49,6 +51,15 @@ class SubmissionChecker(Observer):
             and self._history.epochs[record.header.epoch].nodes[record.header.lane] == node.index
         ):
             self._batched[node.index].update(self._list_ids(record))
+            self._check_order(node, record)
+
+    def _check_order(self, node: SimulatedNode, batch: Batch) -> None:
+        """Check that executor certificates precede transactions, unless the batch is too full for that (A14)."""
+        items = map(self._check_item, decode_payload(batch.payload))
+        after_transaction = dropwhile(lambda item: not isinstance(item, ClientItem), items)
+        has_room = len(batch.payload) < self._history.genesis.parameters.max_batch_bytes // 4
+        if has_room and any(isinstance(item, ExecutorCertificate) for item in after_transaction):
+            self._history.report("A14", batch.header.position, node.index, "put a certificate behind a transaction")
 
     def _list_ids(self, batch: Batch) -> list[Digest]:
         return [compute_item_id(item, self._check_item(item)) for item in decode_payload(batch.payload)]
