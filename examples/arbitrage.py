@@ -145,9 +145,9 @@ class Arbitrage:
     async def _send(self, name: str, item: SignedItem) -> Outcome:
         await self.evm.submit(item)
         outcome = await self.evm.wait(item)
-        # Verification needs only the proof and the genesis, and raises an error if it fails.
+        # Verification needs only the proof and the light client, and raises an error if it fails.
         proof = await self.evm.fetch_proof(item)
-        receipt = verify_proof(proof, self.session.client.light, item.hashes)
+        receipt = verify_proof(proof, self.evm.client.light, item.hashes)
         status = "committed" if receipt.status is Status.COMMIT else f"aborted by {outcome.error}"
         self.session.log(f"  {name}: {status}")
         self.session.log(f"    0x{item.id.hex()}, proof of {len(proof):,} bytes verified offline")

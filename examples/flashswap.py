@@ -80,7 +80,7 @@ class Market:
         item = await self.evm.sign_transaction(Call(self.chains[0], self.flash_swap, data, key=TRADER, gas=GAS))
         await self.evm.submit(item)
         outcome = await self.evm.wait(item)
-        # Verification needs only the proof and the genesis, and raises an error if it fails.
+        # Verification needs only the proof and the light client, and raises an error if it fails.
         verify_proof(await self.evm.fetch_proof(item), self.evm.client.light, item.hashes)
         status = "succeeded" if outcome.is_committed else "reverted"
         session.log(f"  It {status} with {outcome.legs[0].gas_used:,} gas, and its proof was verified offline.")

@@ -89,7 +89,7 @@ async def run(session: ExampleSession) -> dict[str, object]:
         log(f"\nGold falls to {LOW_PRICE}. The transaction that sets the price also liquidates her.")
         item = (await client.publish_price(LOW_PRICE * UNIT, key=ORACLE_KEY))[0].item
         assert item is not None
-        receipt = verify_proof(await evm.fetch_proof(item), session.client.light, item.hashes)
+        receipt = verify_proof(await evm.fetch_proof(item), evm.client.light, item.hashes)
         status = "committed" if receipt.status is Status.COMMIT else "aborted"
         log(f"  0x{item.id.hex()}: {status} at height {receipt.height}, verified offline")
         closed = await report()

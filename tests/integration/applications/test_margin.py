@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
 
 from examples.margin import BORROWER_KEY, LENDER_KEY, ORACLE_KEY, UNIT
@@ -10,7 +12,8 @@ from sequencer.api.mnemonic import derive_key
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.evm import EvmClient
-from tests.support.devnet import DevnetProcess
+from sequencer.testing.devnet.api import wait_until
+from tests.support.devnet import DevnetProcess, start_devnet
 from tests.support.repository import load_snippets
 
 pytestmark = pytest.mark.slow
@@ -38,3 +41,9 @@ async def test_price_update_without_gas_for_ten_accounts_is_followed_by_another(
         assert first.height < second.height
         assert [(await client.get_position(get_address(key))).debt for key in keys] == [0] * 10
         assert await evm.read(901, market.address, "seized(uint256)(uint256)", 902) == 10 * 14 * UNIT
+
+
+def test_example_verifies_its_proof_after_the_epochs_of_the_genesis(tmp_path: Path) -> None:
+    with start_devnet(tmp_path, "--validators", "1", "--epoch-seconds", "2") as devnet:
+        wait_until(lambda: devnet.call(devnet.ready["rpc"], "seq_status")["epoch"] >= 2, 120, "epoch 2")
+        assert devnet.run_json("example", "margin")["passed"]
