@@ -269,7 +269,7 @@ def init(
     elif genesis is not None and mode == "genesis":
         result = join_genesis(home, genesis, overrides, l1, read_export, any(continuing.values()))
     elif genesis is not None:
-        name, address = (name or "full0", None) if candidate is None else _parse_validator(candidate, "--candidate")
+        name, address = (name or "full0", None) if candidate is None else _parse_member(candidate, "--candidate")
         result = _init_node(home, name, address, genesis, peers, seeds, rpc, overrides, passphrase, executes)
     else:
         staking = _parse_staking_options(allow_validator, open_staking, stake)
@@ -336,7 +336,7 @@ def _init_keys(
         raise CommandError("--keys needs either --stake-account for a validator or --executes for an executor")
     if rollup is not None and not NAME_PATTERN.match(rollup):
         raise CommandError(f"--executes {rollup!r}: expected the name of a rollup")
-    name, address = _parse_validator(entry, "--keys")
+    name, address = _parse_member(entry, "--keys", is_validator=rollup is None)
     return create_member(home, name, address, None if account is None else resolve_address(account), rollup, passphrase)
 
 
@@ -508,7 +508,7 @@ def _parse_address(source: str, text: str, port_count: int = 1, *, is_dialed: bo
 
 def parse_validators(text: str) -> dict[str, HostPort]:
     """Parse `a=10.0.0.1:21000,b=...`. Raise `CommandError` for an invalid entry or clashing names or ports."""
-    validators = [_parse_validator(entry) for entry in text.split(",")]
+    validators = [_parse_member(entry) for entry in text.split(",")]
     _check_names("--validators", [name for name, _ in validators])
     for (name, left), (other, right) in combinations(validators, 2):
         if left.host == right.host and abs(left.port - right.port) < PORTS_PER_VALIDATOR:
@@ -525,13 +525,15 @@ def _check_names(option: str, names: Sequence[str]) -> None:
             raise CommandError(f"{option}: the name {name!r} is already in use; choose another")
 
 
-def _parse_validator(entry: str, option: str = "--validators") -> tuple[str, HostPort]:
+def _parse_member(entry: str, option: str = "--validators", *, is_validator: bool = True) -> tuple[str, HostPort]:
+    """Parse NAME=HOST:PORT. Others dial a validator at its address, whereas an executor only listens on its own."""
     from sequencer.protocol.chain.genesis import NAME_PATTERN
 
     name, _, address = entry.partition("=")
     if not NAME_PATTERN.match(name) or not address:
         raise CommandError(f"{option} {entry!r}: expected NAME=HOST:PORT with a name from [a-z0-9-]")
-    return name, _parse_address(f"{option} {entry!r}", address, PORTS_PER_VALIDATOR)
+    port_count = PORTS_PER_VALIDATOR if is_validator else 1
+    return name, _parse_address(f"{option} {entry!r}", address, port_count, is_dialed=is_validator)
 
 
 def _parse_executor(entry: str) -> ExecutorConfig:

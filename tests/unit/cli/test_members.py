@@ -27,7 +27,7 @@ class Ceremony:
     def __init__(self, directory: Path, cli: JsonCli) -> None:
         self._cli, self.home, self._path = cli, directory / "a", directory / "net" / "genesis.bin"
         cli("init", "--home", self.home, "--keys", "a=127.0.0.1:21000", "--stake-account", "0x" + "aa" * 32)
-        cli("init", "--home", directory / "x", "--keys", "x=127.0.0.1:22000", "--executes", "delta")
+        cli("init", "--home", directory / "x", "--keys", "x=0.0.0.0:22000", "--executes", "delta")
         members = ("--member", self.home / "member.json", "--member", directory / "x" / "member.json")
         cli("init", "--home", self._path.parent, *members, "--rollups", "delta:executors=1,alpha")
         self.genesis = read_genesis(self._path)
