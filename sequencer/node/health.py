@@ -181,6 +181,6 @@ def _check_duties(statistics: ReplicaStatistics) -> Iterator[tuple[Problem, str]
     if statistics.executor is not None and statistics.executor.is_frozen:
         yield Problem.FROZEN, "a certified result contradicts this executor's own, so it no longer attests"
     elif statistics.executor is not None and statistics.executor.client_error is not None:
-        yield Problem.CLIENT_UNAVAILABLE, f"the execution client has not recovered: {statistics.executor.client_error}"
+        yield Problem.CLIENT_UNAVAILABLE, f"the execution client is not ready: {statistics.executor.client_error}"
     if statistics.executor is not None and statistics.executor.watcher_error is not None:
         yield Problem.NOT_WATCHING, statistics.executor.watcher_error

@@ -85,7 +85,7 @@ class ExecutorStatus:
     dispute: str | None = None
     """Names the latest false verdict, which is the cause of any freeze, or else false roots, and the signers."""
     client_error: str | None = None
-    """Why the rollup's execution client is unavailable, until it has caught up again (A37)."""
+    """Why the rollup's execution client is unavailable, until it has caught up (A37)."""
     watcher_error: str | None = None
     """Why this node cannot challenge or assert on an optimistic rollup (W13)."""
 
@@ -155,7 +155,7 @@ class Attester:
             engine.is_suspended(rollup),
             not self._can_attest(),
             disputes[-1].describe(self._genesis) if disputes else contradiction,
-            None if self.client is None else self.client.error,
+            None if self.client is None else self.client.problem,
             None if self.watcher is None else self.watcher.problem,
         )
 

@@ -70,8 +70,8 @@ class ExecutionSession:
         self._call: ExecutionCall | None = None
         self._questions: list[_Question] = []
         self._statuses: Mapping[Digest, Status] = {}
-        self.error: str | None = None
-        """The latest error, until the client has caught up again."""
+        self.error: str | None = "it has not caught up since the node started"
+        """The latest error, until the client has caught up."""
         self.contradiction: str | None = None
         """Why the session has frozen the rollup."""
         self.rebind(engine)
@@ -111,6 +111,13 @@ class ExecutionSession:
     def is_ready(self) -> bool:
         """Whether the client works and lacks at most the block that was sealed last."""
         return self._head is not None and self._head.number + 1 >= self._cursor.sealed
+
+    @property
+    def problem(self) -> str | None:
+        """Why the client cannot serve the rollup's current state. A rollup that has not started needs no client."""
+        if not self._is_active:
+            return None
+        return self.error or (None if self.is_ready else "it lacks blocks that the log has sealed")
 
     def get_block_hash(self, number: int) -> Digest | None:
         """Return the hash of a recent block that the client has built and that has passed the audit."""

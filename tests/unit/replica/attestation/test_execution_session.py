@@ -100,6 +100,21 @@ async def test_A37_failing_client_signs_nothing_and_catches_up_on_blocks_that_ot
     assert (client.head, slow.session.error) == (good.head, None)
 
 
+async def test_A37_client_is_reported_as_unavailable_at_the_start_and_while_it_lacks_blocks() -> None:
+    network = Network(Executor(NonceClient()), late := Executor(NonceClient()))
+    assert late.attester.get_status().client_error is not None
+    await late.run()
+    assert late.attester.get_status().client_error is None
+    for nonce in range(3):
+        network.tick(network.plain(make(ALICE, nonce)))
+        for _ in range(12):
+            network.tick()
+    assert late.cursor.sealed >= 2
+    assert late.attester.get_status().client_error is not None
+    await late.run()
+    assert late.attester.get_status().client_error is None
+
+
 async def test_A37_executor_that_lacks_certified_blocks_asks_for_them() -> None:
     network = Network(Executor(good := NonceClient()), slow := Executor(client := NonceClient()))
     client.is_down = True
