@@ -10,6 +10,7 @@ from sequencer_spec.merkle import compute_root
 from sequencer_spec.proofs import DataProof
 from sequencer_spec.types.bundle import Leg
 from sequencer_spec.types.commitment import Commitment, CommitmentCertificate, NamespaceEntry, list_namespace_entries
+from sequencer_spec.types.directory import DirectoryEntry
 from sequencer_spec.types.genesis import DATA_VM
 from sequencer_spec.types.outcome import OutcomeLeaf, Status
 from sequencer_spec.types.primitives import Digest, Height, RollupId
@@ -37,9 +38,17 @@ class VerifiedBlock(NamedTuple):
 
 
 def list_final_blocks(
-    light: LightClient, namespace: RollupId, first_height: Height, messages: Sequence[BlockMessage]
+    light: LightClient,
+    namespace: RollupId,
+    first_height: Height,
+    messages: Sequence[BlockMessage],
+    directory: Sequence[DirectoryEntry] = (),
 ) -> list[VerifiedBlock]:
-    """Return the blocks up to the last certificate, or raise `InvalidError` if any message is false."""
+    """Return the blocks up to the last certificate, or raise `InvalidError` if any message is false.
+
+    `directory` is one that the client has verified (A50). The default stands for that of the genesis.
+    """
+    directory = directory or [DirectoryEntry(rollup) for rollup in light.genesis.rollups]
     blocks: list[VerifiedBlock] = []
     final_count = 0
     for height, message in enumerate(messages, first_height):
@@ -49,7 +58,7 @@ def list_final_blocks(
         require(commitment.height == height, "the commitment must have the next height")
         require(not blocks or commitment.parent == blocks[-1].message.commitment.digest, "the parent is wrong")
         _verify_roots(message, namespace)
-        blocks.append(VerifiedBlock(message, _list_published(light, message, namespace)))
+        blocks.append(VerifiedBlock(message, _list_published(directory, message, namespace)))
         if certificate is not None:
             subject = (certificate.epoch, certificate.height, certificate.digest)
             require(subject == (commitment.epoch, height, commitment.digest), "the certificate names another block")
@@ -67,8 +76,11 @@ def _verify_roots(message: BlockMessage, namespace: RollupId) -> None:
     require(compute_root(outcomes) == message.commitment.outcome_root, "the outcomes have another root")
 
 
-def _list_published(light: LightClient, message: BlockMessage, namespace: RollupId) -> list[tuple[Digest, int, Leg]]:
-    if not any(rollup.id == namespace and rollup.vm == DATA_VM for rollup in light.genesis.rollups):
+def _list_published(
+    directory: Sequence[DirectoryEntry], message: BlockMessage, namespace: RollupId
+) -> list[tuple[Digest, int, Leg]]:
+    started = (entry.rollup for entry in directory if entry.first_height <= message.commitment.height)
+    if not any(rollup.id == namespace and rollup.vm == DATA_VM for rollup in started):
         return []
     require(message.data is not None, "every height of a data rollup needs a data proof")
     assert message.data is not None

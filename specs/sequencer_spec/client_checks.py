@@ -23,12 +23,19 @@ from sequencer_spec.types.attestation import VerdictAttestation
 from sequencer_spec.types.commitment import Commitment, CommitmentCertificate
 from sequencer_spec.types.committee import Committee, Validators, make_committee
 from sequencer_spec.types.directory import DirectoryEntry
-from sequencer_spec.types.genesis import Genesis, Rollup
+from sequencer_spec.types.genesis import EVM_VM, Genesis, Rollup
 from sequencer_spec.types.primitives import SYSTEM_NAME, SYSTEM_NAMESPACE
 
 DEFAULT_MAX_AGE_MS = 120_000
 
 Directory: TypeAlias = Annotated[tuple[DirectoryEntry, ...], Range(0, 256)]
+
+
+def _list_ids(proof: InclusionProof, genesis: Genesis) -> list[bytes]:
+    """Return the item's id, and its legs' digests if all are hashes of transactions on embedded EVM rollups (A30)."""
+    evms = {each.id for each in genesis.rollups if each.vm == EVM_VM and not each.executors}
+    is_ethereum = all(position.namespace in evms for _, position in proof.legs)
+    return [proof.item_id, *(digest for digest, _ in proof.legs if is_ethereum)]
 
 
 def check_request(request: Mapping[str, Any], file: object, genesis: Genesis) -> None:
@@ -43,10 +50,10 @@ def check_request(request: Mapping[str, Any], file: object, genesis: Genesis) ->
             is_answer = (proof.namespace, proof.key) == (rollup, key)
         case "fee_balance", StateProof(_, proof):
             is_answer = (proof.namespace, proof.key) == (rollup, f"deposit/{request['address'].hex()}")
-        case "outcome", Receipt(outcome=outcome):
-            is_answer = outcome.bundle_id == request["id"]
-        case "inclusion", InclusionProof(item_id=item_id):
-            is_answer = item_id == request["id"]
+        case "outcome", Receipt() as receipt:
+            is_answer = request["id"] in _list_ids(receipt.inclusion, genesis)
+        case "inclusion", InclusionProof() as inclusion:
+            is_answer = request["id"] in _list_ids(inclusion, genesis)
         case "effects", EffectsProof() as effects:
             is_answer = request["id"] in effects.list_transactions(genesis)
         case "list", ListProof(namespace=namespace):

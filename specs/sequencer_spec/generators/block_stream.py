@@ -5,6 +5,7 @@ from dataclasses import replace
 from typing import Any
 
 from sequencer_spec.block_stream import BlockMessage, list_final_blocks
+from sequencer_spec.client_checks import Directory
 from sequencer_spec.encoding import decode, encode, to_array
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
@@ -19,6 +20,7 @@ from sequencer_spec.signatures import SignatureKind
 from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.commitment import Commitment, CommitmentCertificate, ExecutionEntry, list_namespace_entries
 from sequencer_spec.types.committee import make_committee
+from sequencer_spec.types.directory import DirectoryEntry
 from sequencer_spec.types.genesis import Genesis
 from sequencer_spec.types.item import list_leaves
 from sequencer_spec.types.outcome import OutcomeLeaf, Status
@@ -37,6 +39,8 @@ STREAM, FINALITY = "rpc#block-stream", "rpc#verifying-finality"
 def _follow(given: Json) -> Json:
     light = LightClient(samples.read_genesis(given))
     messages = [decode(from_hex(message), BlockMessage) for message in given["messages"]]
+    directory = decode(from_hex(given["directory"]), Directory) if "directory" in given else ()
+    blocks = list_final_blocks(light, given["namespace"], int(given["from"]), messages, directory)
     final = [
         {
             "height": str(message.commitment.height),
@@ -46,7 +50,7 @@ def _follow(given: Json) -> Json:
                 for bundle_id, index, leg in published
             ],
         }
-        for message, published in list_final_blocks(light, given["namespace"], int(given["from"]), messages)
+        for message, published in blocks
     ]
     return {"final": final}
 
@@ -131,6 +135,15 @@ def _list_position_rows() -> Rows:
     return rows
 
 
+def _give_registered(first_proof: int) -> Json:
+    """Return three blocks with data proofs from this index on, for a data rollup that starts at the second block."""
+    genesis = replace(GENESIS, rollups=GENESIS.rollups[:-1])
+    directory = (*map(DirectoryEntry, genesis.rollups), DirectoryEntry(GENESIS.rollups[-1], b"", FIRST_HEIGHT + 1))
+    block = _make_block(DATA, genesis=genesis)
+    *earlier, last = _link([replace(block, data=None) if i < first_proof else block for i in range(3)])
+    return _give([*earlier, _sign(last, genesis=genesis)], DATA, genesis) | {"directory": to_wire(directory)}
+
+
 def _list_cases() -> list[Case]:
     def certify(draft: Draft) -> Json:
         genesis = draft.set_committee(samples.SMALL_GENESIS)
@@ -155,8 +168,10 @@ def _list_cases() -> list[Case]:
         ("A stream whose last block is not final yet", FINALITY, _give([first, _sign(second), put(third, [1], None)])),
         ("A stream that enters epoch 1", f"{FINALITY}.2", _give(_link([empty, empty], 1, **later))),
         ("A data stream with a duplicate, an abort and a late commit", "A23.3", _give(publishing, DATA)),
+        ("A data stream without a data proof before the rollup's first height", "A23.2", _give_registered(1)),
     ]
     invalid += [
+        ("A data stream without a data proof at the rollup's first height", "A23.2", _give_registered(2)),
         ("A commitment with twelve fields", f"{FINALITY}.1", with_fields(*to_array(empty.commitment)[:-1])),
         ("A commitment with fourteen fields", f"{FINALITY}.1", with_fields(*to_array(empty.commitment), fill(0))),
         ("A certificate of another commitment", f"{FINALITY}.6", _give([_sign(empty, digest=fill(9))])),
@@ -180,6 +195,7 @@ HANDLERS = [
         "block_stream",
         """Check the messages of a block stream in order (rpc.md, "Block stream" and "Verifying finality").
         Input: {genesis (encoded), namespace, from (the first height, decimal), messages (each encoded)}.
+        Some inputs also have an encoded `directory`, which the client has already verified (A50).
         The genesis defines the committees of epochs 0 and 1 (E1).
         Output: {valid: false} if any message is false, or else {valid: true, final}, which has one element for each
         block that a certificate covers: {height (decimal), leaves, published}. `published` is as in data_proof, and is

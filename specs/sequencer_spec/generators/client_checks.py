@@ -9,7 +9,7 @@ from sequencer_spec.encoding import decode, encode
 from sequencer_spec.generators import claims, samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
 from sequencer_spec.generators.light_client import EPOCH_MS, START_MS, History
-from sequencer_spec.generators.proofs import FIRST, get_sample_file
+from sequencer_spec.generators.proofs import EVM_BUNDLE, FIRST, get_sample_file, prove_layout, prove_outcome
 from sequencer_spec.generators.samples import ALICE, ALPHA, BOB, GENESIS, SMALL_GENESIS, fill, to_wire
 from sequencer_spec.generators.variants import Rows, name_positions, put
 from sequencer_spec.hashing import Tag, hash_tagged
@@ -115,6 +115,15 @@ def _list_request_cases() -> list[Case]:
         ("A sequence number of a rollup", rule, give(*answers[1][:2], _prove(ALPHA, sequence, genesis=GENESIS))),
         ("A fee balance of a rollup", rule, give(*answers[2][:2], _prove(ALPHA, deposit, genesis=GENESIS))),
     ]
+    ethereum = prove_outcome(EVM_BUNDLE)
+    for kind, file in (("outcome", ethereum), ("inclusion", ethereum.inclusion)):
+        for i, (digest, _) in enumerate(ethereum.legs):
+            subject = f"An answer to a request of kind {kind} for the hash of the bundle's transaction {i}"
+            valid.append((subject, rule, give(kind, {"id": to_hex(digest)}, file)))
+    for i, position in name_positions(3).items():
+        mixed = prove_layout(1, 0, *put((samples.EVM,) * 3, [i], ALPHA))
+        subject = f"An answer to a request for a leg's digest in a bundle whose {position} leg is not on an EVM rollup"
+        invalid.append((subject, rule, give("inclusion", {"id": to_hex(mixed.legs[i][0])}, mixed)))
     for kind, request, file in answers:
         subject = f"An answer of the format {file.KIND} to a request of kind {kind}"
         valid.append((subject, rule, give(kind, request, file)))

@@ -148,6 +148,7 @@ def _list_object_cases() -> list[Case]:
     valid = [
         ("The largest integer", "1 2", operation(U64_MAX)),
         ("An operation with arguments of the largest sizes", "2", operation("é" * 64, bytes(1_024), *range(6))),
+        ("A text that starts with a byte order mark", "1 2", operation("\ufeffa")),
         ("A leg with 32 references", legs, leg(*references)),
         ("A leg with an access set", legs, leg(access=(("B", read), ("a", AccessMode.WRITE)))),
         ("A batch header", "objects#batchheader", ("BatchHeader", BATCH.header)),
@@ -286,6 +287,12 @@ def _list_genesis_cases() -> list[Case]:
             "A committee with unequal powers",
             "A21",
             replace(GENESIS, validators=samples.list_validators(9, 1, 1, 1, 1, 1, 1)),
+        ),
+        (
+            "A committee whose longest run of faulty leaders spans two cycles of the schedule",
+            "A21",
+            # These priorities never tie, so the schedule does not depend on the chain id.
+            replace(GENESIS, validators=samples.list_validators(156, 196, 197, 1, 179)),
         ),
     ]
     invalid = [

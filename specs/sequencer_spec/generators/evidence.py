@@ -75,6 +75,7 @@ def _list_cases() -> list[Case]:
         ("A proposal that advances a tip by five batches", "X7 9", _propose(Tip(10, fill(3)))),
         ("A batch that declares more than the limit", "X7 10", _sign_batch(MAX_BATCH_BYTES + 1, b"")),
         ("A batch that misstates its size", "X7 12 13", _sign_batch(MAX_BATCH_BYTES, b"abc")),
+        ("A batch that understates its size", "X7 12 13", _sign_batch(2, b"abc")),
     ]
     invalid = [
         ("A file with a trailing byte", "1", encode(double) + b"\0"),

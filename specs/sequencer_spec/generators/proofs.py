@@ -179,8 +179,8 @@ def _prove_kind(kind: int) -> InclusionProof:
     return InclusionProof(chain, kind, fill(1), _locate(0, envelope, leaves), ())
 
 
-def _prove_misplaced(kind: int, envelope_namespace: int, *leg_namespaces: int) -> InclusionProof:
-    """Return a proof from a certified block that no correct node builds, so that only the layout rules reject it."""
+def prove_layout(kind: int, envelope_namespace: int, *leg_namespaces: int) -> InclusionProof:
+    """Return a proof from a certified block with any layout. The item's id is `fill(1)`, and each leg's `fill(2)`."""
     envelope = EnvelopeLeaf(kind, fill(1))
     legs = [(key, LegLeaf(fill(1), i, len(leg_namespaces), fill(2))) for i, key in enumerate(leg_namespaces)]
     leaves = {envelope_namespace: [encode(envelope)]}
@@ -289,12 +289,12 @@ def _list_inclusions() -> tuple[Rows, Rows]:
     ], [
         ("A certified envelope of kind 11", "1", _prove_kind(11)),
         ("The inclusion of another item id", "8", replace(_prove_inclusion(GARBAGE), item_id=fill(1))),
-        ("An envelope outside namespace 0", "8", _prove_misplaced(1, BETA, ALPHA)),
+        ("An envelope outside namespace 0", "8", prove_layout(1, BETA, ALPHA)),
         ("A delivery without legs", "9", replace(_prove_inclusion(DELIVERY), legs=())),
         ("An Ethereum bundle without legs", "9", replace(_prove_inclusion(EVM_BUNDLE), legs=())),
-        ("An executor certificate with a leg", "10", _prove_misplaced(2, 0, ALPHA)),
+        ("An executor certificate with a leg", "10", prove_layout(2, 0, ALPHA)),
         *(
-            (f"A {position} leg in namespace 0", "11", _prove_misplaced(1, 0, *put((ALPHA,) * 3, [i], 0)))
+            (f"A {position} leg in namespace 0", "11", prove_layout(1, 0, *put((ALPHA,) * 3, [i], 0)))
             for i, position in name_positions(3).items()
         ),
         ("A proof with reordered legs", "11", replace(good, legs=(third, second, first))),
@@ -493,7 +493,8 @@ def _list_certificates() -> tuple[Rows, Rows]:
         Assertion(EXTERNAL, 9, 0, fill(1), (Applied(fill(2), MESSAGE), Void(fill(3)))),
     )
     constraints.add_rules("A signed YES", "1", replace(verdict, outputs=((0, "a", 5), (0, "b", 5))))
-    constraints.add_rules("A signed root", "1", RootAttestation(EXTERNAL, 9, 8, fill(1), fill(2), fill(3)))
+    root = RootAttestation(EXTERNAL, 9, 8, fill(1), fill(2), fill(3))
+    constraints.add_rules("A signed root", "1", root)
     refusal = replace(verdict, verdict=Verdict.NO, reason="TOO_LOW@legs[0]")
     signed, unsigned = list_certificate_rows("A heartbeat", "26", "27", build, of_executors=True)
     return [
@@ -502,7 +503,8 @@ def _list_certificates() -> tuple[Rows, Rows]:
         ("An assertion by two of three executors", "26 27", sign(assertion)),
         ("A NO by two of three executors", "26 27", sign(replace(refusal, outputs=()))),
         ("A heartbeat by all executors", "26 27", sign(HeartbeatAttestation(EXTERNAL, 9), (0, 1, 2))),
-        ("A root by two of three executors", "26 27", sign(RootAttestation(EXTERNAL, 9, 8, fill(1), fill(2), fill(3)))),
+        ("A root by two of three executors", "26 27", sign(root)),
+        ("A root that is resolved up to its own height", "26 27", sign(replace(root, resolved_height=root.height))),
     ], [
         ("A verdict by one of three executors", "26", sign(verdict, (1,))),
         ("A verdict with a signer beyond the executors", "26", sign(verdict, (0, 3))),

@@ -97,6 +97,7 @@ def _list_tree_proof_cases() -> list[Case]:
         ("A proof of a present key", rule, good),
         ("A proof of absence that ends in an empty subtree", rule, replace(good, entries=())),
         ("A proof of absence from the empty state", rule, TreeProof((), ())),
+        ("A bucket of eight entries at depth 0", rule, TreeProof(nine[:8], ())),
         ("A bucket of nine entries at depth 64", rule, TreeProof(nine, ((0, ()),) * 64)),
     ]
     invalid = [

@@ -128,6 +128,8 @@ test("a proof is refused for another request or network, and after a change to a
   const { proof } = await client.sendAndWait(bundle);
   assert.throws(() => verifyReceipt(genesis, proof, { ...bundle, id: zeroHash }), /another item/);
   assert.throws(() => verifyReceipt(genesis, proof, { ...bundle, legs: bundle.legs.slice(1) }), /other legs/);
+  const moved = bundle.legs.map((leg) => ({ ...leg, rollup: leg.rollup + 1 }));
+  assert.throws(() => verifyReceipt(genesis, proof, { ...bundle, legs: moved }), /other legs/);
   assert.throws(() => verifyReceipt({ ...genesis, chainId: zeroHash }, proof, bundle), /another network/);
   for (const changed of withOneBitFlipped(proof))
     assert.throws(() => verifyReceipt(genesis, changed, bundle), isRefusal);

@@ -12,7 +12,7 @@ import { verifyCommittees } from "../src/encryption.js";
 import { ensure, ForkError, MalformedError, TrustExpiredError, VerificationError } from "../src/errors.js";
 import { verifyEvidence } from "../src/evidence.js";
 import { evmBinding } from "../src/evm.js";
-import { decodeGenesis, hashCommittee, type Genesis } from "../src/genesis.js";
+import { decodeDirectory, decodeGenesis, hashCommittee, type Genesis } from "../src/genesis.js";
 import { LightClient } from "../src/light.js";
 import { openAbsence, openList } from "../src/lists.js";
 import { merklePath, openTreeProof, rootFromPath, treeProof } from "../src/merkle.js";
@@ -237,7 +237,9 @@ export const HANDLERS: Record<string, Handler> = {
   }),
 
   block_stream: verifier((input) => {
-    const stream = new BlockVerifier(follow(input), BigInt(input.from), input.namespace);
+    const light = follow(input);
+    if (input.directory) light.genesis = { ...light.genesis, rollups: decodeDirectory(hexToBytes(input.directory)) };
+    const stream = new BlockVerifier(light, BigInt(input.from), input.namespace);
     const blocks = (input.messages as Hex[]).flatMap((message) => stream.add(hexToBytes(message)));
     const final = blocks.map(({ height, leaves, publications }) => ({
       height: String(height),

@@ -10,6 +10,7 @@ from sequencer.api.encoding import from_json, to_hex
 from sequencer.api.methods import ProofParams
 from sequencer.api.stream import BlockMessage
 from sequencer.protocol.chain.commitment import CertifiedChain
+from sequencer.protocol.chain.directory import amend_genesis, decode_directory
 from sequencer.protocol.chain.epoch_change import EpochChange
 from sequencer.protocol.chain.evidence import encode_evidence
 from sequencer.protocol.chain.genesis import Genesis
@@ -82,6 +83,8 @@ def _choose_committees(light: LightClient, given: Json) -> Json:
 
 
 def _follow_blocks(light: LightClient, given: Json) -> Json:
+    if "directory" in given:
+        light.genesis = amend_genesis(light.genesis, decode_directory(from_hex(given["directory"])))
     verifier = FinalityVerifier(light, int(given["from"]), given["namespace"])
     messages = (decode(from_hex(message), BlockMessage, "messages") for message in given["messages"])
     final = [
