@@ -140,7 +140,7 @@ def measure_three_times_the_peak(session: Session) -> str:
     session.problems += [f"the overload failed the check of its {check}" for check in result["failed_checks"]]
     columns = LOAD | {"% of the peak": "pct_of_peak", "p50 before": "p50_before_ms", "p50 afterwards": "p50_after_ms"}
     columns |= COMMON | {"Unknown": "unknown_in_all_phases"}
-    return format_table([{title: result.get(name) for title, name in columns.items()}])
+    return format_table([{title: result[name] for title, name in columns.items() if name in result}])
 
 
 def measure_one_validator(session: Session) -> str:
