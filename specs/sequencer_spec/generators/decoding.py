@@ -251,6 +251,11 @@ def _list_genesis_cases() -> list[Case]:
         validators = tuple(replace(each, l1_address=addresses[i]) for i, each in enumerate(GENESIS.validators))
         return replace(GENESIS, validators=validators, l1=L1Config(1, b"\xcc" * 20))
 
+    def with_second_external(public_key: bytes) -> Genesis:
+        first = GENESIS.get_rollup(samples.EXTERNAL)
+        second = replace(first, id=99, name="second", executors=(replace(first.executors[0], public_key=public_key),))
+        return replace(GENESIS, rollups=(*GENESIS.rollups, second))
+
     def secure(index: int = samples.EXTERNAL, security: str = Security.OPTIMISTIC, **changes: Any) -> Genesis:
         return rollup(index, **{"security": security, "gas_per_second": 4_000_000, **changes})
 
@@ -278,6 +283,7 @@ def _list_genesis_cases() -> list[Case]:
         ("A genesis with fee balances", "4", replace(GENESIS, fee_balances=((fill(1), 5), (fill(2), 0)))),
         ("A genesis with a plug-in", "objects#genesis", rollup(1, vm="counter", plugin=Plugin("1.0", True))),
         ("A rollup with 16 executors", "5", rollup(external, executors=samples.list_executors("x", 16))),
+        ("A second external rollup with its own executor key", "7", with_second_external(samples.ALICE)),
         ("A genesis with open staking", "objects#genesis", replace(GENESIS, allowed_validators=None)),
         ("A genesis with allowed validators", "17", replace(GENESIS, allowed_validators=(fill(1), fill(2)))),
         ("A genesis with an L1", "16", with_l1(*addresses)),
@@ -307,6 +313,7 @@ def _list_genesis_cases() -> list[Case]:
         ("An embedded rollup with executors", "6", rollup(external, kind=RollupKind.EMBEDDED)),
         ("A key that two validators share", "7", validator(public_key=GENESIS.validators[0].public_key)),
         ("An executor with a validator's key", "7", rollup(external, executors=(copied,))),
+        ("A key that executors of two rollups share", "7", with_second_external(executors[-1].public_key)),
         ("A key of small order", "8 G3.3", validator(public_key=(1).to_bytes(32, "little"))),
         ("A repeated validator name", "9", validator(name="v0")),
         ("A repeated rollup name", "9", rollup(2, name="alpha")),

@@ -496,9 +496,11 @@ def _list_certificates() -> tuple[Rows, Rows]:
     root = RootAttestation(EXTERNAL, 9, 8, fill(1), fill(2), fill(3))
     constraints.add_rules("A signed root", "1", root)
     refusal = replace(verdict, verdict=Verdict.NO, reason="TOO_LOW@legs[0]")
+    by_leg = ((2, "b", 5), (10, "a", 5))
     signed, unsigned = list_certificate_rows("A heartbeat", "26", "27", build, of_executors=True)
     return [
         ("A verdict by two of three executors", "26 27", sign(verdict)),
+        ("A YES with outputs of leg 2 and then leg 10", "26 27", sign(replace(verdict, outputs=by_leg))),
         *signed,
         ("An assertion by two of three executors", "26 27", sign(assertion)),
         ("A NO by two of three executors", "26 27", sign(replace(refusal, outputs=()))),
@@ -509,6 +511,7 @@ def _list_certificates() -> tuple[Rows, Rows]:
         ("A verdict by one of three executors", "26", sign(verdict, (1,))),
         ("A verdict with a signer beyond the executors", "26", sign(verdict, (0, 3))),
         ("A signed NO with outputs", "1", sign(refusal)),
+        ("A YES with outputs of leg 10 and then leg 2", "1", sign(replace(verdict, outputs=by_leg[::-1]))),
         *((subject, rules, sign(attestation)) for subject, rules, attestation in constraints.invalid),
         ("A verdict for an embedded rollup", "26", sign(replace(verdict, rollup=ALPHA))),
         ("A verdict whose output has changed", "27", replace(sign(verdict), attestation=replace(verdict, outputs=()))),
