@@ -13,7 +13,6 @@ from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.l1 import L1Vote
 from sequencer.protocol.codec import decode
 from sequencer.protocol.crypto.signatures import Ed25519Signer, verify_ed25519
-from sequencer.protocol.errors import InvariantViolation
 from sequencer.protocol.host import effects as out
 from sequencer.protocol.host import events
 from sequencer.protocol.host import peer_messages as messages
@@ -24,9 +23,8 @@ from sequencer.protocol.primitives import Instant
 from sequencer.protocol.private_keys import PrivateKeys
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.replica import Replica
+from sequencer.testing.conformance.handlers.replica_driver import CLOCK_ORIGIN_MS, ReplicaDriver
 from sequencer.testing.conformance.handlers.validator_steps import (
-    CLOCK_ORIGIN_MS,
-    MAX_TIMERS_PER_STEP,
     make_first_hello,
     read_message,
 )
@@ -50,7 +48,7 @@ def _read_config(given: Json) -> ReplicaConfig:
     )
 
 
-class _Driver:
+class _Driver(ReplicaDriver):
     """Performs the replica's effects at once and in order (G5)."""
 
     def __init__(self, given: Json) -> None:
@@ -105,19 +103,6 @@ class _Driver:
         headers = messages.BlockHeaders(tuple(block.header for block in reversed(blocks)))
         self._handle(events.MessageReceived(min(self._peers), blocks[-1].finalization))
         self._handle(events.MessageReceived(min(self._peers), headers))
-
-    def _advance(self, time_ms: int) -> None:
-        for _ in range(MAX_TIMERS_PER_STEP):
-            timer_ms = self._replica.get_timer()
-            if timer_ms is None or timer_ms > CLOCK_ORIGIN_MS + time_ms:
-                self._time_ms = time_ms
-                return
-            self._time_ms = max(self._time_ms, timer_ms - CLOCK_ORIGIN_MS)
-            self._handle(events.TimerFired())
-        raise InvariantViolation(f"the replica's timer is still due after firing {MAX_TIMERS_PER_STEP} times")
-
-    def _handle(self, event: events.Event) -> None:
-        self._perform(self._replica.handle(event, self._now))
 
     def _perform(self, effects: Iterable[out.Effect]) -> None:
         pending = deque(effects)

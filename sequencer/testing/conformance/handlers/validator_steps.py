@@ -14,7 +14,6 @@ from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.vote import Certificate, Vote, VoteKind
 from sequencer.protocol.codec import decode
 from sequencer.protocol.crypto.signatures import Ed25519Signer, verify_ed25519
-from sequencer.protocol.errors import InvariantViolation
 from sequencer.protocol.host import effects as out
 from sequencer.protocol.host import events
 from sequencer.protocol.host import peer_messages as messages
@@ -24,12 +23,10 @@ from sequencer.protocol.primitives import Digest, Instant
 from sequencer.protocol.private_keys import PrivateKeys
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.replica import Replica
+from sequencer.testing.conformance.handlers.replica_driver import CLOCK_ORIGIN_MS, ReplicaDriver
 from sequencer.testing.conformance.vectors import Json, from_hex
 from sequencer.testing.simulation.runtime.store import SimulatedStore
 
-CLOCK_ORIGIN_MS = 10**9
-"""A real monotonic clock does not start at 0."""
-MAX_TIMERS_PER_STEP = 10_000
 CERTIFICATE_NAMES = {
     VoteKind.NOTARIZE: "notarization",
     VoteKind.NULLIFY: "nullification",
@@ -37,7 +34,7 @@ CERTIFICATE_NAMES = {
 }
 
 
-class _Driver:
+class _Driver(ReplicaDriver):
     """Performs the replica's effects at once and in order (G5)."""
 
     def __init__(self, given: Json) -> None:
@@ -84,19 +81,6 @@ class _Driver:
             self._handle(events.PeerConnected(peer))
             self._handle(events.MessageReceived(peer, make_first_hello(self._genesis)))
         self._report.sent = [each for each in self._report.sent if each["type"] != "hello"]
-
-    def _advance(self, time_ms: int) -> None:
-        for _ in range(MAX_TIMERS_PER_STEP):
-            timer_ms = self._replica.get_timer()
-            if timer_ms is None or timer_ms > CLOCK_ORIGIN_MS + time_ms:
-                self._time_ms = time_ms
-                return
-            self._time_ms = max(self._time_ms, timer_ms - CLOCK_ORIGIN_MS)
-            self._handle(events.TimerFired())
-        raise InvariantViolation(f"the replica's timer is still due after firing {MAX_TIMERS_PER_STEP} times")
-
-    def _handle(self, event: events.Event) -> None:
-        self._perform(self._replica.handle(event, self._now))
 
     def _perform(self, effects: Iterable[out.Effect]) -> None:
         pending = deque(effects)
