@@ -1,4 +1,4 @@
-"""Make the measurements and plots of docs/benchmarks.md. All sections take about twelve minutes on two idle cores.
+"""Make the measurements and plots of docs/benchmarks.md. All sections take about ten minutes on two idle cores.
 
     uv run python -m scripts.benchmarks.report [SECTION ...]
 
@@ -25,7 +25,7 @@ from scripts.benchmarks.anvil_baseline import measure_anvil
 from scripts.benchmarks.overload import measure_overload
 from scripts.benchmarks.tables import Row, format_table
 from sequencer.cli.output import print_diagnostic
-from sequencer.protocol.errors import LocalError
+from sequencer.protocol.errors import LocalError, SequencerError
 from sequencer.testing.bench.chart import draw_chart, draw_series
 from sequencer.testing.bench.network import DEFAULT_ACCOUNTS, BenchNetwork, BenchReport, bench_network
 from sequencer.testing.bench.sweep import find_peak, run_sweep
@@ -203,7 +203,7 @@ def run_sections(session: Session, names: Sequence[str]) -> None:
         start = time.monotonic()
         try:
             text = f"## {(SECTIONS[name].__doc__ or name).rstrip('.')}\n\n{SECTIONS[name](session)}\n"
-        except Exception:  # noqa: BLE001 # The later sections are independent of this one.
+        except SequencerError:  # The later sections are independent of this one.
             session.problems.append(f"the section {name} failed: {traceback.format_exc()}")
             print_diagnostic(session.problems[-1], "red")
             continue
