@@ -2,8 +2,9 @@
 
 The replica is a pure state machine: it takes an event and the current time, and returns effects. The driver feeds it
 from one task, which alternates between a turn of queued events and timers, and a short slice of bulk work: execution
-or signature checks. A vote therefore waits for one slice, however long the backlog is. Store reads run in worker
-threads. Outgoing effects pass through `GroupCommit`, so they never overtake a preceding write.
+or item checks. A vote therefore waits for one slice, however long the backlog is. Store reads and large signature
+checks run in worker threads. Outgoing effects pass through `GroupCommit`, so they never overtake a
+preceding write.
 """
 
 from __future__ import annotations
@@ -171,7 +172,7 @@ class Driver:
         self._nursery: trio.Nursery | None = None
         self._turn_seconds = Histogram(
             "sequencer_turn_seconds",
-            "Time for which one batch of replica events blocks the event loop.",
+            "Time for which one turn of events and one slice of bulk work block the event loop.",
             registry=registry,
             buckets=DURATION_BUCKETS,
         )

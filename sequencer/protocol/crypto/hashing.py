@@ -74,4 +74,4 @@ def hash_prefixed_portably(prefix: bytes, data: bytes) -> bytes:
 hash_prefixed: Callable[[bytes, bytes], bytes] = (
     hash_prefixed_portably if native.LOAD_ERROR else native.extension.sha256
 )
-"""Return SHA-256(prefix ‖ data). A transfer needs about 20 short hashes, for which `hashlib` mostly does setup work."""
+"""Return SHA-256(prefix ‖ data). A transfer needs many short hashes, for which `hashlib` mostly does setup work."""
