@@ -123,7 +123,7 @@ class EffectSink(Protocol):
     def on_evidence(self, evidence: Evidence) -> None: ...
 
     def on_installed(self, commitment: Commitment) -> None:
-        """Report that a snapshot from peers has been stored."""
+        """Report that a snapshot from peers has been stored and is now the replica's state."""
 
     def on_alarm(self, reason: str) -> None:
         """Report that the replica has stopped signing."""
@@ -293,8 +293,7 @@ class Driver:
             case LoadBlocks() | LoadBatches() | LoadEpochChanges() | LoadSnapshot() | LoadSnapshotChunk():
                 self._start(self._load, effect)
             case InstallSnapshot(manifest):
-                self._sink.on_installed(manifest.commitment)
-                self._start(self._recover)
+                self._start(self._recover, manifest.commitment)
             case FetchRollupState(requirement):
                 self._start(self._fetch_rollup_state, requirement)
             case SaveSnapshot():
@@ -333,10 +332,13 @@ class Driver:
             case LoadSnapshotChunk():
                 return self._store.load_snapshot_chunk(effect)
 
-    async def _recover(self) -> None:
+    async def _recover(self, commitment: Commitment) -> None:
         """Reload the replica's state from the store after a snapshot from peers was installed (R2)."""
         recovery = await trio.to_thread.run_sync(self._store.load)
-        self.event_queue.put_nowait(SnapshotInstalled(recovery))
+        # No other task runs between these two, so a client that sees the new height also reads the new state.
+        self._sink.on_installed(commitment)
+        self._handle(SnapshotInstalled(recovery))
+        self.event_queue.wake()  # The replica has a new timer, and may have bulk work.
 
     async def _fetch_rollup_state(self, requirement: StateRequirement) -> None:
         assert self.fetch_rollup_state is not None

@@ -20,6 +20,7 @@ from sequencer.protocol.host.effects import (
     CheckItems,
     Continue,
     Effect,
+    InstallSnapshot,
     LoadBlocks,
     PersistVote,
     RaiseAlarm,
@@ -35,13 +36,16 @@ from sequencer.protocol.host.events import (
     ItemsGossiped,
     ItemsSubmitted,
     PeerConnected,
+    SnapshotInstalled,
     TimerFired,
 )
 from sequencer.protocol.host.execution_api import SealBlock
 from sequencer.protocol.host.recovery import RecordKind, VoteRecord
 from sequencer.protocol.items.outcome import Reason, Rejection
 from tests.support.node_fakes import GatedStore, RecordingSink, ScriptedCore, make_driver, make_send
+from tests.support.store import ChainBuilder, make_commitment_certificate
 from tests.support.waiting import wait_until
+from tests.unit.node.store.test_snapshots import STATE, make_peer_manifest
 
 
 def make_persist(view: int) -> PersistVote:
@@ -73,6 +77,20 @@ async def test_A37_client_seals_a_block_only_after_the_preceding_writes(nursery:
 
     store.gate.set()
     await wait_until(lambda: client.called)
+
+
+async def test_R2_snapshot_is_announced_only_when_the_replica_has_its_state(nursery: trio.Nursery) -> None:
+    """Otherwise a client would see the snapshot's height, and then read a state from before it."""
+    manifest = make_peer_manifest(ChainBuilder().grow()[0].header, make_commitment_certificate(2))
+    core, sink = ScriptedCore(lambda event: [make_send(1)], [InstallSnapshot(manifest, STATE)]), RecordingSink()
+    nursery.start_soon(make_driver(core, GatedStore(), sink).run)
+
+    with trio.fail_after(60):
+        while not sink.lines:
+            await trio.lowlevel.checkpoint()
+
+    assert [type(event) for event in core.events] == [SnapshotInstalled]
+    assert sink.lines == ["installed 1", "send 1"]
 
 
 async def test_effects_submitted_during_a_write_form_one_group_in_order(nursery: trio.Nursery) -> None:
