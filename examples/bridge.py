@@ -24,8 +24,8 @@ from sequencer.sdk import Account, BundleBuilder, Client, operation
 from sequencer.sdk.bridge import Bridge, L1Client, L1Error
 from sequencer.sdk.bridge.contract import DEFAULT_FREEZE_DELAY_SECONDS
 from sequencer.sdk.evm import Call, EvmClient
-from sequencer.testing.devnet.anvil import find_anvil
 from sequencer.testing.devnet.api import Devnet
+from sequencer.testing.devnet.l1.anvil import find_anvil
 
 ONE_ETHER = 10**9
 """In gwei, the unit of the bridge."""

@@ -28,8 +28,8 @@ from sequencer.sdk.abi import encode_call
 from sequencer.sdk.bridge import Bridge
 from sequencer.sdk.evm import Call, EvmClient
 from sequencer.testing.byzantine.faulty_executor import STOLEN_GWEI, THIEF
-from sequencer.testing.devnet.anvil import find_anvil
 from sequencer.testing.devnet.api import Devnet
+from sequencer.testing.devnet.l1.anvil import find_anvil
 
 ROLLUP = "vault"
 LIARS, WATCHER = ("vault-0", "vault-1"), "vault-2"

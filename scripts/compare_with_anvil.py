@@ -31,7 +31,7 @@ from sequencer.protocol.ethereum.signatures import sign_digest
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import StateTree
-from sequencer.testing.devnet.anvil import run_anvil
+from sequencer.testing.devnet.l1.anvil import run_anvil
 from sequencer.testing.rpc import call_batch
 from sequencer.vm.evm.engine import Engine
 from sequencer.vm.evm.execution import Environment, Execution, Tracer, run_to_end

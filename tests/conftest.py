@@ -18,7 +18,7 @@ from hypothesis import HealthCheck, settings
 
 from sequencer.api import keys
 from sequencer.protocol.native import FAILURE, LOAD_ERROR
-from sequencer.testing.devnet.anvil import Anvil, run_l1_anvil
+from sequencer.testing.devnet.l1.anvil import Anvil, run_l1_anvil
 from tests.support.tools import SHARED_IS_MISSING, TOOL_PATH
 
 RECURSION_LIMIT = sys.getrecursionlimit()

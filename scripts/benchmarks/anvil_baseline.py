@@ -17,7 +17,7 @@ from sequencer.protocol.codec import decode
 from sequencer.protocol.items.evm_bundle import EvmItem
 from sequencer.testing.bench import erc20
 from sequencer.testing.bench.network import measure_verify_us
-from sequencer.testing.devnet.anvil import run_l1_anvil
+from sequencer.testing.devnet.l1.anvil import run_l1_anvil
 from sequencer.testing.rpc import call, call_batch
 
 BLOCKS, BLOCK_SIZE = 30, 100

@@ -29,7 +29,7 @@ from sequencer.protocol.errors import LocalError, SequencerError
 from sequencer.testing.bench.chart import draw_chart, draw_series
 from sequencer.testing.bench.network import DEFAULT_ACCOUNTS, BenchNetwork, BenchReport, bench_network
 from sequencer.testing.bench.sweep import find_peak, run_sweep
-from sequencer.testing.devnet.anvil import find_anvil
+from sequencer.testing.devnet.l1.anvil import find_anvil
 from sequencer.testing.load.generator import Phase
 
 ROOT = Path(__file__).parents[2]

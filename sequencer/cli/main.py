@@ -11,7 +11,7 @@ import typer
 from typer.core import TyperGroup
 
 from sequencer import __version__
-from sequencer.cli import account, bridge, bundle, init, new, node, proof, prove, query, rollup, stake
+from sequencer.cli.commands import account, bridge, bundle, init, new, node, proof, prove, query, rollup, stake
 from sequencer.cli.common import ExitCode, SectionedCommand, run_guarded
 from sequencer.cli.output import prepare_standard_streams, print_diagnostic
 from sequencer.cli.testing import chaos, conformance, devnet, fault, simulate, workloads

@@ -13,11 +13,11 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from sequencer.execution.atomicity import system_state
 from sequencer.execution.atomicity.coordinator import Coordinator
 from sequencer.execution.atomicity.pending_record import ParticipantRecord, PendingRecord
 from sequencer.execution.atomicity.pending_table import PendingTable
 from sequencer.execution.atomicity.runner import TentativeRun
+from sequencer.execution.atomicity.system import system_state
 from sequencer.protocol.errors import StoreError
 from sequencer.protocol.items.attestation import (
     Attestation,

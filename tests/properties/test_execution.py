@@ -10,7 +10,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from sequencer.execution.atomicity import decisions, system_state
+from sequencer.execution.atomicity import decisions
+from sequencer.execution.atomicity.system import system_state
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.items import fees
 from sequencer.protocol.items.outcome import Status

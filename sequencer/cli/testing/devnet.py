@@ -14,6 +14,7 @@ from typing import Annotated, Literal
 
 from typer import Option
 
+from sequencer.cli.commands.node import load_mutant, run_node
 from sequencer.cli.common import (
     Allocations,
     Archive,
@@ -31,10 +32,9 @@ from sequencer.cli.common import (
     reject_options,
     run_guarded,
 )
-from sequencer.cli.evm import parse_key
 from sequencer.cli.keyring import resolve_allocation
-from sequencer.cli.node import load_mutant, run_node
 from sequencer.cli.output import prepare_standard_streams
+from sequencer.cli.sending.evm import parse_key
 from sequencer.node.signals import defer_signals, run_until_signal
 from sequencer.protocol.errors import LocalError
 
@@ -147,7 +147,6 @@ def devnet(
         from sequencer.node.executor.client_runner import check_client
         from sequencer.node.process import preload
         from sequencer.protocol.native import LOAD_ERROR
-        from sequencer.testing.devnet.anvil import DEFAULT_PORT
         from sequencer.testing.devnet.directory import (
             RunOptions,
             check_genesis_options,
@@ -157,10 +156,11 @@ def devnet(
             resume,
         )
         from sequencer.testing.devnet.genesis.rollups import DEFAULT_ROLLUPS, ROLLUPS_WITHOUT_ENGINE
-        from sequencer.testing.devnet.l1 import STATE_FILE, L1Access, check_settlement, open_l1, settle_devnet
+        from sequencer.testing.devnet.l1.anvil import DEFAULT_PORT
+        from sequencer.testing.devnet.l1.bridge import STATE_FILE, L1Access, check_settlement, open_l1, settle_devnet
         from sequencer.testing.devnet.network import DevnetConfig, NetworkSpec, generate_network
         from sequencer.testing.devnet.process import fork_node
-        from sequencer.testing.devnet.supervisor import Supervisor
+        from sequencer.testing.devnet.supervision.supervisor import Supervisor
         from sequencer.vm.discovery import load_node_vms
 
         default_rollups = DEFAULT_ROLLUPS if LOAD_ERROR is None else ROLLUPS_WITHOUT_ENGINE

@@ -18,11 +18,11 @@ from sequencer.api.mnemonic import MNEMONIC, derive_key
 from sequencer.cli.output import print_diagnostic, print_json, print_line, print_result
 from sequencer.protocol.chain.genesis import EVM_VM
 from sequencer.protocol.ethereum.transaction import get_address
-from sequencer.testing.devnet.blocks import BlockLog, BlockSummary
 from sequencer.testing.devnet.fault_types import describe_fault
 from sequencer.testing.devnet.genesis.accounts import USER_ACCOUNTS, USER_BALANCE
 from sequencer.testing.devnet.genesis.evm_genesis import ACCOUNT_BALANCE
-from sequencer.testing.devnet.supervisor import Totals
+from sequencer.testing.devnet.supervision.blocks import BlockLog, BlockSummary
+from sequencer.testing.devnet.supervision.supervisor import Totals
 
 MAX_VALIDATORS_SHOWN = 8
 VMS_WITH_BALANCES = ("transfer", "amm")

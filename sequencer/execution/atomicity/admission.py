@@ -6,7 +6,6 @@ earlier item that a bundle requires to commit.
 
 from __future__ import annotations
 
-from sequencer.execution.atomicity import system_state
 from sequencer.execution.atomicity.decisions import BlockDecisions, OutcomeWindow
 from sequencer.execution.atomicity.gas_budget import get_available_gas
 from sequencer.execution.atomicity.key_fee import compute_deposit
@@ -14,6 +13,7 @@ from sequencer.execution.atomicity.outcome import CONTENDED, DEPOSIT_UNFUNDED, B
 from sequencer.execution.atomicity.pending_item import PendingItem
 from sequencer.execution.atomicity.pending_table import PendingTable
 from sequencer.execution.atomicity.state_quota import check_prepaid_room
+from sequencer.execution.atomicity.system import system_state
 from sequencer.execution.messaging import deliveries
 from sequencer.execution.security import segments
 from sequencer.protocol.items.assets import make_fee_balance_key

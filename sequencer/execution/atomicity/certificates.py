@@ -13,10 +13,10 @@ Executors are the dedicated nodes that run an external rollup.
 
 from __future__ import annotations
 
-from sequencer.execution.atomicity import system_state
 from sequencer.execution.atomicity.pending_item import PendingItem
 from sequencer.execution.atomicity.pending_record import MAX_CERTIFICATES_PER_PARTICIPANT
 from sequencer.execution.atomicity.pending_table import PendingTable
+from sequencer.execution.atomicity.system import system_state
 from sequencer.execution.messaging.deliveries import record_outbox_root
 from sequencer.protocol.items.attestation import Attestation, HeartbeatAttestation, RootAttestation, VerdictAttestation
 from sequencer.protocol.items.bundle import Bundle

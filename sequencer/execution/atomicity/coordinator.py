@@ -18,7 +18,7 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 from heapq import heappop, heappush
 
-from sequencer.execution.atomicity import certificates, gas_budget, inbox, system_state
+from sequencer.execution.atomicity import certificates, gas_budget
 from sequencer.execution.atomicity.admission import AdmissionChecks
 from sequencer.execution.atomicity.audit import Auditor
 from sequencer.execution.atomicity.decisions import BlockDecisions, DecidedItem, OutcomeWindow
@@ -40,10 +40,11 @@ from sequencer.execution.atomicity.pending_item import Participant, PendingItem
 from sequencer.execution.atomicity.pending_record import PendingRecord
 from sequencer.execution.atomicity.pending_table import PendingTable
 from sequencer.execution.atomicity.runner import BundleRunner, TentativeRun
-from sequencer.execution.atomicity.stake_operations import apply_accusation
 from sequencer.execution.atomicity.state_growth import STATE_FULL, check_growth, compute_state_fee
 from sequencer.execution.atomicity.state_quota import Growth, is_system_exit, record_growth, sum_growth
-from sequencer.execution.atomicity.system_vm import SystemVM
+from sequencer.execution.atomicity.system import inbox, system_state
+from sequencer.execution.atomicity.system.stake_operations import apply_accusation
+from sequencer.execution.atomicity.system.system_vm import SystemVM
 from sequencer.execution.atomicity.verdicts import collect_verdicts
 from sequencer.execution.messaging import deliveries, reserves
 from sequencer.execution.security import bonds

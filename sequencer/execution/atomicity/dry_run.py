@@ -11,13 +11,13 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Protocol
 
-from sequencer.execution.atomicity import system_state
 from sequencer.execution.atomicity.admission import AdmissionChecks
 from sequencer.execution.atomicity.key_fee import compute_deposit
 from sequencer.execution.atomicity.outcome import ExecutionConfig, find_outcome
 from sequencer.execution.atomicity.runner import BundleRunner
 from sequencer.execution.atomicity.state_growth import check_growth, compute_state_fee
 from sequencer.execution.atomicity.state_quota import sum_growth
+from sequencer.execution.atomicity.system import system_state
 from sequencer.protocol.chain.genesis import ItemRules
 from sequencer.protocol.crypto.signatures import Verifier
 from sequencer.protocol.items import fees

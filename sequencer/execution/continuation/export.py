@@ -9,7 +9,7 @@ from typing import Annotated
 
 from msgspec import Meta
 
-from sequencer.execution.atomicity.directory import read_amended_genesis
+from sequencer.execution.atomicity.system.directory import read_amended_genesis
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.engine.genesis_state import make_initial_state
 from sequencer.execution.engine.snapshot import EngineSnapshot, read_snapshot

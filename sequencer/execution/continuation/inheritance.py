@@ -11,9 +11,9 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TypeAlias
 
-from sequencer.execution.atomicity.inbox import make_forced_key
 from sequencer.execution.atomicity.pending_item import PendingItem
 from sequencer.execution.atomicity.pending_table import restore_table
+from sequencer.execution.atomicity.system.inbox import make_forced_key
 from sequencer.execution.continuation.export import VerifiedExport
 from sequencer.execution.engine.engine import make_execution_config
 from sequencer.execution.messaging.deliveries import make_credit_key, make_delivered_key

@@ -12,7 +12,7 @@ from collections.abc import Generator, Mapping, Sequence
 from typing import cast
 
 from sequencer.execution.atomicity.coordinator import Coordinator
-from sequencer.execution.atomicity.inbox import admit_segment
+from sequencer.execution.atomicity.system.inbox import admit_segment
 from sequencer.execution.engine.claims import Assignment, assign_claims
 from sequencer.execution.engine.commitments import BlockLeaves
 from sequencer.execution.engine.decryption import BlockDecryption, DecryptionRound

@@ -10,8 +10,9 @@ from __future__ import annotations
 from collections.abc import Generator, Sequence
 from dataclasses import dataclass
 
-from sequencer.execution.atomicity import gas_budget, system_state
+from sequencer.execution.atomicity import gas_budget
 from sequencer.execution.atomicity.outcome import COMMIT, BundleOutcome
+from sequencer.execution.atomicity.system import system_state
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.crypto.pvss import SHARE_BYTES, Ciphertext

@@ -18,10 +18,10 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from sequencer.execution.atomicity.audit import AuditRecord, Dispute
 from sequencer.execution.atomicity.coordinator import Coordinator
 from sequencer.execution.atomicity.decisions import DecidedHeight
-from sequencer.execution.atomicity.directory import make_directory_operations, read_amended_genesis
 from sequencer.execution.atomicity.dry_run import DryRunResult
 from sequencer.execution.atomicity.outcome import ExecutionConfig
 from sequencer.execution.atomicity.pending_table import restore_table
+from sequencer.execution.atomicity.system.directory import make_directory_operations, read_amended_genesis
 from sequencer.execution.engine.block_run import WORK_PER_FLUSH, BlockRun
 from sequencer.execution.engine.commitments import (
     EMPTY_ROOT,

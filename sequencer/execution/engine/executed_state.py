@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import islice
 
-from sequencer.execution.atomicity import gas_budget, system_state
+from sequencer.execution.atomicity import gas_budget
 from sequencer.execution.atomicity.audit import Auditor, AuditRecord
 from sequencer.execution.atomicity.decisions import MAX_REPORTED_WAITS, DecidedHeight, DecidedItem, OutcomeWindow
 from sequencer.execution.atomicity.development.settings import read_settings
@@ -18,6 +18,7 @@ from sequencer.execution.atomicity.evm_bundles import EvmRunner
 from sequencer.execution.atomicity.outcome import ExecutionConfig
 from sequencer.execution.atomicity.pending_record import PendingRecord
 from sequencer.execution.atomicity.state_quota import check_prepaid_room
+from sequencer.execution.atomicity.system import system_state
 from sequencer.execution.engine.evm_history import EvmHistory
 from sequencer.execution.engine.explanations import AncestorWait, ExplanationTable
 from sequencer.execution.engine.history import (

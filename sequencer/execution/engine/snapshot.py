@@ -19,8 +19,8 @@ from msgspec import Meta, Raw, msgpack
 
 from sequencer.execution.atomicity.audit import AuditRecord
 from sequencer.execution.atomicity.decisions import DEPENDENCY_HEIGHTS, DecidedHeight, is_complete_window
-from sequencer.execution.atomicity.directory import read_amended_genesis
 from sequencer.execution.atomicity.pending_record import PendingRecord
+from sequencer.execution.atomicity.system.directory import read_amended_genesis
 from sequencer.execution.engine.commitments import compute_exec_root, compute_outcome_root, compute_pending_root
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.commitment import Commitment

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from sequencer.execution.atomicity.audit import AuditRecord
-from sequencer.execution.atomicity.system_state import make_changed_key
+from sequencer.execution.atomicity.system.system_state import make_changed_key
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.engine.genesis_state import make_initial_state
 from sequencer.execution.engine.snapshot import ExternalSnapshot

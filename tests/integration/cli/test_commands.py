@@ -10,7 +10,7 @@ import pytest
 import trio
 
 from sequencer.api.keys import write_key
-from sequencer.cli.bundle import EXAMPLE_DRAFT
+from sequencer.cli.commands.bundle import EXAMPLE_DRAFT
 from sequencer.node.http.config import RpcConfig
 from sequencer.node.rpc.server import serve_rpc
 from sequencer.protocol.codec import decode

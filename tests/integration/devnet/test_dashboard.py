@@ -13,7 +13,7 @@ from playwright.sync_api import Browser, Page, expect, sync_playwright
 
 from sequencer.api.contracts import CREATE2_DEPLOYER, load_contract
 from sequencer.api.mnemonic import derive_key
-from sequencer.cli.bundle import EXAMPLE_DRAFT
+from sequencer.cli.commands.bundle import EXAMPLE_DRAFT
 from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.sdk.abi import encode_call

@@ -14,7 +14,7 @@ import psutil
 import pytest
 import trio
 
-from sequencer.cli.bundle import EXAMPLE_DRAFT
+from sequencer.cli.commands.bundle import EXAMPLE_DRAFT
 from sequencer.node.home.home import read_home
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.light import VerifiedReceipt

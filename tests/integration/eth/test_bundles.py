@@ -8,7 +8,7 @@ from typing import Any
 from msgspec import structs
 
 from sequencer.api.erc7796 import expand_evm_conditions
-from sequencer.cli.bundle_trace import format_steps
+from sequencer.cli.tracing.bundle_trace import format_steps
 from sequencer.cli.verification import OfflineVerifier, verify_path, verify_response
 from sequencer.protocol.ethereum.hashing import keccak
 from tests.integration.eth.conftest import LOGGER, NO_WAY, REVERTER, EthNode

@@ -12,9 +12,10 @@ from typer import Exit
 
 from sequencer.api.contracts import CREATE2_DEPLOYER, compute_create2_address, load_contract
 from sequencer.api.encoding import to_hex
-from sequencer.cli import bundle, evm
-from sequencer.cli.abi_decoder import load_decoder
+from sequencer.cli.commands import bundle
 from sequencer.cli.common import CommandError
+from sequencer.cli.sending import evm
+from sequencer.cli.tracing.abi_decoder import load_decoder
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.sdk.abi import encode_call

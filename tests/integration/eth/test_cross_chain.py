@@ -13,7 +13,7 @@ import pytest
 import trio
 
 from sequencer.api.encoding import to_hex
-from sequencer.cli import bundle, proof
+from sequencer.cli.commands import bundle, proof
 from sequencer.cli.common import CommandError
 from sequencer.node.home.home import change_setting
 from sequencer.node.rpc.eth.tracing.recorder import ONE_STATE, UNDONE

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from sequencer.protocol.ethereum.block import EvmBlock, Header, IncludedTransaction, Log
-from sequencer.testing.devnet.anvil import Anvil
+from sequencer.testing.devnet.l1.anvil import Anvil
 from sequencer.testing.rpc import call
 from tests.support.core.evm import ALICE
 from tests.support.tools import needs_foundry

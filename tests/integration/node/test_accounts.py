@@ -162,7 +162,7 @@ async def test_send_and_wait_ends_when_the_transaction_expires(cluster: NodeClus
 async def test_timeout_reports_the_id(
     client: Client, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("sequencer.cli.bundle.WAIT_SECONDS", 0)
+    monkeypatch.setattr("sequencer.cli.commands.bundle.WAIT_SECONDS", 0)
     assert await run(client, "account send --from alice --to bob --amount 1 --sequence 5") == 2
     error = json.loads(capsys.readouterr().out)
     assert error["error"] == "not_final"

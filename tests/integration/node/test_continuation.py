@@ -23,8 +23,8 @@ from sequencer.protocol.items.outcome import Status
 from sequencer.sdk.bridge import Bridge, L1Client
 from sequencer.sdk.errors import ResponseError
 from sequencer.sdk.evm import Call, EvmClient
-from sequencer.testing.devnet.anvil import Anvil
 from sequencer.testing.devnet.genesis.accounts import USER_BALANCE
+from sequencer.testing.devnet.l1.anvil import Anvil
 from tests.support.cli import JsonCli
 from tests.support.node_cluster import NAMES, NodeCluster
 from tests.support.tools import needs_foundry

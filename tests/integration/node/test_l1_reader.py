@@ -20,9 +20,9 @@ from sequencer.sdk.bridge.contract import DEFAULT_FREEZE_DELAY_SECONDS, Settleme
 from sequencer.sdk.bridge.l1 import L1Client
 from sequencer.sdk.bridge.transactions import broadcast
 from sequencer.sdk.errors import ResponseError, UnreachableError
-from sequencer.testing.devnet.anvil import Anvil
 from sequencer.testing.devnet.fault_types import ProviderFaults
-from sequencer.testing.devnet.l1_provider import L1Provider, serve_provider
+from sequencer.testing.devnet.l1.anvil import Anvil
+from sequencer.testing.devnet.l1.provider import L1Provider, serve_provider
 from tests.support.core.committee import VERIFY, make_genesis
 from tests.support.core.inbox import add_l1
 from tests.support.tools import needs_foundry

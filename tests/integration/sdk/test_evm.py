@@ -12,7 +12,7 @@ import trio
 
 from sequencer.api.contracts import load_contract
 from sequencer.api.mnemonic import derive_key
-from sequencer.cli.evm import FAUCET_WEI, request_ether
+from sequencer.cli.sending.evm import FAUCET_WEI, request_ether
 from sequencer.protocol.errors import LocalError, VerificationError
 from sequencer.protocol.ethereum.binding import MARKER_GAS
 from sequencer.protocol.ethereum.transaction import get_address

@@ -56,9 +56,9 @@ from sequencer.sdk.bridge.l1 import L1Client, L1Error
 from sequencer.sdk.bridge.relayer import FeeBudget, PostedCheckpoint, Relayer, Turns
 from sequencer.sdk.client import Client
 from sequencer.sdk.errors import UnreachableError
-from sequencer.testing.devnet.anvil import Anvil
 from sequencer.testing.devnet.fault_types import ProviderFaults
-from sequencer.testing.devnet.l1_provider import L1Provider, serve_provider
+from sequencer.testing.devnet.l1.anvil import Anvil
+from sequencer.testing.devnet.l1.provider import L1Provider, serve_provider
 from tests.support.cli import JsonCli
 from tests.support.tools import needs_foundry
 

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from sequencer.api.encoding import to_json
-from sequencer.cli.bundle_trace import explain, format_steps
+from sequencer.cli.tracing.bundle_trace import explain, format_steps
 from sequencer.node.rpc.methods.bundles import make_bundle_receipt
 from tests.integration.rpc.test_bundle_receipt import make_external_trace
 from tests.support.core.external_rollups import EXTERNAL_GENESIS

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from sequencer.api.contracts import CREATE2_DEPLOYER
-from sequencer.cli.evm import parse_legs
 from sequencer.cli.main import main
+from sequencer.cli.sending.evm import parse_legs
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.evm import Call
 

@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from sequencer.api.genesis_file import read_genesis
+from sequencer.cli.commands.exports import read_exports
 from sequencer.cli.common import CommandError
-from sequencer.cli.exports import read_exports
 from sequencer.protocol.chain.genesis import GenesisExecutor
 from sequencer.protocol.chain.inherited_state import MAX_EXPORT_BYTES
 from sequencer.protocol.chain.l1 import L1Config

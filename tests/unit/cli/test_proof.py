@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from sequencer.cli import proof as commands
+from sequencer.cli.commands import proof as commands
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import VerificationError
 from sequencer.protocol.light import LightClient

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from sequencer.cli.query import describe_rollup, describe_status
+from sequencer.cli.commands.query import describe_rollup, describe_status
 
 ROLLUP: dict[str, Any] = {
     "name": "gamma",

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from p2p.addresses import compute_peer_id, encode_base58, is_peer_id
+from sequencer.cli.commands.init import parse_validators
 from sequencer.cli.common import CommandError
-from sequencer.cli.init import parse_validators
 from sequencer.cli.main import main
 from sequencer.node.home.home import read_home
 from sequencer.protocol.errors import LocalError

@@ -8,7 +8,7 @@ from sequencer.api import methods, openrpc, results
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.methods import MAX_EVIDENCE_PER_QUERY, EvidenceParams, NoParams, SubscribeParams
 from sequencer.execution.atomicity.audit import Dispute
-from sequencer.execution.atomicity.directory import list_rollups, read_seat
+from sequencer.execution.atomicity.system.directory import list_rollups, read_seat
 from sequencer.execution.staking import ledger
 from sequencer.execution.staking.committees import read_epoch_start
 from sequencer.node.http.cpu_budget import run_metered_thread

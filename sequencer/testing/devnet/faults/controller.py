@@ -15,7 +15,7 @@ from sequencer.node.home.home import Home, compute_peer_ids
 from sequencer.protocol.chain.genesis import NAME_PATTERN
 from sequencer.testing.devnet.errors import DevnetError
 from sequencer.testing.devnet.fault_types import Fault, NodeFaults, get_node_faults, get_provider_faults
-from sequencer.testing.devnet.l1_provider import L1Provider
+from sequencer.testing.devnet.l1.provider import L1Provider
 from sequencer.testing.devnet.process import NodeProcess
 
 MAX_PARTITIONS = 64

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from sequencer.execution.atomicity.stake_operations import pay_out_unbonded
+from sequencer.execution.atomicity.system.stake_operations import pay_out_unbonded
 from sequencer.execution.security import assertions, finality, segments
 from sequencer.execution.staking.ledger import read_stake
 from sequencer.execution.staking.unbonding import get_staking_rules

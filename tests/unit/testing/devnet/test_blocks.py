@@ -6,7 +6,7 @@ from sequencer.protocol.items.item import ItemKind
 from sequencer.protocol.items.leaves import encode_envelope_leaf, encode_leg_leaf
 from sequencer.protocol.items.outcome import Status
 from sequencer.sdk.finality import FinalBlock, FinalTransaction, NamespaceEntry
-from sequencer.testing.devnet.blocks import (
+from sequencer.testing.devnet.supervision.blocks import (
     BlockLog,
     BlockSummarizer,
     BlockSummary,

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Container
 
-from sequencer.execution.atomicity.stake_operations import make_stake_operations
+from sequencer.execution.atomicity.system.stake_operations import make_stake_operations
 from sequencer.execution.staking.unbonding import StakingRules
 from sequencer.protocol.items.assets import make_fee_balance_key
 from sequencer.protocol.items.bundle import CONTROL, PAY, SET_EXIT, UPLOAD

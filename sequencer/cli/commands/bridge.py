@@ -14,8 +14,7 @@ import typer
 from typer import Argument, Option
 
 from sequencer.api.keys import read_passphrase
-from sequencer.cli import bundle, handover
-from sequencer.cli.bundle_trace import print_outcome
+from sequencer.cli.commands import bundle, handover
 from sequencer.cli.common import (
     CommandError,
     JsonFlag,
@@ -26,11 +25,12 @@ from sequencer.cli.common import (
     read_file,
     resolve_url,
 )
-from sequencer.cli.evm import parse_address, parse_key
 from sequencer.cli.keyring import is_ethereum_address
 from sequencer.cli.light import Trust, get_state_directory
 from sequencer.cli.output import print_diagnostic, print_json, print_line
-from sequencer.cli.payments import run_payment
+from sequencer.cli.sending.evm import parse_address, parse_key
+from sequencer.cli.sending.payments import run_payment
+from sequencer.cli.tracing.bundle_trace import print_outcome
 from sequencer.protocol.errors import LocalError, SequencerError
 
 if TYPE_CHECKING:
@@ -93,7 +93,7 @@ def deposit(
 
     If --to names a key that has no exit address yet, the sender's address is registered as that first.
     """
-    from sequencer.cli.wallet import open_wallet
+    from sequencer.cli.sending.wallet import open_wallet
     from sequencer.protocol.ethereum.transaction import get_address
 
     gwei = parse_gwei("AMOUNT", amount)
@@ -139,7 +139,7 @@ def withdraw(
 
     Without ROLLUP and AMOUNT, this only collects earlier withdrawals.
     """
-    from sequencer.cli.wallet import open_wallet
+    from sequencer.cli.sending.wallet import open_wallet
     from sequencer.protocol.ethereum.transaction import get_address
     from sequencer.sdk.bridge import L1Error
 
@@ -198,7 +198,7 @@ def force(
     """
     from sequencer.api.encoding import from_json, parse_json
     from sequencer.api.transactions import read_item
-    from sequencer.cli.wallet import is_signed, open_wallet
+    from sequencer.cli.sending.wallet import is_signed, open_wallet
     from sequencer.protocol.items.evm_bundle import encode_evm_item
     from sequencer.protocol.items.inbox import FORCED_ONLY_HEIGHT
     from sequencer.sdk.abi import parse_argument

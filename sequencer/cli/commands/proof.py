@@ -9,7 +9,6 @@ from typing import Annotated
 
 from typer import Argument, Exit, Option, Typer
 
-from sequencer.cli.bundle_trace import explain_reason
 from sequencer.cli.common import (
     BundleId,
     CommandError,
@@ -21,6 +20,7 @@ from sequencer.cli.common import (
 )
 from sequencer.cli.light import Trust, TrustedGenesis, follow_node, sync
 from sequencer.cli.output import print_json, print_line, print_result
+from sequencer.cli.tracing.bundle_trace import explain_reason
 from sequencer.protocol.errors import DecodeError, VerificationError
 
 PROOF_OPTIONS: dict[str, tuple[tuple[str, ...], tuple[str, ...]]] = {

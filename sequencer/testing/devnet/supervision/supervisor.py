@@ -31,14 +31,12 @@ from sequencer.sdk.client import Client
 from sequencer.sdk.errors import ResponseError
 from sequencer.sdk.finality import FinalBlock
 from sequencer.testing.devnet import ready
-from sequencer.testing.devnet.blocks import BlockSummarizer, BlockSummary, has_bundles_to_describe
-from sequencer.testing.devnet.dashboard import Dashboard
 from sequencer.testing.devnet.errors import DevnetError
 from sequencer.testing.devnet.fault_types import NodeFaults
 from sequencer.testing.devnet.faults.controller import FaultController
 from sequencer.testing.devnet.faults.methods import invoke
-from sequencer.testing.devnet.l1 import L1Access, describe_l1, relay, wait_for_funds
-from sequencer.testing.devnet.l1_provider import L1Provider, serve_provider
+from sequencer.testing.devnet.l1.bridge import L1Access, describe_l1, relay, wait_for_funds
+from sequencer.testing.devnet.l1.provider import L1Provider, serve_provider
 from sequencer.testing.devnet.process import (
     LISTEN_TIMEOUT_SECONDS,
     NodeProcess,
@@ -47,7 +45,9 @@ from sequencer.testing.devnet.process import (
     wait_until_listening,
     wait_until_ready,
 )
-from sequencer.testing.devnet.transactions import describe_transactions
+from sequencer.testing.devnet.supervision.blocks import BlockSummarizer, BlockSummary, has_bundles_to_describe
+from sequencer.testing.devnet.supervision.dashboard import Dashboard
+from sequencer.testing.devnet.supervision.transactions import describe_transactions
 
 RETRY_SECONDS = 1.0
 EXIT_POLL_SECONDS = 0.5

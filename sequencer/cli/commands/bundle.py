@@ -13,8 +13,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 from typer import Argument, Option, Typer
 
-from sequencer.cli import data, evm
-from sequencer.cli.bundle_trace import explain, format_failure, format_steps, list_ethereum_legs, print_outcome
+from sequencer.cli.commands import data
 from sequencer.cli.common import (
     BundleId,
     CommandError,
@@ -31,9 +30,11 @@ from sequencer.cli.common import (
 )
 from sequencer.cli.light import Trust, TrustedGenesis, make_client
 from sequencer.cli.output import print_json, print_line, print_result
+from sequencer.cli.sending import evm
+from sequencer.cli.tracing.bundle_trace import explain, format_failure, format_steps, list_ethereum_legs, print_outcome
 
 if TYPE_CHECKING:
-    from sequencer.cli.wallet import Wallet
+    from sequencer.cli.sending.wallet import Wallet
     from sequencer.sdk.client import Client
 
 MAX_DRAFT_BYTES = 1 << 20
@@ -179,7 +180,7 @@ def simulate(
     The bundle is written as for `bundle send`. The exit code is 1 if it would abort or not be admitted.
     """
     from sequencer.api.errors import describe_rejection
-    from sequencer.cli.wallet import is_signed, run_with_wallet
+    from sequencer.cli.sending.wallet import is_signed, run_with_wallet
 
     transaction = draft = _read_draft(source)
     if draft is None:
@@ -235,8 +236,8 @@ def _trace_calls(
     """Return the lines of the call tree, and the receipt's failures with their errors decoded."""
     import trio
 
-    from sequencer.cli import call_tree
-    from sequencer.cli.abi_decoder import load_decoder
+    from sequencer.cli.tracing import call_tree
+    from sequencer.cli.tracing.abi_decoder import load_decoder
     from sequencer.sdk.transport import Endpoint
 
     async def fetch() -> list[call_tree.TracedLeg]:
@@ -323,7 +324,7 @@ def submit_draft(
 ) -> dict[str, object]:
     """Send a draft or a signed transaction, and return the fields to display."""
     from sequencer.api.encoding import to_hex, to_json
-    from sequencer.cli.wallet import run_with_wallet
+    from sequencer.cli.sending.wallet import run_with_wallet
 
     async def submit(wallet: Wallet) -> Any:
         if encrypt:

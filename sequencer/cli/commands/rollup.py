@@ -7,16 +7,16 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 from typer import Argument, Option, Typer
 
-from sequencer.cli.bundle_trace import print_outcome
+from sequencer.cli.commands.members import FULL_NODE_RPC_PORT
 from sequencer.cli.common import CommandError, JsonFlag, PassphraseFile, RpcUrl, call_node
 from sequencer.cli.light import Trust, TrustedGenesis, format_time, make_client
-from sequencer.cli.members import FULL_NODE_RPC_PORT
 from sequencer.cli.output import print_diagnostic, print_json, print_line, print_result
+from sequencer.cli.tracing.bundle_trace import print_outcome
 
 if TYPE_CHECKING:
     from p2p.addresses import HostPort
     from sequencer.api.results import ListedRollup
-    from sequencer.cli.wallet import Wallet
+    from sequencer.cli.sending.wallet import Wallet
     from sequencer.node.home.home import SeatFile
     from sequencer.sdk.client import Client
 
@@ -64,9 +64,9 @@ def register(
     A rollup without seats is embedded and starts with the next epoch. One with seats starts with the first epoch in
     which `set-executor` has given each of them a key. The VMs evm and client, and plug-ins, need seats.
     """
-    from sequencer.cli.evm import parse_address
-    from sequencer.cli.stake import get_signer, send_operation
-    from sequencer.cli.wallet import run_with_wallet
+    from sequencer.cli.commands.stake import get_signer, send_operation
+    from sequencer.cli.sending.evm import parse_address
+    from sequencer.cli.sending.wallet import run_with_wallet
     from sequencer.protocol.chain.directory import QUOTA_UNIT, RollupRequest
     from sequencer.protocol.chain.genesis import CLIENT_VM, DATA_VM, EVM_VM
     from sequencer.protocol.codec import convert
@@ -137,8 +137,8 @@ def set_executor(
     This fills a vacant seat or replaces a key. The home follows the validators whose addresses the node knows. Start it
     at once with `sequencer node --home DIR`. If the command fails after it has created the home, run it again.
     """
-    from sequencer.cli.stake import get_signer, send_operation
-    from sequencer.cli.wallet import run_with_wallet
+    from sequencer.cli.commands.stake import get_signer, send_operation
+    from sequencer.cli.sending.wallet import run_with_wallet
     from sequencer.node.home.home import make_gateway_signer, read_home
     from sequencer.node.home.identity import find_executor_identity
     from sequencer.protocol.chain.directory import make_executor_key

@@ -12,8 +12,8 @@ from typer import Argument
 from sequencer.cli.common import CommandError, JsonFlag
 from sequencer.cli.output import print_json, print_line, print_result
 
-TEMPLATE = Path(__file__).with_name("template")
-SOURCES = Path(__file__).parents[1] / "api/contracts/src"
+TEMPLATE = Path(__file__).parents[1] / "template"
+SOURCES = Path(__file__).parents[2] / "api/contracts/src"
 CONTRACTS = ("BridgedToken.sol", "ICalls.sol", "IMailbox.sol", "Token.sol")
 RENAMED = {"gitignore": ".gitignore", "README.txt": "README.md"}
 """Under their real names, these files would apply to this repository and its documentation."""

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from msgspec import structs
 
-from sequencer.execution.atomicity.stake_operations import parse_encoded
+from sequencer.execution.atomicity.system.stake_operations import parse_encoded
 from sequencer.execution.staking import ledger
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.directory import (

@@ -16,7 +16,7 @@ from sequencer.cli.light import Trust
 from sequencer.cli.output import print_result
 
 if TYPE_CHECKING:
-    from sequencer.cli.wallet import Wallet
+    from sequencer.cli.sending.wallet import Wallet
     from sequencer.sdk.finality import FinalBlock
 
 MAX_INPUT_BYTES = 64 << 20
@@ -39,7 +39,7 @@ def publish(
     Entries are packed into bundles of up to 64 KiB. One result is printed for each bundle once its receipt is verified.
     """
     from sequencer.api.encoding import to_hex
-    from sequencer.cli.wallet import run_with_wallet
+    from sequencer.cli.sending.wallet import run_with_wallet
     from sequencer.sdk.builder import pack_entries
 
     groups = list(pack_entries(_read_entries(texts, files, lines)))

@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, Annotated
 from typer import Argument, Option, Typer
 
 from sequencer.api.keys import MAX_PASSPHRASE_BYTES, read_passphrase
-from sequencer.cli import evm, keyring
-from sequencer.cli.bundle import (
+from sequencer.cli import keyring
+from sequencer.cli.commands.bundle import (
     FILE_OPTIONS,
     AbortIfContended,
     Channel,
@@ -25,13 +25,14 @@ from sequencer.cli.bundle import (
     make_draft,
     submit_draft,
 )
-from sequencer.cli.bundle_trace import print_outcome
 from sequencer.cli.common import CommandError, JsonFlag, PassphraseFile, RpcUrl, SectionedCommand, reject_options
 from sequencer.cli.keyring import is_ethereum_address
 from sequencer.cli.output import print_diagnostic, print_json, print_result
+from sequencer.cli.sending import evm
+from sequencer.cli.tracing.bundle_trace import print_outcome
 
 if TYPE_CHECKING:
-    from sequencer.cli.wallet import Wallet
+    from sequencer.cli.sending.wallet import Wallet
 
 AccountName = Annotated[str, Argument(metavar="ACCOUNT", help="Address, key name, key file or devnet account.")]
 KeyName = Annotated[str, Argument(metavar="NAME", help="Name to use with --from and --to.")]
@@ -62,7 +63,7 @@ def balance(
         )
         return
     from sequencer.api import methods
-    from sequencer.cli.wallet import run_with_wallet
+    from sequencer.cli.sending.wallet import run_with_wallet
     from sequencer.protocol.items.assets import make_balance_key
 
     rollup = rollup or "alpha"
@@ -94,7 +95,7 @@ def faucet(
     if is_ethereum_address(account):
         print_result({"address": account, **evm.request_ether(url, bytes.fromhex(account[2:]))}, as_json)
         return
-    from sequencer.cli.wallet import run_with_wallet
+    from sequencer.cli.sending.wallet import run_with_wallet
     from sequencer.sdk.faucet import ASSET_AMOUNT, request_funds
 
     async def fund(wallet: Wallet) -> dict[str, object]:

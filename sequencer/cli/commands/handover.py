@@ -9,13 +9,13 @@ from typing import TYPE_CHECKING, Annotated
 from typer import Argument, Option
 
 from sequencer.api.keys import read_passphrase
+from sequencer.cli.commands.exports import ExportFiles, ExportTrust, Predecessor, read_exports
+from sequencer.cli.commands.members import describe_genesis
 from sequencer.cli.common import CommandError, JsonFlag, L1Key, PassphraseFile
-from sequencer.cli.evm import parse_key
-from sequencer.cli.exports import ExportFiles, ExportTrust, Predecessor, read_exports
 from sequencer.cli.light import get_state_directory
-from sequencer.cli.members import describe_genesis
 from sequencer.cli.output import print_diagnostic, print_result
-from sequencer.cli.payments import run_payment
+from sequencer.cli.sending.evm import parse_key
+from sequencer.cli.sending.payments import run_payment
 
 if TYPE_CHECKING:
     from sequencer.execution.continuation.export import VerifiedExport

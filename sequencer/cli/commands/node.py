@@ -12,8 +12,8 @@ from typer import Argument, Context, Exit, Option, Typer
 
 from p2p.lazy_imports import defer_imports
 from sequencer.api.keys import read_passphrase
+from sequencer.cli.commands.exports import export
 from sequencer.cli.common import Archive, CommandError, JsonFlag, NodeHome, PassphraseFile, StopWhenStdinCloses
-from sequencer.cli.exports import export
 from sequencer.cli.output import print_diagnostic, print_json, print_result
 from sequencer.node.signals import handle_node_signals
 from sequencer.protocol.errors import LocalError

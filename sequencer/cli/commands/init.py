@@ -16,6 +16,16 @@ from typer import Option
 
 from sequencer.api.keys import read_passphrase
 from sequencer.api.l1_urls import make_absolute
+from sequencer.cli.commands.exports import SECTION as EXPORT_SECTION
+from sequencer.cli.commands.exports import ExportFiles, ExportTrust, Predecessor, read_exports
+from sequencer.cli.commands.members import (
+    FULL_NODE_RPC_PORT,
+    MEMBERS_FILE,
+    create_member,
+    describe_genesis,
+    join_genesis,
+    make_settings,
+)
 from sequencer.cli.common import (
     Allocations,
     Archive,
@@ -32,19 +42,9 @@ from sequencer.cli.common import (
     read_file,
     reject_options,
 )
-from sequencer.cli.evm import parse_address, parse_key
-from sequencer.cli.exports import SECTION as EXPORT_SECTION
-from sequencer.cli.exports import ExportFiles, ExportTrust, Predecessor, read_exports
 from sequencer.cli.keyring import resolve_address, resolve_allocation
-from sequencer.cli.members import (
-    FULL_NODE_RPC_PORT,
-    MEMBERS_FILE,
-    create_member,
-    describe_genesis,
-    join_genesis,
-    make_settings,
-)
 from sequencer.cli.output import print_result
+from sequencer.cli.sending.evm import parse_address, parse_key
 from sequencer.protocol.errors import LocalError
 
 if TYPE_CHECKING:
@@ -284,7 +284,7 @@ def init(
             plan = _NewNetwork(name or "network", rollups, alloc or (), genesis_state or (), param or (), staking)
             deploy = None if l1 is None else _parse_l1_options(l1, l1_key, freeze_delay, recovery_address, as_json)
         if deploy is not None:
-            from sequencer.cli.deployment import resume_deployment
+            from sequencer.cli.commands.deployment import resume_deployment
 
             if (resumed := resume_deployment(home, deploy.url, deploy.key, as_json)) is not None:
                 print_result(resumed, as_json)
@@ -391,7 +391,7 @@ def _write_network(
     l1: _L1Options | None,
 ) -> dict[str, object]:
     """Write the genesis and the homes whose keys are known, and deploy the contract if there is to be a new one."""
-    from sequencer.cli.deployment import deploy_network
+    from sequencer.cli.commands.deployment import deploy_network
     from sequencer.node.home.member import write_members
     from sequencer.testing.devnet import directory as files
 

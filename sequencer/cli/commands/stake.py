@@ -10,13 +10,13 @@ from typing import TYPE_CHECKING, Annotated, Any
 from typer import Argument, Exit, Option, Typer
 
 from sequencer.api.keys import read_passphrase
-from sequencer.cli.bundle_trace import print_outcome
 from sequencer.cli.common import CommandError, JsonFlag, NodeHome, PassphraseFile, RpcUrl, read_file, reject_options
 from sequencer.cli.keyring import resolve_address
 from sequencer.cli.output import print_json, print_line, print_result
+from sequencer.cli.tracing.bundle_trace import print_outcome
 
 if TYPE_CHECKING:
-    from sequencer.cli.wallet import Wallet
+    from sequencer.cli.sending.wallet import Wallet
     from sequencer.protocol.items.accusation import Offence
     from sequencer.sdk.builder import Account, BundleBuilder
     from sequencer.sdk.client import Client
@@ -66,8 +66,8 @@ def accuse(
 
     Validators do this automatically with the evidence that they hold. The command sends one transaction per offender.
     """
+    from sequencer.cli.sending.wallet import run_with_wallet
     from sequencer.cli.verification import MAX_FILE_BYTES, split_entries
-    from sequencer.cli.wallet import run_with_wallet
     from sequencer.sdk.builder import BundleBuilder
 
     entries = split_entries(read_file(file, MAX_FILE_BYTES)).values()
@@ -191,7 +191,7 @@ def list_stakes(
 ) -> None:
     """List the stakes of the validators and candidates, with their power in this epoch and the next."""
     from sequencer.api.encoding import to_json
-    from sequencer.cli.wallet import run_with_wallet
+    from sequencer.cli.sending.wallet import run_with_wallet
 
     async def query(wallet: Wallet) -> Any:
         return to_json(await wallet.client.get_stakes(None if account is None else wallet.get_address(account)))
@@ -215,7 +215,7 @@ def _transact(
     chain_id: bytes | None = None,
 ) -> None:
     """Send a system operation and print its outcome. Exit with 1 if it aborts."""
-    from sequencer.cli.wallet import run_with_wallet
+    from sequencer.cli.sending.wallet import run_with_wallet
     from sequencer.sdk.builder import BundleBuilder
 
     async def send(wallet: Wallet) -> dict[str, object]:

@@ -25,10 +25,10 @@ from sequencer.sdk.bridge.l1 import L1Client, L1Error
 from sequencer.sdk.bridge.relayer import DEFAULT_REPLACE_SECONDS, Relayer, describe_report
 from sequencer.sdk.bridge.transactions import broadcast, wait_for_receipt
 from sequencer.sdk.client import Client
-from sequencer.testing.devnet.anvil import run_l1_anvil
 from sequencer.testing.devnet.errors import DevnetError
 from sequencer.testing.devnet.genesis.accounts import USER_ACCOUNTS
 from sequencer.testing.devnet.genesis.evm_genesis import ACCOUNT_BALANCE
+from sequencer.testing.devnet.l1.anvil import run_l1_anvil
 from sequencer.testing.devnet.network import NetworkSpec
 from sequencer.testing.devnet.ports import HOST
 from sequencer.vm.builtin.assets import verify_genesis_assets

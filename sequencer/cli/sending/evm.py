@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Annotated, Any, NamedTuple, TypeVar
 import typer
 from typer import Option
 
-from sequencer.cli.bundle_trace import escape
 from sequencer.cli.common import (
     CommandError,
     ExitCode,
@@ -21,6 +20,7 @@ from sequencer.cli.common import (
 )
 from sequencer.cli.keyring import is_ethereum_address
 from sequencer.cli.output import print_json, print_result
+from sequencer.cli.tracing.bundle_trace import escape
 from sequencer.protocol.errors import LocalError
 
 if TYPE_CHECKING:
@@ -63,7 +63,7 @@ def send_legs(
 ) -> None:
     """Send a bundle and print its outcome. The `payer` pays for its encryption or for its wrapper."""
     from sequencer.api.keys import read_passphrase
-    from sequencer.cli.wallet import open_wallet
+    from sequencer.cli.sending.wallet import open_wallet
 
     calls = [leg.call for leg in legs]
 
@@ -94,7 +94,7 @@ def send_mixed(
     """Send a bundle of Ethereum legs followed by the legs of a draft, whose payer pays, and print its outcome."""
     from sequencer.api.keys import read_passphrase
     from sequencer.api.transactions import read_bundle
-    from sequencer.cli.wallet import open_wallet
+    from sequencer.cli.sending.wallet import open_wallet
     from sequencer.sdk.builder import BundleBuilder
 
     if unknown := sorted(draft.keys() - {"payer", "legs"}):
@@ -256,7 +256,7 @@ def _encode_call(signature: str, texts: Sequence[str]) -> bytes:
 def _make_initcode(contract: str, texts: Sequence[str]) -> bytes:
     """Return the bytecode of an artifact file or an included contract, followed by its constructor's arguments."""
     from sequencer.api.contracts import list_contracts, load_contract
-    from sequencer.cli.abi_decoder import MAX_ARTIFACT_BYTES
+    from sequencer.cli.tracing.abi_decoder import MAX_ARTIFACT_BYTES
 
     if contract in list_contracts():
         abi, code, _ = load_contract(contract)
@@ -277,7 +277,7 @@ def _make_initcode(contract: str, texts: Sequence[str]) -> bytes:
 
 
 def _format_constructor(abi: Sequence[Mapping[str, Any]]) -> str:
-    from sequencer.cli.abi_decoder import format_tuple
+    from sequencer.cli.tracing.abi_decoder import format_tuple
 
     return format_tuple(next((entry["inputs"] for entry in abi if entry["type"] == "constructor"), ()))
 
@@ -358,7 +358,7 @@ def _print_outcome(outcome: Outcome, rollups: Sequence[str], calls: Sequence[Cal
 
 def _describe_failure(leg: LegResult) -> str:
     """Describe a leg of an aborted bundle, with a custom error decoded if the project's artifacts define it."""
-    from sequencer.cli.abi_decoder import load_decoder
+    from sequencer.cli.tracing.abi_decoder import load_decoder
 
     text = leg.error or "no effect"
     if text.startswith("execution reverted: custom") and (error := load_decoder(()).describe_custom_error(leg.output)):

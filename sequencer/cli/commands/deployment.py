@@ -14,7 +14,7 @@ import trio
 
 from sequencer.api.genesis_file import read_genesis
 from sequencer.cli.common import CommandError
-from sequencer.cli.payments import guard_payment
+from sequencer.cli.sending.payments import guard_payment
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.l1 import L1Config
 from sequencer.protocol.errors import SequencerError
@@ -23,7 +23,7 @@ from sequencer.sdk.bridge import L1Client, PaymentJournal
 from sequencer.sdk.bridge.contract import DEFAULT_FREEZE_DELAY_SECONDS, SettlementContract, prepare_deployment
 from sequencer.sdk.bridge.transactions import transact
 from sequencer.testing.devnet.directory import GENESIS_FILE, prepare_directory
-from sequencer.testing.devnet.l1 import check_settlement, name_contract
+from sequencer.testing.devnet.l1.bridge import check_settlement, name_contract
 from sequencer.testing.devnet.network import NetworkSpec
 
 JOURNAL_FILE = "deployment.json"

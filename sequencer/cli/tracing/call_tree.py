@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple, TypeAlias
 
 from sequencer.api.encoding import to_hex
-from sequencer.cli.abi_decoder import AbiDecoder, format_bytes
-from sequencer.cli.bundle_trace import escape, list_ethereum_legs
+from sequencer.cli.tracing.abi_decoder import AbiDecoder, format_bytes
+from sequencer.cli.tracing.bundle_trace import escape, list_ethereum_legs
 from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS
 from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS, SENT_TOPIC, TAKEN_TOPIC
 from sequencer.sdk.errors import ResponseError

@@ -24,7 +24,7 @@ from sequencer.protocol.errors import DecodeError, SequencerError
 from sequencer.sdk.errors import ResponseError, UnreachableError
 from sequencer.sdk.transport import RESPONSE_TIMEOUT_SECONDS, Endpoint
 from sequencer.testing.devnet.process import NodeProcess
-from sequencer.testing.devnet.samples import SampleSender
+from sequencer.testing.devnet.supervision.samples import SampleSender
 
 NODE_TIMEOUT_SECONDS = 5.0
 _READS = (

@@ -13,7 +13,7 @@ from sequencer.cli.common import CommandError, JsonFlag, PassphraseFile, RpcUrl,
 from sequencer.cli.output import print_diagnostic, print_json, print_line
 
 if TYPE_CHECKING:
-    from sequencer.cli.wallet import Wallet
+    from sequencer.cli.sending.wallet import Wallet
     from sequencer.protocol.chain.genesis import Genesis, Rollup
 
 
@@ -39,8 +39,8 @@ def prove(
     The first run compiles the prover with Rust's cargo. One proof covers up to four rollups. After a crash, the command
     continues from its last batch, and it needs no files of an earlier prover.
     """
-    from sequencer.cli.stake import get_signer
-    from sequencer.cli.wallet import run_with_wallet
+    from sequencer.cli.commands.stake import get_signer
+    from sequencer.cli.sending.wallet import run_with_wallet
     from sequencer.node.prover.program import ProverProgram, build_prover
     from sequencer.node.prover.service import ProverService, reclaim_deposit, run_in_thread
 

@@ -105,7 +105,7 @@ def join_genesis(
         problem = f"{genesis_file} does not continue another network, but has a state of its own"
         raise VerificationError(f"{problem}; the coordinator must pass --export too", check="continuation.predecessor")
     elif genesis.l1 is not None and l1 is not None:
-        from sequencer.cli.deployment import verify_deployment
+        from sequencer.cli.commands.deployment import verify_deployment
 
         result["freeze_delay"] = verify_deployment(genesis, l1)
     elif genesis.l1 is not None and isinstance(own, ValidatorMember):

@@ -1,0 +1,1 @@
+"""Build, sign and send the transactions of the commands that pay."""

@@ -1,0 +1,1 @@
+"""Explain the outcome of a bundle and the calls of its legs."""
