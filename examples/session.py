@@ -16,7 +16,7 @@ import trio
 
 from sequencer.api import methods
 from sequencer.api.errors import ErrorCode, explain_abort
-from sequencer.api.results import StateResponse
+from sequencer.api.results.state import StateResponse
 from sequencer.protocol.chain.genesis import RollupKind
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.items.outcome import Status

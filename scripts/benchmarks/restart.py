@@ -16,7 +16,7 @@ from contextlib import AsyncExitStack, ExitStack, suppress
 import trio
 
 from sequencer.api import methods
-from sequencer.api.results import StatusResponse
+from sequencer.api.results.status import StatusResponse
 from sequencer.cli.output import print_json
 from sequencer.sdk.client import Client
 from sequencer.sdk.errors import UnreachableError

@@ -8,7 +8,8 @@ from collections.abc import Mapping
 from typing import Literal, NotRequired, TypedDict
 
 from sequencer.api.encoding import Hex32
-from sequencer.api.results import BundleStatus, FailureInfo, TransactionInfo
+from sequencer.api.results.common import FailureInfo
+from sequencer.api.results.submissions import BundleStatus, TransactionInfo
 from sequencer.protocol.errors import SequencerError
 
 

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal, NotRequired, TypeAlia
 from msgspec import Meta, Struct, field
 
 from sequencer.api.encoding import Hex, Hex32, StrictStruct, documented_as, make_scalar, read_hex, read_number
-from sequencer.api.results import BundleStatus
+from sequencer.api.results.submissions import BundleStatus
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum.authorization import Authorization

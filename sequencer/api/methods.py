@@ -13,9 +13,38 @@ from typing import Annotated, Any, Generic, TypeAlias, TypeVar, cast, get_args
 
 from msgspec import Meta, Struct, field
 
-from sequencer.api import claims, ethereum, results, validity
+from sequencer.api import claims, ethereum, validity
 from sequencer.api.encoding import U64, BlockHeight, Hex32, StateKey, StrictStruct, Text, documented_as, from_json
 from sequencer.api.errors import ErrorCode
+from sequencer.api.results.blocks import BlockResponse, BlocksResponse, EpochChangeInfo
+from sequencer.api.results.bridge import BridgeStatusResponse
+from sequencer.api.results.rollups import DirectoryResponse, GenesisResponse, RollupInfo
+from sequencer.api.results.state import (
+    AccountResponse,
+    ClientBlocksResponse,
+    DevAccount,
+    EntriesResponse,
+    ProofResponse,
+    RollupStateResponse,
+    StateResponse,
+)
+from sequencer.api.results.status import StatusResponse
+from sequencer.api.results.submissions import (
+    ReceiptResponse,
+    SendResponse,
+    SimulationResponse,
+    SubmissionsResponse,
+    TransactionStatus,
+)
+from sequencer.api.results.traces import BundleReceiptResponse
+from sequencer.api.results.validators import (
+    EvidenceInfo,
+    NextCommitteeResponse,
+    SlashingInfo,
+    StakesResponse,
+    ValidatorsResponse,
+    ViewInfo,
+)
 from sequencer.api.security import SecurityInfo
 from sequencer.api.transactions import Channel, RawTransaction, TransactionObject
 from sequencer.protocol.errors import DecodeError
@@ -292,36 +321,34 @@ _STATE_ERRORS = (ErrorCode.NOT_FOUND, ErrorCode.NOT_EXECUTED)
 _OPTIONAL = (ErrorCode.METHOD_NOT_FOUND,)
 _RAW_BUNDLE_ERRORS = (*_OPTIONAL, ErrorCode.SERVER_ERROR, ErrorCode.REJECTED, ErrorCode.NOT_EXECUTED)
 
-SEND_TRANSACTION: Method[SendParams, results.TransactionStatus] = Method(
-    "seq_sendTransaction", SendParams, cast(Any, results.SendResponse), _SEND_ERRORS
+SEND_TRANSACTION: Method[SendParams, TransactionStatus] = Method(
+    "seq_sendTransaction", SendParams, cast(Any, SendResponse), _SEND_ERRORS
 )
 """Submits one signed transaction. With `wait_ms`, waits until it is final and returns its receipt."""
 SEND_BUNDLE = replace(SEND_TRANSACTION, name="seq_sendBundle")
 """An alias of `seq_sendTransaction`."""
-SEND_TRANSACTIONS = Method("seq_sendTransactions", SendManyParams, results.SubmissionsResponse)
+SEND_TRANSACTIONS = Method("seq_sendTransactions", SendManyParams, SubmissionsResponse)
 """Submits signed transactions in bulk. An invalid transaction does not cause the call to fail."""
-SIMULATE_BUNDLE = Method("seq_simulateBundle", SimulateParams, results.SimulationResponse)
+SIMULATE_BUNDLE = Method("seq_simulateBundle", SimulateParams, SimulationResponse)
 """Dry-runs a transaction, which may be unsigned, as the only item of the next block."""
-GET_TRANSACTION_RECEIPT = Method("seq_getTransactionReceipt", IdParams, results.ReceiptResponse)
+GET_TRANSACTION_RECEIPT = Method("seq_getTransactionReceipt", IdParams, ReceiptResponse)
 """Returns the status of a transaction and, once it is final, a proof of its outcome."""
-GET_BUNDLE_RECEIPT = Method("seq_getBundleReceipt", IdParams, results.BundleReceiptResponse)
+GET_BUNDLE_RECEIPT = Method("seq_getBundleReceipt", IdParams, BundleReceiptResponse)
 """Returns the full trace of a bundle, with the verdict of each rollup."""
-GET_BLOCK = Method("seq_getBlock", BlockParams, results.BlockResponse, (ErrorCode.NOT_FOUND,))
+GET_BLOCK = Method("seq_getBlock", BlockParams, BlockResponse, (ErrorCode.NOT_FOUND,))
 """Returns one executed block, by default the latest."""
-GET_BLOCKS = Method("seq_getBlocks", BlocksParams, results.BlocksResponse, (ErrorCode.NOT_FOUND,))
+GET_BLOCKS = Method("seq_getBlocks", BlocksParams, BlocksResponse, (ErrorCode.NOT_FOUND,))
 """Returns up to 100 consecutive blocks. The page ends early at the latest height or the response size limit."""
-GET_STATE = Method("seq_getState", StateParams, results.StateResponse, _STATE_ERRORS)
+GET_STATE = Method("seq_getState", StateParams, StateResponse, _STATE_ERRORS)
 """Returns the value of a state key without a proof, by default at the latest height."""
-GET_ROLLUP_STATE = Method("seq_getRollupState", RollupStateParams, results.RollupStateResponse, (ErrorCode.NOT_FOUND,))
+GET_ROLLUP_STATE = Method("seq_getRollupState", RollupStateParams, RollupStateResponse, (ErrorCode.NOT_FOUND,))
 """Returns the whole state of the rollup that the node executes, in parts, so that another executor can recover."""
-GET_CLIENT_BLOCKS = Method(
-    "seq_getClientBlocks", ClientBlocksParams, results.ClientBlocksResponse, (ErrorCode.NOT_FOUND,)
-)
+GET_CLIENT_BLOCKS = Method("seq_getClientBlocks", ClientBlocksParams, ClientBlocksResponse, (ErrorCode.NOT_FOUND,))
 """Returns blocks of the node's execution client from the newest to the oldest, so that another executor can recover."""
-GET_ACCOUNT = Method("seq_getAccount", AccountParams, results.AccountResponse)
+GET_ACCOUNT = Method("seq_getAccount", AccountParams, AccountResponse)
 """Returns a payer's fee balance and sequence numbers."""
-GET_PROOF: Method[ProofParams, results.ProofResponse] = Method(
-    "seq_getProof", cast(Any, ProofParams), results.ProofResponse, _STATE_ERRORS
+GET_PROOF: Method[ProofParams, ProofResponse] = Method(
+    "seq_getProof", cast(Any, ProofParams), ProofResponse, _STATE_ERRORS
 )
 """Returns a proof file that can be verified offline. `height` defaults to the latest certified one."""
 GET_CLAIMS = Method(
@@ -338,33 +365,33 @@ GET_PROVEN_BALANCES = Method(
     "seq_getProvenBalances", validity.ProvenBalancesParams, validity.ProvenBalancesResponse, _STATE_ERRORS
 )
 """Returns a page of a validity rollup's balances after its last final step. Only its executors have them."""
-STATUS = Method("seq_status", NoParams, results.StatusResponse, is_open_during_alarm=True)
+STATUS = Method("seq_status", NoParams, StatusResponse, is_open_during_alarm=True)
 """Returns the status of the node."""
 VALIDATORS = Method(
-    "seq_validators", EpochParams, results.ValidatorsResponse, (ErrorCode.NOT_FOUND,), is_open_during_alarm=True
+    "seq_validators", EpochParams, ValidatorsResponse, (ErrorCode.NOT_FOUND,), is_open_during_alarm=True
 )
 """Returns the committee of an epoch, by default the current one. The next epoch's is known too."""
-GET_NEXT_COMMITTEE = Method("seq_getNextCommittee", NoParams, results.NextCommitteeResponse, (ErrorCode.NOT_FOUND,))
+GET_NEXT_COMMITTEE = Method("seq_getNextCommittee", NoParams, NextCommitteeResponse, (ErrorCode.NOT_FOUND,))
 """Returns the next epoch's committee with a certified commitment that proves it and names the current one."""
-GET_EPOCH_CHANGES = Method("seq_getEpochChanges", EpochChangesParams, list[results.EpochChangeInfo])
+GET_EPOCH_CHANGES = Method("seq_getEpochChanges", EpochChangesParams, list[EpochChangeInfo])
 """Returns the proofs that consecutive epochs have ended, which light clients follow. An empty list marks the end."""
-BRIDGE_STATUS = Method("seq_bridgeStatus", NoParams, results.BridgeStatusResponse, (ErrorCode.UNSUPPORTED,))
+BRIDGE_STATUS = Method("seq_bridgeStatus", NoParams, BridgeStatusResponse, (ErrorCode.UNSUPPORTED,))
 """Returns the progress of deposits and checkpoints. It fails on a network without an L1."""
-GET_STAKES = Method("seq_getStakes", StakesParams, results.StakesResponse)
+GET_STAKES = Method("seq_getStakes", StakesParams, StakesResponse)
 """Returns the stakes of the validators and candidates, or that of one account."""
-GET_SLASHINGS = Method("seq_getSlashings", SlashingsParams, list[results.SlashingInfo])
+GET_SLASHINGS = Method("seq_getSlashings", SlashingsParams, list[SlashingInfo])
 """Returns a page of slashings, oldest first. An empty list marks the end."""
 GET_SECURITY = Method("seq_getSecurity", NoParams, list[SecurityInfo])
 """Returns the provisional and final heights, the open windows and the challenges of each secured rollup."""
-VOTES = Method("seq_votes", NoParams, list[results.ViewInfo], is_open_during_alarm=True)
+VOTES = Method("seq_votes", NoParams, list[ViewInfo], is_open_during_alarm=True)
 """Returns who voted in the latest views, oldest first."""
-ROLLUPS = Method("seq_rollups", NoParams, list[results.RollupInfo], is_open_during_alarm=True)
+ROLLUPS = Method("seq_rollups", NoParams, list[RollupInfo], is_open_during_alarm=True)
 """Returns the rollups that have started."""
-GET_DIRECTORY = Method("seq_getDirectory", NoParams, results.DirectoryResponse, is_open_during_alarm=True)
+GET_DIRECTORY = Method("seq_getDirectory", NoParams, DirectoryResponse, is_open_during_alarm=True)
 """Returns all rollups with the seats of their executors, including those that have yet to start."""
-GENESIS = Method("seq_genesis", NoParams, results.GenesisResponse, is_open_during_alarm=True)
+GENESIS = Method("seq_genesis", NoParams, GenesisResponse, is_open_during_alarm=True)
 """Returns the canonical bytes of the genesis."""
-GET_EVIDENCE = Method("seq_getEvidence", EvidenceParams, list[results.EvidenceInfo], is_open_during_alarm=True)
+GET_EVIDENCE = Method("seq_getEvidence", EvidenceParams, list[EvidenceInfo], is_open_during_alarm=True)
 """Returns a page of the node's evidence of misbehaviour, oldest first. An empty list marks the end."""
 SUBSCRIBE = Method("seq_subscribe", SubscribeParams, type(None), (ErrorCode.UNSUPPORTED,), is_open_during_alarm=True)
 """Always fails, and points to the server-sent events at `/events`."""
@@ -382,7 +409,7 @@ GET_RAW_BUNDLE: Method[ethereum.HashParams, ethereum.BundleReport | None] = Meth
 """Returns the status of a bundle by its hash or that of a leg, or None. It needs an Ethereum rollup."""
 DISCOVER = Method("rpc.discover", NoParams, dict[str, Any], is_open_during_alarm=True)
 """Returns the OpenRPC document of this endpoint."""
-DEV_ACCOUNTS = Method("dev_accounts", NoParams, list[results.DevAccount], _OPTIONAL, is_open_during_alarm=True)
+DEV_ACCOUNTS = Method("dev_accounts", NoParams, list[DevAccount], _OPTIONAL, is_open_during_alarm=True)
 """Returns the funded accounts with their private keys. Only devnets have this method."""
-DEV_GET_ENTRIES = Method("dev_getEntries", EntriesParams, results.EntriesResponse, (*_OPTIONAL, *_STATE_ERRORS))
+DEV_GET_ENTRIES = Method("dev_getEntries", EntriesParams, EntriesResponse, (*_OPTIONAL, *_STATE_ERRORS))
 """Returns a page of a rollup's state in key order. Only devnets have this method."""

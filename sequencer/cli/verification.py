@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from sequencer.api.encoding import from_json, parse_json, read_hex, to_json
-from sequencer.api.results import EncodedObject
+from sequencer.api.results.common import EncodedObject
 from sequencer.api.transactions import read_rollup
 from sequencer.cli.common import CommandError, read_file
 from sequencer.cli.light import add_saved_directory, format_time, get_state_directory, list_evidence, open_archive

@@ -19,21 +19,19 @@ import anyio
 from sequencer.api import methods
 from sequencer.api.claims import ClaimsParams
 from sequencer.api.encoding import to_json
-from sequencer.api.results import (
+from sequencer.api.results.blocks import BlocksResponse
+from sequencer.api.results.bridge import BridgeStatusResponse
+from sequencer.api.results.rollups import DirectoryResponse
+from sequencer.api.results.state import AccountResponse, DevAccount
+from sequencer.api.results.status import StatusResponse
+from sequencer.api.results.submissions import (
     DROPPED_STATUSES,
-    AccountResponse,
-    BlocksResponse,
-    BridgeStatusResponse,
-    DevAccount,
-    DirectoryResponse,
     ReceiptResponse,
     SimulationResponse,
-    SlashingInfo,
-    StakesResponse,
-    StatusResponse,
     SubmissionResponse,
     TransactionStatus,
 )
+from sequencer.api.results.validators import SlashingInfo, StakesResponse
 from sequencer.api.security import SecurityInfo
 from sequencer.api.transactions import RawTransaction, make_transaction_object
 from sequencer.protocol.chain.directory import (

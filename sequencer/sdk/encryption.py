@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 
 from sequencer.api import methods
 from sequencer.api.errors import ErrorCode, describe_rejection
-from sequencer.api.results import AccountResponse
+from sequencer.api.results.state import AccountResponse
 from sequencer.protocol.chain.commitment import CertifiedChain
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import decode

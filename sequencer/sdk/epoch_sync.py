@@ -9,7 +9,7 @@ from typing import TypeVar
 import anyio
 
 from sequencer.api import methods
-from sequencer.api.results import EpochChangeInfo
+from sequencer.api.results.blocks import EpochChangeInfo
 from sequencer.protocol.chain.epoch_change import EpochChange
 from sequencer.protocol.codec import U64_MAX, decode
 from sequencer.protocol.errors import UnknownEpochError, VerificationError

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from sequencer.api.errors import ErrorCode, explain_decryption_abort
-from sequencer.api.results import DROPPED_STATUSES
+from sequencer.api.results.submissions import DROPPED_STATUSES
 from sequencer.protocol.errors import SequencerError
 from sequencer.protocol.light.receipts import VerifiedReceipt
 from sequencer.protocol.primitives import Digest

@@ -9,9 +9,7 @@ import anyio
 
 from sequencer.api import methods
 from sequencer.api.errors import ErrorCode
-from sequencer.api.results import (
-    DROPPED_STATUSES,
-)
+from sequencer.api.results.submissions import DROPPED_STATUSES
 from sequencer.api.transactions import RawTransaction
 from sequencer.protocol.errors import DecodeError, VerificationError
 from sequencer.protocol.items.item import SignedBundle

@@ -9,7 +9,9 @@ from hashlib import sha256
 import trio
 
 from sequencer.api.encoding import Amount
-from sequencer.api.results import AccountResponse, DevAccount, GossipCounts, L1ReaderStatus, StateUsage, StatusResponse
+from sequencer.api.results.bridge import L1ReaderStatus
+from sequencer.api.results.state import AccountResponse, DevAccount
+from sequencer.api.results.status import GossipCounts, StateUsage, StatusResponse
 from sequencer.execution.atomicity.dry_run import DryRunResult, dry_run_item
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.engine.executed_state import ExecutedState

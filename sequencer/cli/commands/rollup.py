@@ -15,7 +15,7 @@ from sequencer.cli.tracing.bundle_trace import print_outcome
 
 if TYPE_CHECKING:
     from p2p.addresses import HostPort
-    from sequencer.api.results import ListedRollup
+    from sequencer.api.results.rollups import ListedRollup
     from sequencer.cli.sending.wallet import Wallet
     from sequencer.node.home.home import SeatFile
     from sequencer.sdk.client import Client

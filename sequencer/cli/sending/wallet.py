@@ -27,7 +27,7 @@ from sequencer.api import methods
 from sequencer.api.encoding import Amount, to_hex, to_json
 from sequencer.api.errors import ErrorCode
 from sequencer.api.keys import read_passphrase
-from sequencer.api.results import TransactionInfo, TransactionStatus
+from sequencer.api.results.submissions import TransactionInfo, TransactionStatus
 from sequencer.api.transactions import RawTransaction, make_transaction_object, read_bundle, read_item
 from sequencer.cli import keyring
 from sequencer.cli.common import CommandError, resolve_url

@@ -15,7 +15,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metri
 from prometheus_client.registry import Collector
 from structlog.typing import FilteringBoundLogger
 
-from sequencer.api.results import L1ReaderStatus
+from sequencer.api.results.bridge import L1ReaderStatus
 from sequencer.protocol.errors import SequencerError
 from sequencer.protocol.host.events import L1EntriesFinalized, L1FinalityViolated
 from sequencer.replica.relays.inbox_relay import InboxPosition, InboxRelay

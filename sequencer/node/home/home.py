@@ -37,7 +37,7 @@ from p2p.addresses import HostPort, compute_peer_id
 from p2p.errors import ConfigurationError
 from sequencer.api.genesis_file import read_genesis
 from sequencer.api.keys import read_key, write_key
-from sequencer.api.results import DevAccount
+from sequencer.api.results.state import DevAccount
 from sequencer.node.home.config import NodeConfig, Role
 from sequencer.node.home.config_file import CONFIG_FILE, ConfigError, edit_config, parse_config, render_config
 from sequencer.node.home.key_sets import KeySet, add_key_set, list_key_sets, read_key_set, write_key_set

@@ -13,7 +13,10 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
-from sequencer.api.results import AccountResponse, BundleStatus, DevAccount, L1ReaderStatus, StatusResponse
+from sequencer.api.results.bridge import L1ReaderStatus
+from sequencer.api.results.state import AccountResponse, DevAccount
+from sequencer.api.results.status import StatusResponse
+from sequencer.api.results.submissions import BundleStatus
 from sequencer.execution.atomicity.audit import Dispute
 from sequencer.execution.atomicity.dry_run import DryRunResult
 from sequencer.execution.engine.executed_state import ExecutedState

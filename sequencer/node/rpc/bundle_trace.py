@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from sequencer.api.results import BundleStatus
+from sequencer.api.results.submissions import BundleStatus
 from sequencer.execution.engine.explanations import AncestorWait
 from sequencer.ordering.mempool.tables import DroppedTx, DropReason
 from sequencer.protocol.ethereum.block import IncludedTransaction

@@ -15,7 +15,7 @@ from starlette.types import Send
 
 from sequencer.api.encoding import encode_json
 from sequencer.api.errors import ErrorCode
-from sequencer.api.results import PrunedEvent
+from sequencer.api.results.blocks import PrunedEvent
 from sequencer.node.http.cpu_budget import as_subscription, run_metered
 from sequencer.node.http.guard import HttpError
 from sequencer.node.http.limits import EVENT_BYTES_PER_UNIT, MESSAGE_UNITS, READ_ITEM_UNITS, Throttle

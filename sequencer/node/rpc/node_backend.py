@@ -16,15 +16,9 @@ from typing import TYPE_CHECKING, TypeVar
 import trio
 
 from sequencer.api.encoding import Amount
-from sequencer.api.results import (
-    MAX_BLOCKS_PER_QUERY,
-    AccountResponse,
-    DevAccount,
-    GossipCounts,
-    RollupStatus,
-    StateUsage,
-    StatusResponse,
-)
+from sequencer.api.results.blocks import MAX_BLOCKS_PER_QUERY
+from sequencer.api.results.state import AccountResponse, DevAccount
+from sequencer.api.results.status import GossipCounts, RollupStatus, StateUsage, StatusResponse
 from sequencer.execution.atomicity.dry_run import dry_run_item
 from sequencer.execution.engine.history import HeightNotRetainedError, StateListing, StateReading
 from sequencer.execution.proofs import build_receipt
@@ -50,7 +44,7 @@ from sequencer.protocol.primitives import SYSTEM_NAME, SYSTEM_NAMESPACE
 from sequencer.protocol.security.records import read_final_height
 
 if TYPE_CHECKING:
-    from sequencer.api.results import L1ReaderStatus
+    from sequencer.api.results.bridge import L1ReaderStatus
     from sequencer.execution.atomicity.audit import Dispute
     from sequencer.execution.atomicity.dry_run import DryRunResult
     from sequencer.execution.engine.engine import ExecutionEngine

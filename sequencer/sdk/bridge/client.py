@@ -9,7 +9,8 @@ from typing import Self, TypeAlias
 import anyio
 
 from sequencer.api.errors import ErrorCode, describe_rejection, explain_abort
-from sequencer.api.results import DROPPED_STATUSES, AccountResponse
+from sequencer.api.results.state import AccountResponse
+from sequencer.api.results.submissions import DROPPED_STATUSES
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import LocalError, SequencerError

@@ -18,7 +18,8 @@ from sequencer.api.contracts import CREATE2_DEPLOYER, compute_create2_address
 from sequencer.api.encoding import Hex32, from_json, to_hex
 from sequencer.api.errors import ErrorCode
 from sequencer.api.ethereum import Quantity, format_authorization, read_data, read_quantity
-from sequencer.api.results import DROPPED_STATUSES, AccountResponse
+from sequencer.api.results.state import AccountResponse
+from sequencer.api.results.submissions import DROPPED_STATUSES
 from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.errors import DecodeError, LocalError
 from sequencer.protocol.ethereum.base_fee import compute_next_base_fee

@@ -13,7 +13,7 @@ from dataclasses import dataclass, replace
 from itertools import count
 from typing import Any
 
-from sequencer.api.results import DevAccount
+from sequencer.api.results.state import DevAccount
 from sequencer.node.home.home import VALIDATOR_HOSTS, NodeKeys
 from sequencer.node.home.key_sets import KeySet
 from sequencer.node.home.member import ExecutorMember, Member, ValidatorMember, describe_validator

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 import trio
 
-from sequencer.api.results import DevAccount
+from sequencer.api.results.state import DevAccount
 from sequencer.cli.main import main
 from sequencer.node.http.config import RpcConfig
 from sequencer.node.rpc.server import serve_rpc

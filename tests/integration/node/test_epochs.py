@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from sequencer.api.results import StatusResponse
+from sequencer.api.results.status import StatusResponse
 from sequencer.cli.main import main
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.light import TrustedEpoch, TrustExpiredError

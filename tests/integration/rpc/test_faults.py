@@ -9,7 +9,7 @@ import httpx
 import pytest
 import trio
 
-from sequencer.api.results import StatusResponse
+from sequencer.api.results.status import StatusResponse
 from sequencer.node.http.config import RpcConfig
 from sequencer.node.rpc.backend import UnavailableError
 from sequencer.node.rpc.server import serve_rpc

@@ -13,7 +13,7 @@ import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
 from sequencer.api.errors import ErrorCode
-from sequencer.api.results import StatusResponse
+from sequencer.api.results.status import StatusResponse
 from sequencer.node.rpc.backend import UnavailableError
 from sequencer.node.runtime.recent_blocks import BlockRecord
 from sequencer.protocol.errors import LocalError, VerificationError

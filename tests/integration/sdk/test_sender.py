@@ -9,7 +9,7 @@ import pytest
 import trio
 from msgspec.structs import replace
 
-from sequencer.api.results import StatusResponse
+from sequencer.api.results.status import StatusResponse
 from sequencer.node.rpc.backend import UnavailableError
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.host.effects import SubmissionResult

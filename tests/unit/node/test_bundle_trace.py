@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from sequencer.api.results import BundleStatus
+from sequencer.api.results.submissions import BundleStatus
 from sequencer.node.rpc.node_backend import build_stored_receipt
 from sequencer.node.rpc.trace_reader import read_bundle_trace
 from sequencer.node.store.node_store import NodeStore

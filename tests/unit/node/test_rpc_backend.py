@@ -11,7 +11,7 @@ import trio
 from prometheus_client import CollectorRegistry
 from trio.testing import MockClock, wait_all_tasks_blocked
 
-from sequencer.api.results import RollupStatus
+from sequencer.api.results.status import RollupStatus
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.node.rpc.backend import UnavailableError
 from sequencer.node.rpc.node_backend import DRY_RUN_TIMEOUT_SECONDS, NodeBackend, describe_rollups

@@ -13,7 +13,7 @@ from sequencer.api import ethereum as api
 from sequencer.api.encoding import from_json
 from sequencer.api.errors import RpcError
 from sequencer.api.methods import GET_RAW_BUNDLE, NETWORK_ID, SEND_RAW_BUNDLE, SIMULATE_RAW_BUNDLE, NoParams
-from sequencer.api.results import BundleStatus
+from sequencer.api.results.submissions import BundleStatus
 from sequencer.node.http.config import RpcConfig
 from sequencer.node.rpc.backend import RpcBackend
 from sequencer.node.rpc.eth import submission

@@ -7,7 +7,7 @@ import trio
 from sequencer.api import ethereum as api
 from sequencer.api.erc7796 import expand_evm_conditions, read_evm_options
 from sequencer.api.errors import ErrorCode, RpcError
-from sequencer.api.results import BundleStatus
+from sequencer.api.results.submissions import BundleStatus
 from sequencer.node.http.cpu_budget import wait_for_cpu
 from sequencer.node.rpc.backend import RpcBackend
 from sequencer.node.rpc.eth.chain import Chain, make_error

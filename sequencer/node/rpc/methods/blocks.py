@@ -11,10 +11,21 @@ from typing import NoReturn
 
 from msgspec.structs import replace
 
-from sequencer.api import methods, results
+from sequencer.api import methods
 from sequencer.api.encoding import Amount
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.methods import BlockParams, BlocksParams
+from sequencer.api.results.blocks import (
+    MAX_BLOCKS_PER_QUERY,
+    BlockResponse,
+    BlocksResponse,
+    CertificateInfo,
+    CommitmentInfo,
+    ItemResultInfo,
+    ItemStatus,
+    NamespaceInfo,
+    OutcomeInfo,
+)
 from sequencer.api.transactions import get_rollup_name
 from sequencer.node.rpc.dispatch import CallContext, handles
 from sequencer.node.runtime.recent_blocks import BlockRecord
@@ -28,7 +39,7 @@ from sequencer.protocol.results.executed import ExecutedBlock
 BLOCKS_PER_READ = 10
 """Blocks per store read. Other tasks run between reads."""
 
-STATUS_NAMES: Mapping[Status, results.ItemStatus] = {
+STATUS_NAMES: Mapping[Status, ItemStatus] = {
     Status.COMMIT: "committed",
     Status.ABORT: "aborted",
     Status.INADMISSIBLE: "inadmissible",
@@ -37,7 +48,7 @@ STATUS_NAMES: Mapping[Status, results.ItemStatus] = {
 
 
 @handles(methods.GET_BLOCK)
-async def get_block(call: CallContext, params: BlockParams) -> results.BlockResponse:
+async def get_block(call: CallContext, params: BlockParams) -> BlockResponse:
     """Return one block, by default the latest."""
     height = params.height or (await call.backend.get_status()).height
     records = await call.backend.get_blocks(height, height + 1)
@@ -48,19 +59,19 @@ async def get_block(call: CallContext, params: BlockParams) -> results.BlockResp
 
 
 @handles(methods.GET_BLOCKS)
-async def get_blocks(call: CallContext, params: BlocksParams) -> results.BlocksResponse:
+async def get_blocks(call: CallContext, params: BlocksParams) -> BlocksResponse:
     """Return a page of consecutive blocks and the latest certificate."""
-    page_end = params.start + results.MAX_BLOCKS_PER_QUERY
+    page_end = params.start + MAX_BLOCKS_PER_QUERY
     until = page_end if params.until is None else min(params.until, page_end)
     blocks = await _read_page(call, params.start, until, with_items=bool(params.items))
     status = await call.backend.get_status()
     if not blocks and status.oldest_height > params.start:
         await raise_not_found(call, params.start)
     certificate = await call.backend.get_certificate(status.certified_height) if status.certified_height else None
-    return results.BlocksResponse(tuple(blocks), params.start + len(blocks), make_certificate_info(certificate))
+    return BlocksResponse(tuple(blocks), params.start + len(blocks), make_certificate_info(certificate))
 
 
-async def _read_page(call: CallContext, start: Height, until: Height, with_items: bool) -> list[results.BlockResponse]:
+async def _read_page(call: CallContext, start: Height, until: Height, with_items: bool) -> list[BlockResponse]:
     """Read blocks up to `until`, the first missing height or the response size limit."""
     blocks = []
     size = 0
@@ -96,10 +107,10 @@ async def raise_not_found(call: CallContext, height: Height) -> NoReturn:
     raise RpcError(ErrorCode.NOT_FOUND, f"height {height} {problem}", data)
 
 
-def make_block_response(record: BlockRecord, genesis: Genesis) -> results.BlockResponse:
+def make_block_response(record: BlockRecord, genesis: Genesis) -> BlockResponse:
     """Convert a stored block to its API form, without the bytes of its items."""
     block, header = record.block, record.block.header
-    return results.BlockResponse(
+    return BlockResponse(
         height=header.height,
         view=header.view,
         epoch=header.epoch,
@@ -112,26 +123,26 @@ def make_block_response(record: BlockRecord, genesis: Genesis) -> results.BlockR
         certificate=make_certificate_info(record.certificate),
         rollups=tuple(_make_namespace_infos(block, genesis)),
         results=tuple(
-            results.ItemResultInfo(item.index, item.item_id, STATUS_NAMES[item.status], item.reason, Amount(item.fee))
+            ItemResultInfo(item.index, item.item_id, STATUS_NAMES[item.status], item.reason, Amount(item.fee))
             for item in block.results
         ),
         outcomes=tuple(
-            results.OutcomeInfo(leaf.bundle_id, "COMMIT" if leaf.status is Status.COMMIT else "ABORT", leaf.reason)
+            OutcomeInfo(leaf.bundle_id, "COMMIT" if leaf.status is Status.COMMIT else "ABORT", leaf.reason)
             for leaf in block.outcomes
         ),
         plaintext_count=len(block.plaintexts),
     )
 
 
-def make_certificate_info(certificate: CommitmentCertificate | None) -> results.CertificateInfo | None:
+def make_certificate_info(certificate: CommitmentCertificate | None) -> CertificateInfo | None:
     """Convert a certificate, if there is one, to its API form."""
     if certificate is None:
         return None
-    return results.CertificateInfo(encode(certificate), certificate.height, certificate.digest, certificate.signers)
+    return CertificateInfo(encode(certificate), certificate.height, certificate.digest, certificate.signers)
 
 
-def _make_commitment_info(commitment: Commitment) -> results.CommitmentInfo:
-    return results.CommitmentInfo(
+def _make_commitment_info(commitment: Commitment) -> CommitmentInfo:
+    return CommitmentInfo(
         bytes=encode(commitment),
         digest=commitment.digest,
         parent=commitment.parent,
@@ -143,12 +154,12 @@ def _make_commitment_info(commitment: Commitment) -> results.CommitmentInfo:
     )
 
 
-def _make_namespace_infos(block: ExecutedBlock, genesis: Genesis) -> Iterator[results.NamespaceInfo]:
+def _make_namespace_infos(block: ExecutedBlock, genesis: Genesis) -> Iterator[NamespaceInfo]:
     leaves = {entry.namespace: entry.leaves for entry in block.namespaces}
     entries = {entry.namespace: entry for entry in block.exec_entries}
     for namespace in sorted(leaves.keys() | entries.keys()):
         entry = entries.get(namespace)
-        yield results.NamespaceInfo(
+        yield NamespaceInfo(
             id=namespace,
             rollup=get_rollup_name(genesis, namespace),
             leaves=leaves.get(namespace, ()),

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from sequencer.api import methods, results
+from sequencer.api import methods
 from sequencer.api.encoding import Amount
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.methods import NoParams
+from sequencer.api.results.bridge import BridgeStatusResponse
+from sequencer.api.results.submissions import Finality
 from sequencer.node.rpc.dispatch import CallContext, handles
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.items import inbox
@@ -14,13 +16,13 @@ from sequencer.protocol.results.proofs import Receipt
 
 
 @handles(methods.BRIDGE_STATUS)
-async def get_bridge_status(call: CallContext, params: NoParams) -> results.BridgeStatusResponse:
+async def get_bridge_status(call: CallContext, params: NoParams) -> BridgeStatusResponse:
     """Return what the log has learned from the L1, and the state of this node's own L1 connection."""
     if (l1 := call.backend.genesis.l1) is None:
         raise RpcError(ErrorCode.UNSUPPORTED, "this network has no L1; create one with `sequencer devnet --l1 anvil`")
     height = call.backend.stored_height
     inbox_hash = call.backend.get_executed_state().read_state(height, SYSTEM_NAMESPACE, inbox.INBOX_HASH_KEY).value
-    return results.BridgeStatusResponse(
+    return BridgeStatusResponse(
         l1_chain_id=l1.chain_id,
         contract=l1.contract,
         height=height,
@@ -34,7 +36,7 @@ async def get_bridge_status(call: CallContext, params: NoParams) -> results.Brid
     )
 
 
-async def get_finality(call: CallContext, proof: bytes | None) -> results.Finality | None:
+async def get_finality(call: CallContext, proof: bytes | None) -> Finality | None:
     """Return the finality of the outcome that an encoded receipt proves, or None if there is no receipt yet."""
     if proof is None or call.backend.genesis.l1 is None:
         return None if proof is None else "certified"

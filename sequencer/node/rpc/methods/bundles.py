@@ -10,9 +10,17 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
-from sequencer.api import methods, results
+from sequencer.api import methods
 from sequencer.api.encoding import Amount
 from sequencer.api.methods import IdParams
+from sequencer.api.results.traces import (
+    BundleReceiptResponse,
+    LegTrace,
+    LogPosition,
+    RootsInfo,
+    VerdictCertificateInfo,
+    WaitInfo,
+)
 from sequencer.api.transactions import get_rollup_name
 from sequencer.node.rpc.bundle_trace import BundleTrace, OrderedCertificate
 from sequencer.node.rpc.dispatch import CallContext, handles
@@ -31,7 +39,7 @@ TRACE_UNITS = 8
 
 
 @handles(methods.GET_BUNDLE_RECEIPT)
-async def get_bundle_receipt(call: CallContext, params: IdParams) -> results.BundleReceiptResponse:
+async def get_bundle_receipt(call: CallContext, params: IdParams) -> BundleReceiptResponse:
     """Return a bundle's trace and, once its outcome is certified, the proof."""
     call.charge(TRACE_UNITS)
     trace = await call.backend.get_bundle_trace(params.id)
@@ -40,14 +48,14 @@ async def get_bundle_receipt(call: CallContext, params: IdParams) -> results.Bun
     return replace(receipt, finality=await get_finality(call, proof), steps=describe_steps(call.backend, proof))
 
 
-def make_bundle_receipt(trace: BundleTrace, proof: bytes | None, genesis: Genesis) -> results.BundleReceiptResponse:
+def make_bundle_receipt(trace: BundleTrace, proof: bytes | None, genesis: Genesis) -> BundleReceiptResponse:
     """Convert a trace and an optional encoded receipt to the API form."""
     result, bundle = trace.result, trace.bundle
-    return results.BundleReceiptResponse(
+    return BundleReceiptResponse(
         id=trace.bundle_id,
         status=trace.status,
-        ordered_at=results.LogPosition(trace.height, result.index) if trace.height and result else None,
-        decided_at=results.LogPosition(trace.decided_height) if trace.decided_height else None,
+        ordered_at=LogPosition(trace.height, result.index) if trace.height and result else None,
+        decided_at=LogPosition(trace.decided_height) if trace.decided_height else None,
         deadline=trace.deadline,
         reason=result.reason if result else None,
         fee=Amount(result.fee) if result else None,
@@ -58,7 +66,7 @@ def make_bundle_receipt(trace: BundleTrace, proof: bytes | None, genesis: Genesi
         valid_until=bundle.valid_until if bundle else None,
         deps=bundle.deps if bundle else None,
         legs=tuple(_trace_legs(trace, proof, genesis)) if bundle or trace.evm_bundle else None,
-        waited_for=tuple(results.WaitInfo(get_rollup_name(genesis, wait.rollup), wait.item_id) for wait in trace.waits),
+        waited_for=tuple(WaitInfo(get_rollup_name(genesis, wait.rollup), wait.item_id) for wait in trace.waits),
         certificates=tuple(_make_certificate_infos(trace, genesis)),
         failures=make_failure_infos(trace.failures, genesis),
         is_encrypted=bundle is not None and bundle.is_encrypted,
@@ -76,11 +84,9 @@ def _list_legs(trace: BundleTrace) -> list[tuple[RollupId, bytes, Digest]]:
     return [(leg.rollup, leg.signer, leg.digest) for leg in trace.bundle.legs] if trace.bundle else []
 
 
-def _trace_legs(trace: BundleTrace, proof: bytes | None, genesis: Genesis) -> Iterator[results.LegTrace]:
+def _trace_legs(trace: BundleTrace, proof: bytes | None, genesis: Genesis) -> Iterator[LegTrace]:
     roots = {
-        entry.namespace: results.RootsInfo(
-            entry.resolved_height, entry.state_root, entry.receipt_root, entry.outbox_root
-        )
+        entry.namespace: RootsInfo(entry.resolved_height, entry.state_root, entry.receipt_root, entry.outbox_root)
         for entry in trace.roots
     }
     verdicts = {verdict.rollup: verdict for verdict in trace.decision.verdicts} if trace.decision else {}
@@ -88,7 +94,7 @@ def _trace_legs(trace: BundleTrace, proof: bytes | None, genesis: Genesis) -> It
     for index, (rollup, signer, digest) in enumerate(_list_legs(trace)):
         verdict = verdicts.get(rollup)
         failure = next((failure for failure in trace.failures if failure.path.startswith(f"legs[{index}]")), None)
-        yield results.LegTrace(
+        yield LegTrace(
             index=index,
             rollup=get_rollup_name(genesis, rollup),
             signer=signer,
@@ -118,11 +124,11 @@ def _get_signer_names(ordered: OrderedCertificate, genesis: Genesis) -> tuple[st
     return tuple(executors[index].name for index in ordered.certificate.signers)
 
 
-def _make_certificate_infos(trace: BundleTrace, genesis: Genesis) -> Iterator[results.VerdictCertificateInfo]:
+def _make_certificate_infos(trace: BundleTrace, genesis: Genesis) -> Iterator[VerdictCertificateInfo]:
     for ordered in trace.certificates:
         attestation = ordered.certificate.attestation
         if isinstance(attestation, VerdictAttestation):
-            yield results.VerdictCertificateInfo(
+            yield VerdictCertificateInfo(
                 height=ordered.height,
                 index=ordered.index,
                 id=ordered.item_id,

@@ -17,7 +17,7 @@ from sequencer.api.claims import (
 from sequencer.api.encoding import Amount
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.methods import SolvencyProofParams
-from sequencer.api.results import ProofResponse
+from sequencer.api.results.state import ProofResponse
 from sequencer.node.rpc.dispatch import CallContext, handles
 from sequencer.protocol.chain.commitment import CertifiedChain
 from sequencer.protocol.chain.epoch_change import EpochChange

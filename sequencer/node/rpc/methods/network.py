@@ -4,9 +4,13 @@ from __future__ import annotations
 
 from typing import Any
 
-from sequencer.api import methods, openrpc, results
+from sequencer.api import methods, openrpc
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.methods import MAX_EVIDENCE_PER_QUERY, EvidenceParams, NoParams, SubscribeParams
+from sequencer.api.results.blocks import EpochChangeInfo, MemberInfo
+from sequencer.api.results.rollups import DirectoryResponse, GenesisResponse, ListedRollup, RollupInfo, SeatInfo
+from sequencer.api.results.status import StatusResponse
+from sequencer.api.results.validators import EvidenceInfo, HostInfo, ValidatorInfo, ValidatorsResponse, ViewInfo
 from sequencer.execution.atomicity.audit import Dispute
 from sequencer.execution.atomicity.system.directory import list_rollups, read_seat
 from sequencer.execution.staking import ledger
@@ -34,19 +38,19 @@ _EVIDENCE_OVERHEAD_BYTES = 1_024
 
 
 @handles(methods.STATUS)
-async def get_status(call: CallContext, params: NoParams) -> results.StatusResponse:
+async def get_status(call: CallContext, params: NoParams) -> StatusResponse:
     """Return the status of the node."""
     return await call.backend.get_status()
 
 
 @handles(methods.VALIDATORS)
-async def get_validators(call: CallContext, params: methods.EpochParams) -> results.ValidatorsResponse:
+async def get_validators(call: CallContext, params: methods.EpochParams) -> ValidatorsResponse:
     """Return an epoch's committee, with the addresses that this node knows."""
     try:
         committee = await call.backend.get_committee(params.epoch)
     except UnknownEpochError as error:
         raise RpcError(ErrorCode.NOT_FOUND, str(error), {"reason": "unknown"}) from None
-    return results.ValidatorsResponse(
+    return ValidatorsResponse(
         epoch=committee.epoch,
         total_power=committee.total_power,
         quorum_power=committee.total_power - committee.fault_power,
@@ -56,16 +60,14 @@ async def get_validators(call: CallContext, params: methods.EpochParams) -> resu
     )
 
 
-def _make_validator_info(call: CallContext, index: int, validator: Validator) -> results.ValidatorInfo:
+def _make_validator_info(call: CallContext, index: int, validator: Validator) -> ValidatorInfo:
     peer_ids = (validator.votes, validator.data, validator.open)
-    hosts = (results.HostInfo(peer_id, call.backend.peer_addresses.get(peer_id)) for peer_id in peer_ids)
-    return results.ValidatorInfo(
-        index, validator.name, validator.public_key, validator.power, validator.account, *hosts
-    )
+    hosts = (HostInfo(peer_id, call.backend.peer_addresses.get(peer_id)) for peer_id in peer_ids)
+    return ValidatorInfo(index, validator.name, validator.public_key, validator.power, validator.account, *hosts)
 
 
 @handles(methods.GET_EPOCH_CHANGES)
-async def get_epoch_changes(call: CallContext, params: methods.EpochChangesParams) -> list[results.EpochChangeInfo]:
+async def get_epoch_changes(call: CallContext, params: methods.EpochChangesParams) -> list[EpochChangeInfo]:
     """Return a page of proofs of epoch changes, truncated at the response size limit."""
     limit, max_bytes = params.limit or methods.MAX_EPOCH_CHANGES_PER_QUERY, call.limits.max_response_bytes
     changes = await call.backend.get_epoch_changes(params.start, limit, max_bytes // _JSON_BYTES_PER_PROOF_BYTE)
@@ -73,10 +75,10 @@ async def get_epoch_changes(call: CallContext, params: methods.EpochChangesParam
     return list(map(_make_epoch_change_info, changes))
 
 
-def _make_epoch_change_info(change: EpochChange) -> results.EpochChangeInfo:
+def _make_epoch_change_info(change: EpochChange) -> EpochChangeInfo:
     commitment = change.commitment
-    members = tuple(results.MemberInfo(each.name, each.public_key, each.power) for each in change.next_validators)
-    return results.EpochChangeInfo(
+    members = tuple(MemberInfo(each.name, each.public_key, each.power) for each in change.next_validators)
+    return EpochChangeInfo(
         encode(change),
         change.epoch,
         commitment.height,
@@ -88,11 +90,11 @@ def _make_epoch_change_info(change: EpochChange) -> results.EpochChangeInfo:
 
 
 @handles(methods.VOTES)
-async def get_votes(call: CallContext, params: NoParams) -> list[results.ViewInfo]:
+async def get_votes(call: CallContext, params: NoParams) -> list[ViewInfo]:
     """Return who voted in the latest views of the current epoch."""
     epoch = (await call.backend.get_committee(None)).epoch
     return [
-        results.ViewInfo(
+        ViewInfo(
             epoch=epoch,
             view=entry.view,
             notarize=tuple(sorted(entry.voters.get(VoteKind.NOTARIZE, ()))),
@@ -105,14 +107,14 @@ async def get_votes(call: CallContext, params: NoParams) -> list[results.ViewInf
 
 
 @handles(methods.ROLLUPS)
-async def get_rollups(call: CallContext, params: NoParams) -> list[results.RollupInfo]:
+async def get_rollups(call: CallContext, params: NoParams) -> list[RollupInfo]:
     """Return the rollups that have started."""
     rollups = call.backend.genesis.rollups
-    return [results.RollupInfo(rollup.id, rollup.name, rollup.vm, rollup.kind) for rollup in rollups]
+    return [RollupInfo(rollup.id, rollup.name, rollup.vm, rollup.kind) for rollup in rollups]
 
 
 @handles(methods.GET_DIRECTORY)
-async def get_directory(call: CallContext, params: NoParams) -> results.DirectoryResponse:
+async def get_directory(call: CallContext, params: NoParams) -> DirectoryResponse:
     """Return the directory in force, and all rollups with their current and next keys."""
     genesis, read = call.backend.genesis, call.backend.get_executed_state().get_system_value
     epoch = ledger.read_amount(read, ledger.EPOCH_KEY)
@@ -121,30 +123,30 @@ async def get_directory(call: CallContext, params: NoParams) -> results.Director
         rollup, seats = entry.rollup, []
         for index, seat in enumerate(rollup.executors):
             keys = (None if key == NO_KEY else key for key in (seat.public_key, read_seat(read, rollup, index).newest))
-            seats.append(results.SeatInfo(seat.name, seat.account or seat.public_key, *keys))
+            seats.append(SeatInfo(seat.name, seat.account or seat.public_key, *keys))
         fields = rollup.chain_id or None, entry.first_height if has_started else None, tuple(seats)
-        rollups.append(results.ListedRollup(rollup.id, rollup.name, rollup.vm, rollup.kind, *fields))
+        rollups.append(ListedRollup(rollup.id, rollup.name, rollup.vm, rollup.kind, *fields))
     call.charge(sum(1 + len(each.seats) for each in rollups) // SEATS_PER_UNIT)
     end_ms = read_epoch_start(read, genesis, epoch).time_ms + genesis.parameters.epoch_ms
     directory = encode(list_entries(genesis)) if genesis.directory_digest else b""
-    return results.DirectoryResponse(epoch, end_ms, directory, tuple(rollups))
+    return DirectoryResponse(epoch, end_ms, directory, tuple(rollups))
 
 
 @handles(methods.GENESIS)
-async def get_genesis(call: CallContext, params: NoParams) -> results.GenesisResponse:
+async def get_genesis(call: CallContext, params: NoParams) -> GenesisResponse:
     """Return the canonical bytes of the genesis, if they fit in a response."""
     data = call.backend.genesis.to_bytes()
     if 2 * len(data) > call.limits.max_response_bytes:
         message = f"the genesis is too large to send ({len(data)} bytes); copy the file instead"
         raise RpcError(ErrorCode.LIMIT_EXCEEDED, message, {"limit": "max_response_bytes"})
-    return results.GenesisResponse(call.backend.genesis.chain_id, data, bool(call.backend.genesis.directory_digest))
+    return GenesisResponse(call.backend.genesis.chain_id, data, bool(call.backend.genesis.directory_digest))
 
 
 @handles(methods.GET_EVIDENCE)
-async def get_evidence(call: CallContext, params: EvidenceParams) -> list[results.EvidenceInfo]:
+async def get_evidence(call: CallContext, params: EvidenceParams) -> list[EvidenceInfo]:
     """Return a page of evidence against validators and executors, truncated at the response size limit."""
     start, limit = params.start or 0, params.limit or MAX_EVIDENCE_PER_QUERY
-    page: list[results.EvidenceInfo] = []
+    page: list[EvidenceInfo] = []
     size = 0
     for index, evidence in enumerate(call.backend.get_evidence()[start : start + limit], start):
         if isinstance(evidence, Dispute):
@@ -158,9 +160,9 @@ async def get_evidence(call: CallContext, params: EvidenceParams) -> list[result
     return page
 
 
-def _make_dispute_info(index: int, dispute: Dispute, genesis: Genesis) -> results.EvidenceInfo:
+def _make_dispute_info(index: int, dispute: Dispute, genesis: Genesis) -> EvidenceInfo:
     attestation = dispute.certificate.attestation
-    return results.EvidenceInfo(
+    return EvidenceInfo(
         bytes=dispute.certificate_file,
         index=index,
         id=attestation.digest,
@@ -175,10 +177,10 @@ def _make_dispute_info(index: int, dispute: Dispute, genesis: Genesis) -> result
     )
 
 
-def _make_evidence_info(index: int, evidence: Evidence, committee: Committee) -> results.EvidenceInfo:
+def _make_evidence_info(index: int, evidence: Evidence, committee: Committee) -> EvidenceInfo:
     summary = describe_evidence(evidence, committee)
     number = {summary.number_kind: summary.number}
-    return results.EvidenceInfo(
+    return EvidenceInfo(
         bytes=encode_evidence(evidence),
         index=index,
         id=summary.evidence_id,

@@ -14,7 +14,8 @@ import trio
 from sequencer.api import methods
 from sequencer.api.encoding import state_value_to_json
 from sequencer.api.errors import ErrorCode, RpcError, explain_unknown_id
-from sequencer.api.results import NextCommitteeResponse, ProofResponse
+from sequencer.api.results.state import ProofResponse
+from sequencer.api.results.validators import NextCommitteeResponse
 from sequencer.api.transactions import read_rollup
 from sequencer.execution.proofs import (
     build_effects_proof,

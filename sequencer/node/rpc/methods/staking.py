@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from sequencer.api import methods, results
+from sequencer.api import methods
 from sequencer.api.encoding import Amount
 from sequencer.api.methods import MAX_SLASHINGS_PER_QUERY, SlashingsParams, StakesParams
+from sequencer.api.results.validators import SlashingInfo, StakeInfo, StakesResponse
 from sequencer.execution.staking import ledger
 from sequencer.execution.staking.candidates import read_candidates
 from sequencer.execution.staking.committees import read_committee
@@ -16,7 +17,7 @@ from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address, ReadState
 
 
 @handles(methods.GET_STAKES)
-async def get_stakes(call: CallContext, params: StakesParams) -> results.StakesResponse:
+async def get_stakes(call: CallContext, params: StakesParams) -> StakesResponse:
     """Return one account's stake, or those of all candidates and of the current and next committees."""
     genesis, executed = call.backend.genesis, call.backend.get_executed_state()
     height, state = executed.height, executed.get_state(SYSTEM_NAMESPACE)
@@ -30,7 +31,7 @@ async def get_stakes(call: CallContext, params: StakesParams) -> results.StakesR
         stake, service = ledger.read_stake(state.get, account), read_service(state.get, account)
         is_timed = stake.unbonding and stake.ended_ms
         stakes.append(
-            results.StakeInfo(
+            StakeInfo(
                 account=account,
                 name=_read_name(state.get, account),
                 bonded=Amount(stake.bonded),
@@ -47,11 +48,11 @@ async def get_stakes(call: CallContext, params: StakesParams) -> results.StakesR
         )
     total, unit = ledger.read_amount(state.get, ledger.STAKED_KEY), genesis.parameters.stake_unit
     slashings = ledger.read_amount(state.get, SLASHINGS_KEY)
-    return results.StakesResponse(height, epoch, Amount(unit), Amount(total), slashings, tuple(stakes))
+    return StakesResponse(height, epoch, Amount(unit), Amount(total), slashings, tuple(stakes))
 
 
 @handles(methods.GET_SLASHINGS)
-async def get_slashings(call: CallContext, params: SlashingsParams) -> list[results.SlashingInfo]:
+async def get_slashings(call: CallContext, params: SlashingsParams) -> list[SlashingInfo]:
     """Return a page of slashings, oldest first."""
     state = call.backend.get_executed_state().get_state(SYSTEM_NAMESPACE)
     start, limit = params.start or 0, params.limit or MAX_SLASHINGS_PER_QUERY
@@ -61,7 +62,7 @@ async def get_slashings(call: CallContext, params: SlashingsParams) -> list[resu
         for account, executor in zip(rollup.seat_accounts, rollup.executors, strict=True)
     }
     return [
-        results.SlashingInfo(
+        SlashingInfo(
             index=index,
             account=each.account,
             name=_read_name(state.get, each.account) or seats.get(each.account),

@@ -13,7 +13,7 @@ from sequencer.api.methods import (
     RollupStateParams,
     StateParams,
 )
-from sequencer.api.results import (
+from sequencer.api.results.state import (
     AccountResponse,
     ClientBlocksResponse,
     DevAccount,

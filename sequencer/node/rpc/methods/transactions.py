@@ -14,10 +14,23 @@ import trio
 from msgspec import UNSET
 from msgspec.structs import asdict, replace
 
-from sequencer.api import methods, results
+from sequencer.api import methods
 from sequencer.api.encoding import Amount
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.methods import IdParams, SendManyParams, SendParams, SimulateParams
+from sequencer.api.results.common import FailureInfo
+from sequencer.api.results.submissions import (
+    DROPPED_STATUSES,
+    LegPosition,
+    PredictedStatus,
+    ReceiptResponse,
+    RejectionInfo,
+    SimulationResponse,
+    SubmissionResponse,
+    SubmissionsResponse,
+    TransactionInfo,
+    TransactionStatus,
+)
 from sequencer.api.transactions import get_rollup_name, read_draft, read_item
 from sequencer.node.rpc.backend import TransactionRecord, UnavailableError
 from sequencer.node.rpc.dispatch import CallContext, handles
@@ -36,7 +49,7 @@ DECODES_PER_CHECKPOINT = 32
 SIMULATED_BYTES_PER_UNIT = 128
 """Transaction bytes per rate-limit unit in a simulation. A thousand operations take about 15 ms."""
 
-_PREDICTIONS: Mapping[Status, results.PredictedStatus] = {
+_PREDICTIONS: Mapping[Status, PredictedStatus] = {
     Status.COMMIT: "commit",
     Status.ABORT: "abort",
     Status.INADMISSIBLE: "inadmissible",
@@ -46,7 +59,7 @@ _PREDICTIONS: Mapping[Status, results.PredictedStatus] = {
 
 @handles(methods.SEND_BUNDLE)
 @handles(methods.SEND_TRANSACTION)
-async def send_transaction(call: CallContext, params: SendParams) -> results.TransactionStatus:
+async def send_transaction(call: CallContext, params: SendParams) -> TransactionStatus:
     """Submit one transaction. With `wait_ms`, wait until it is final and return its receipt."""
     started_at = trio.current_time()
     item = read_item(params.transaction, call.backend.genesis)
@@ -56,7 +69,7 @@ async def send_transaction(call: CallContext, params: SendParams) -> results.Tra
     (submission,) = await call.backend.submit_items((item,))
     if submission.rejection is not None:
         await _raise_rejected(call, submission, submission.rejection)
-    status = results.TransactionStatus(submission.item_id, submission.status.value)
+    status = TransactionStatus(submission.item_id, submission.status.value)
     if params.wait_ms is not None:
         status = await _wait_for_final(call, submission.item_id, started_at, params.wait_ms)
     return replace(status, already_known=submission.is_known or UNSET)
@@ -92,9 +105,7 @@ async def _raise_rejected(call: CallContext, submission: SubmissionResult, rejec
     raise RpcError(ErrorCode.REJECTED, message, data)
 
 
-async def _wait_for_final(
-    call: CallContext, bundle_id: Digest, started_at: float, wait_ms: int
-) -> results.ReceiptResponse:
+async def _wait_for_final(call: CallContext, bundle_id: Digest, started_at: float, wait_ms: int) -> ReceiptResponse:
     """Wait for a terminal status. The time counts from the start of the call, to stay within the request deadline."""
     subject = f"transaction 0x{bundle_id.hex()}"
     with trio.move_on_at(started_at + wait_ms / 1_000):
@@ -104,7 +115,7 @@ async def _wait_for_final(
                 receipt = await get_receipt(call, IdParams(bundle_id))
                 if receipt.is_final:
                     return receipt
-                if explanation := results.DROPPED_STATUSES.get(receipt.status):
+                if explanation := DROPPED_STATUSES.get(receipt.status):
                     data = {"id": bundle_id, "status": receipt.status, "reason": receipt.reason}
                     raise RpcError(ErrorCode.DROPPED, f"{subject} {explanation}", data)
             update_count = await call.backend.wait_for_update(update_count)
@@ -114,42 +125,40 @@ async def _wait_for_final(
 
 
 @handles(methods.SEND_TRANSACTIONS)
-async def send_transactions(call: CallContext, params: SendManyParams) -> results.SubmissionsResponse:
+async def send_transactions(call: CallContext, params: SendManyParams) -> SubmissionsResponse:
     """Submit transactions in bulk and return one result for each, in order."""
     call.charge(len(params.transactions))
     items: dict[int, bytes] = {}
-    responses: dict[int, results.SubmissionResponse] = {}
+    responses: dict[int, SubmissionResponse] = {}
     for index, transaction in enumerate(params.transactions):
         try:
             items[index] = read_item(transaction, call.backend.genesis)
         except DecodeError as error:
-            responses[index] = results.SubmissionResponse(
-                None, "rejected", Reason.MALFORMED.value, error.path, error.reason
-            )
+            responses[index] = SubmissionResponse(None, "rejected", Reason.MALFORMED.value, error.path, error.reason)
         if index % DECODES_PER_CHECKPOINT == 0:
             await trio.lowlevel.checkpoint()
     submissions = await call.backend.submit_items(list(items.values())) if items else ()
     responses.update(zip(items, map(_make_submission_response, submissions), strict=True))
-    return results.SubmissionsResponse(tuple(responses[index] for index in sorted(responses)))
+    return SubmissionsResponse(tuple(responses[index] for index in sorted(responses)))
 
 
-def _make_submission_response(submission: SubmissionResult) -> results.SubmissionResponse:
+def _make_submission_response(submission: SubmissionResult) -> SubmissionResponse:
     rejection = asdict(_make_rejection_info(submission.rejection)) if submission.rejection else {}
     if rejection.get("reason") == Reason.QUEUE_FULL:
-        return results.SubmissionResponse(None, "rejected", **rejection, retry_after_ms=submission.retry_after_ms)
-    return results.SubmissionResponse(
+        return SubmissionResponse(None, "rejected", **rejection, retry_after_ms=submission.retry_after_ms)
+    return SubmissionResponse(
         submission.item_id, submission.status.value, **rejection, already_known=submission.is_known
     )
 
 
 @handles(methods.SIMULATE_BUNDLE)
-async def simulate_bundle(call: CallContext, params: SimulateParams) -> results.SimulationResponse:
+async def simulate_bundle(call: CallContext, params: SimulateParams) -> SimulationResponse:
     """Dry-run a transaction as the only item of the next block, without submitting it."""
     genesis = call.backend.genesis
     item, is_signed = read_draft(params.transaction, genesis)
     call.charge(1 + len(item) // SIMULATED_BYTES_PER_UNIT)
     height, dry_run = await call.backend.simulate_bundle(item, is_signed)
-    return results.SimulationResponse(
+    return SimulationResponse(
         predicted_status=_PREDICTIONS[dry_run.status],
         height=height,
         reason=dry_run.reason,
@@ -161,13 +170,13 @@ async def simulate_bundle(call: CallContext, params: SimulateParams) -> results.
 
 
 @handles(methods.GET_TRANSACTION_RECEIPT)
-async def get_receipt(call: CallContext, params: IdParams) -> results.ReceiptResponse:
+async def get_receipt(call: CallContext, params: IdParams) -> ReceiptResponse:
     """Return a transaction's status and, once it is final, the proof of its outcome."""
     bundle_id = params.id
     proof = await call.backend.get_receipt(bundle_id)
     record = await call.backend.get_transaction(bundle_id)
-    info = _make_transaction_info(record) if record else results.TransactionInfo(bundle_id, "unknown")
-    return results.ReceiptResponse(
+    info = _make_transaction_info(record) if record else TransactionInfo(bundle_id, "unknown")
+    return ReceiptResponse(
         **asdict(info),
         failures=make_failure_infos(call.backend.get_executed_state().get_failures(bundle_id), call.backend.genesis),
         is_final=proof is not None,
@@ -178,28 +187,26 @@ async def get_receipt(call: CallContext, params: IdParams) -> results.ReceiptRes
     )
 
 
-def _get_leg_positions(receipt: Receipt, genesis: Genesis) -> tuple[results.LegPosition, ...]:
+def _get_leg_positions(receipt: Receipt, genesis: Genesis) -> tuple[LegPosition, ...]:
     return tuple(
-        results.LegPosition(
-            get_rollup_name(genesis, leg.inclusion.namespace), leg.leg_digest, leg.inclusion.leaf_path.index
-        )
+        LegPosition(get_rollup_name(genesis, leg.inclusion.namespace), leg.leg_digest, leg.inclusion.leaf_path.index)
         for leg in receipt.legs
     )
 
 
-def _make_transaction_info(record: TransactionRecord) -> results.TransactionInfo:
+def _make_transaction_info(record: TransactionRecord) -> TransactionInfo:
     result = record.result
     if result is None:
-        return results.TransactionInfo(record.item_id, record.status.value)
-    return results.TransactionInfo(
+        return TransactionInfo(record.item_id, record.status.value)
+    return TransactionInfo(
         record.item_id, record.status.value, record.height, result.index, result.reason, Amount(result.fee)
     )
 
 
-def make_failure_infos(failures: Iterable[LegFailure], genesis: Genesis) -> tuple[results.FailureInfo, ...]:
+def make_failure_infos(failures: Iterable[LegFailure], genesis: Genesis) -> tuple[FailureInfo, ...]:
     """Convert failed conditions and operations to their API form."""
     return tuple(
-        results.FailureInfo(
+        FailureInfo(
             get_rollup_name(genesis, failure.rollup),
             failure.code,
             f"$.{failure.path}",
@@ -210,8 +217,8 @@ def make_failure_infos(failures: Iterable[LegFailure], genesis: Genesis) -> tupl
     )
 
 
-def _make_rejection_info(rejection: Rejection) -> results.RejectionInfo:
-    return results.RejectionInfo(rejection.reason.value, _to_json_path(rejection.path), rejection.detail)
+def _make_rejection_info(rejection: Rejection) -> RejectionInfo:
+    return RejectionInfo(rejection.reason.value, _to_json_path(rejection.path), rejection.detail)
 
 
 def _to_json_path(path: str) -> str:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 
-from sequencer.api.results import DevAccount
+from sequencer.api.results.state import DevAccount
 from sequencer.protocol.chain.genesis import CLIENT_VM, EVM_VM
 from sequencer.protocol.codec import convert
 from sequencer.protocol.crypto.signatures import Ed25519Signer

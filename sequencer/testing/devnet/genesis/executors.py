@@ -10,7 +10,7 @@ from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 
 from p2p.addresses import HostPort
-from sequencer.api.results import DevAccount
+from sequencer.api.results.state import DevAccount
 from sequencer.node.home.config import ANY_LOOPBACK_PORT
 from sequencer.node.home.home import NodeKeys
 from sequencer.node.home.member import ExecutorMember, Member, describe_executor

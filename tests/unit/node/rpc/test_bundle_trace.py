@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from sequencer.api.results import BundleStatus
+from sequencer.api.results.submissions import BundleStatus
 from sequencer.node.rpc.bundle_trace import BundleTrace
 from sequencer.ordering.mempool.tables import DroppedTx, DropReason
 from sequencer.protocol.items.outcome import ItemResult, Reason, Status

@@ -8,7 +8,7 @@ from unittest.mock import Mock
 import pytest
 
 from sequencer.api.errors import RpcError
-from sequencer.api.results import BundleStatus
+from sequencer.api.results.submissions import BundleStatus
 from sequencer.node.http.limits import RpcLimits
 from sequencer.node.rpc.eth.gateway import transactions
 from sequencer.node.rpc.eth.gateway.transactions import MAX_ATTEMPTS, SKIP_SECONDS, TransactionPool

@@ -8,7 +8,7 @@ import trio
 
 from sequencer.api import ethereum as api
 from sequencer.api.errors import RpcError, describe_code
-from sequencer.api.results import BundleStatus
+from sequencer.api.results.submissions import BundleStatus
 from sequencer.node.rpc.bundle_trace import BundleTrace
 from sequencer.node.rpc.eth.gateway.simulation import SourceFinder
 from sequencer.protocol.codec import encode

@@ -8,7 +8,7 @@ import trio
 
 from sequencer.api import ethereum as api
 from sequencer.api.errors import RpcError
-from sequencer.api.results import BundleStatus
+from sequencer.api.results.submissions import BundleStatus
 from sequencer.node.rpc.backend import RpcBackend
 from sequencer.node.rpc.eth.backend import EvmBackend
 from sequencer.node.rpc.eth.chain import make_error

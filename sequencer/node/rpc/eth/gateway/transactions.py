@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from itertools import count, islice, takewhile
 
 from sequencer.api.errors import ErrorCode, RpcError
-from sequencer.api.results import BundleStatus
+from sequencer.api.results.submissions import BundleStatus
 from sequencer.node.rpc.eth.chain import make_error
 from sequencer.ordering.mempool.evm_index import MAX_RECENT_HASHES
 from sequencer.ordering.mempool.replacement import PRICE_BUMP_PERCENT

@@ -1,0 +1,23 @@
+"""The parts that the results of several kinds of methods share."""
+
+from __future__ import annotations
+
+from msgspec import Struct
+
+from sequencer.api.encoding import Hex
+
+
+class EncodedObject(Struct, frozen=True):
+    """Base class of results that include their canonical encoding, which is the only field that a verifier reads."""
+
+    bytes: Hex
+
+
+class FailureInfo(Struct, frozen=True):
+    """The first condition or operation that failed on a rollup. `expected` and `actual` are unproven diagnostics."""
+
+    rollup: str
+    code: str
+    path: str
+    expected: str
+    actual: str

@@ -1,0 +1,58 @@
+"""The genesis and the directory, which list a network's rollups."""
+
+from __future__ import annotations
+
+from msgspec import Struct
+
+from sequencer.api.encoding import U64, Hex, Hex32
+from sequencer.protocol.chain.genesis import RollupKind
+
+
+class RollupInfo(Struct, frozen=True):
+    """A rollup that has started."""
+
+    id: int
+    name: str
+    vm: str
+    kind: RollupKind
+
+
+class GenesisResponse(Struct, frozen=True):
+    """The canonical bytes of the genesis, and their hash."""
+
+    chain_id: Hex32
+    genesis: Hex
+    is_amended: bool = False
+    """Whether rollups or executors' keys have changed since, so that a client needs `seq_getDirectory` too."""
+
+
+class SeatInfo(Struct, frozen=True):
+    """A place among a rollup's executors."""
+
+    name: str
+    account: Hex32
+    """The account that can set its key."""
+    public_key: Hex32 | None
+    """Its key in the current epoch, if it has one."""
+    next_public_key: Hex32 | None
+    """Its key in the next epoch, unless that is replaced before."""
+
+
+class ListedRollup(RollupInfo, frozen=True):
+    """A rollup of the genesis or a registered one."""
+
+    evm_chain_id: int | None
+    first_height: U64 | None
+    """The first block that can order its items. It is 0 for a rollup of the genesis, and null until it starts."""
+    seats: tuple[SeatInfo, ...]
+
+
+class DirectoryResponse(Struct, frozen=True):
+    """The rollups and executors of the current epoch, and the changes that wait for a later one (A50)."""
+
+    epoch: U64
+    epoch_end_ms: U64
+    """The first block from this time on closes the epoch."""
+    directory: Hex
+    """The encoded directory, whose hash is the system key `directory`. It is empty while that key is absent."""
+    rollups: tuple[ListedRollup, ...]

@@ -1,0 +1,76 @@
+"""The state of rollups and accounts, and proofs."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from msgspec import UNSET, Meta, Struct, UnsetType
+
+from sequencer.api.encoding import U64, Amount, Hex, Hex32, StateValueText
+
+
+class StateResponse(Struct, frozen=True):
+    """The value of a key, reflecting the items that were resolved by the end of `height` (A11)."""
+
+    height: U64
+    resolved_height: U64
+    is_resolved: bool
+    """Whether `resolved_height` equals `height`."""
+    value: StateValueText | None
+    """A decimal amount, hex bytes, or None if the key is absent."""
+
+
+class EntriesResponse(Struct, frozen=True):
+    """A page of key-value pairs. `next` is the `after` parameter for the next page, if there is one."""
+
+    height: U64
+    resolved_height: U64
+    entries: tuple[tuple[str, StateValueText | None], ...]
+    next: str | None
+
+
+class RollupStateResponse(Struct, frozen=True):
+    """An executor's signed state root at one height, and a part of that state (A49)."""
+
+    height: U64
+    root: Hex32
+    executor: Hex32
+    signature: Hex
+    size: U64
+    """The length of the encoded state in bytes."""
+    data: Hex
+
+
+class ClientBlocksResponse(Struct, frozen=True):
+    """Encoded blocks of an execution client, in descending order (A37)."""
+
+    blocks: tuple[Hex, ...]
+
+
+class AccountResponse(Struct, frozen=True):
+    """A payer's fee balance, and the next sequence number of each of its 16 channels."""
+
+    address: Hex32
+    height: U64
+    fee_balance: Amount
+    sequences: Annotated[tuple[U64, ...], Meta(min_length=16)]
+    pending_sequences: Annotated[tuple[U64, ...], Meta(min_length=16)]
+    """The numbers for new transactions. They follow the consecutive ones in this node's mempool."""
+
+
+class ProofResponse(Struct, frozen=True):
+    """A proof file. Outcome and verdict proofs omit the heights, and only proofs of a value have `key` and `value`."""
+
+    proof: Hex
+    height: int | UnsetType = UNSET
+    certified_height: int | UnsetType = UNSET
+    key: str | UnsetType = UNSET
+    value: StateValueText | UnsetType | None = UNSET
+
+
+class DevAccount(Struct, frozen=True):
+    """A funded devnet account. Its Ed25519 private key, `seed`, is deliberately public."""
+
+    name: str
+    address: Hex32
+    seed: Hex32

@@ -1,0 +1,115 @@
+"""The result of `seq_getBundleReceipt`, which explains how a bundle was decided."""
+
+from __future__ import annotations
+
+from typing import Annotated, Literal, TypeAlias
+
+from msgspec import Struct, field
+
+from sequencer.api.encoding import Amount, Hex, Hex32, documented_as
+from sequencer.api.results.common import FailureInfo
+from sequencer.api.results.submissions import BundleStatus, Finality
+from sequencer.protocol.results.executed import VerdictSource
+from sequencer.protocol.security.records import StepStatus
+
+VerdictText: TypeAlias = Annotated[str, documented_as(Literal["yes", "no"])]
+
+
+class LogPosition(Struct, frozen=True, omit_defaults=True):
+    """A block and, where it applies, the index of an item in that block."""
+
+    height: int
+    index: int | None = None
+
+
+class RootsInfo(Struct, frozen=True):
+    """A rollup's resolved height and Merkle roots in one commitment."""
+
+    resolved_height: int
+    state_root: Hex32
+    receipt_root: Hex32
+    outbox_root: Hex32
+
+
+class LegTrace(Struct, frozen=True):
+    """One leg of a bundle, with the verdict of its rollup."""
+
+    index: int
+    rollup: str
+    signer: Hex
+    """An Ed25519 key, or the 20-byte sender of an Ethereum transaction."""
+    leg_hash: Hex32
+    position: int | None
+    """The index among the rollup's legs in the block, once the bundle is final."""
+    verdict: VerdictText | None
+    """None if no verdict has counted."""
+    source: VerdictSource | None
+    reason: str | None
+    expected: str | None
+    """Like `actual`, set only on the leg that failed."""
+    actual: str | None
+    roots: RootsInfo | None
+    """At the height that decided the bundle."""
+    signers: tuple[str, ...] | None
+    """The executors that signed the verdict of an external rollup."""
+
+
+class WaitInfo(Struct, frozen=True):
+    """An earlier, unresolved item that a rollup's verdict depended on."""
+
+    rollup: str
+    id: Hex32
+
+
+class VerdictCertificateInfo(Struct, frozen=True):
+    """A verdict signed by an external rollup's executors, and its position in the log (A9)."""
+
+    height: int
+    index: int
+    id: Hex32
+    rollup: str
+    verdict: VerdictText
+    reason: str
+    assumption: Hex32
+    """A digest of the earlier outcomes that the verdict assumes."""
+    outputs: tuple[tuple[int, str, Amount], ...]
+    """The leg index, name and value of each output that another rollup uses."""
+    signers: tuple[str, ...]
+    accepted: bool
+    rejection_reason: str
+    item: Hex
+
+
+class BundleReceiptResponse(Struct, frozen=True):
+    """The full trace of a bundle. A field is None if it is not determined yet or the node no longer has it."""
+
+    id: Hex32
+    status: BundleStatus
+    ordered_at: LogPosition | None
+    decided_at: LogPosition | None
+    deadline: int | None
+    """The last height at which an ordered, undecided bundle can be decided."""
+    reason: str | None
+    fee: Amount | None
+    replaced_by: Hex32 | None
+    payer: Hex32 | None
+    channel: int | None
+    sequence: int | None
+    valid_until: int | None
+    deps: tuple[Hex32, ...] | None
+    legs: tuple[LegTrace, ...] | None
+    waited_for: tuple[WaitInfo, ...]
+    certificates: tuple[VerdictCertificateInfo, ...]
+    failures: tuple[FailureInfo, ...]
+    is_encrypted: bool
+    """Whether this is an encrypted bundle. It commits if its plaintext is admitted, whatever that then does (H9)."""
+    plaintext_id: Hex32 | None
+    """The id of an encrypted bundle's plaintext, once that is an item of a block. It is unproven."""
+    is_decrypted: bool
+    """Whether this is the plaintext of an encrypted bundle."""
+    is_final: bool
+    proof: Hex | None
+    finality: Finality | None = None
+    """None until there is a proof. The outcome is then `certified` by a quorum, and later `anchored` on the L1."""
+    steps: dict[str, StepStatus | None] = field(default_factory=dict)
+    """After a commit, the status on each secured rollup. It is None once the node no longer knows it (W7)."""
