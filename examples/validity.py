@@ -20,7 +20,6 @@ from typing import Any
 
 import trio
 
-from sequencer.api import methods
 from sequencer.node.prover.program import build_prover
 from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.items.bundle import Operation
@@ -92,7 +91,7 @@ class Story:
         self.check(
             "aggregated", is_one, "one proof covers both rollups from the genesis, with both ends of the transfer"
         )
-        progress = await client.request(methods.GET_SECURITY, methods.NoParams())
+        progress = await client.get_security()
         counts = [(each.final_steps, each.provisional_steps, each.void_steps) for each in progress]
         self.check("final", counts == [(PAYMENTS + 3, 0, 1), (2, 0, 0)], "all steps are final, and only one is void")
 

@@ -96,6 +96,10 @@ def test_vectors_catch_every_mutant_that_a_small_file_can_reveal(package: Path) 
     assert result["survivors"] == ["chain accepts files of any size"]  # Its case would have more than 8 MB.
 
 
+def test_proof_file_above_the_size_limit_is_refused_before_decoding(package: Path) -> None:
+    run_node(package, "dist/test/limits.test.js")
+
+
 def test_wait_ends_correctly_when_a_node_fails_or_lies(package: Path) -> None:
     run_node(package, "dist/test/waiting.test.js")
 

@@ -10,7 +10,7 @@ import pytest
 from sequencer.execution.proofs import build_inclusion_proof, build_list_proof, build_message_proof, build_receipt
 from sequencer.protocol.crypto import merkle
 from sequencer.protocol.crypto.merkle import compute_root
-from sequencer.protocol.errors import LocalError, VerificationError
+from sequencer.protocol.errors import DecodeError, LocalError, VerificationError
 from sequencer.protocol.items.attestation import Verdict, VerdictAttestation
 from sequencer.protocol.items.cross_rollup import MessageDelivery
 from sequencer.protocol.items.leaves import MerklePath, encode_leg_leaf
@@ -335,6 +335,11 @@ def test_list_proof_above_the_file_size_limit_cannot_be_built(monkeypatch: pytes
     monkeypatch.setattr("sequencer.execution.proofs.MAX_PROOF_FILE_BYTES", 100)
     with raises(LocalError, "list.size"):
         build_list_proof(PROOF_FIXTURE.block, PROOF_FIXTURE.later, PROOF_FIXTURE.certificate, ALPHA)
+
+
+def test_file_above_the_size_limit_is_refused_before_decoding() -> None:
+    with pytest.raises(DecodeError, match="at most 4194304 are allowed"):
+        InclusionProof.from_bytes(bytes(4_194_305))
 
 
 def test_list_proof_above_the_array_limit_cannot_be_built(monkeypatch: pytest.MonkeyPatch) -> None:
