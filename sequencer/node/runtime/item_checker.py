@@ -11,7 +11,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
-from itertools import zip_longest
+from itertools import pairwise, zip_longest
 
 import trio
 
@@ -46,15 +46,22 @@ class _Check:
 class _Chunk:
     check: _Check
     deferred: DeferredChecks
-    seconds: float = 0.0
+    costs: list[float]
+    """The elapsed time that each item has taken so far. The CPU clock is too slow to be read for each item."""
+    seconds: float
     """The CPU time spent on it so far, on either thread."""
+    collected: int = 0
+    """The number of results that have been collected."""
     results: Iterator[CheckedItem] | None = None
     """The results that have not been collected, or None until the signatures are verified."""
 
     def verify(self) -> Iterator[CheckedItem]:
         stopwatch = Stopwatch()
         self.deferred.verify()
-        self.seconds += stopwatch.read()
+        self.seconds += (seconds := stopwatch.read())
+        per_signature = seconds / max(1, self.deferred.signature_count)
+        for index, count in enumerate(self.deferred.signature_counts):
+            self.costs[index] += count * per_signature
         return self.deferred.finish()
 
 
@@ -135,15 +142,17 @@ class ItemChecker:
     def _start_chunk(self, queue: deque[_Check]) -> None:
         """Decode the next items of the queue's first check. A chunk gets a whole slice, or many would be small."""
         check, deferred = queue[0], DeferredChecks(self._get_rules(), self._verify_batch)
-        items, stopwatch, deadline = check.effect.items, Stopwatch(), time.perf_counter() + CHECK_SLICE_SECONDS
+        items, stopwatch, times = check.effect.items, Stopwatch(), [time.perf_counter()]
         for item in items[check.decoded :]:
             deferred.add(item)
-            if deferred.signature_count >= CHUNK_SIGNATURES or time.perf_counter() >= deadline:
+            times.append(time.perf_counter())
+            if deferred.signature_count >= CHUNK_SIGNATURES or times[-1] - times[0] >= CHECK_SLICE_SECONDS:
                 break
         check.decoded += len(deferred.items)
         if check.decoded == len(items):
             queue.popleft()
-        self._chunks.append(chunk := _Chunk(check, deferred, stopwatch.read()))
+        costs = [end - start for start, end in pairwise(times)]
+        self._chunks.append(chunk := _Chunk(check, deferred, costs, stopwatch.read()))
         if deferred.signature_count <= MAX_INLINE_SIGNATURES:
             chunk.results = chunk.verify()
         else:
@@ -151,21 +160,24 @@ class ItemChecker:
 
     def _finish_chunk(self, chunk: _Chunk, results: Iterator[CheckedItem], deadline: float) -> None:
         """Collect results of the oldest chunk until `deadline`, and report its check once that is complete."""
-        check, stopwatch = chunk.check, Stopwatch()
+        check, stopwatch, now = chunk.check, Stopwatch(), time.perf_counter()
         for result in results:
             check.results.append(result)
-            if time.perf_counter() >= deadline:
+            start, now = now, time.perf_counter()
+            chunk.costs[chunk.collected] += now - start
+            chunk.collected += 1
+            if now >= deadline:
                 chunk.seconds += stopwatch.read()
                 return
         self._chunks.popleft()
         if not check.effect.is_batch:
-            self._meter(chunk.deferred.items, chunk.seconds + stopwatch.read())
+            self._meter(chunk.deferred.items, chunk.costs, chunk.seconds + stopwatch.read())
         if len(check.results) == len(check.effect.items):
             self._report(ItemsChecked(check.effect.request, tuple(check.results)))
 
-    def _meter(self, items: Sequence[bytes], seconds: float) -> None:
-        """Divide a chunk's time among its items by size, because reading the CPU clock for each would be costly."""
-        per_byte = seconds / max(1, sum(map(len, items)))
-        for item in items:
-            if id(item) in self._seconds:
-                self._seconds[id(item)] += per_byte * len(item)
+    def _meter(self, items: Sequence[bytes], costs: Sequence[float], seconds: float) -> None:
+        """Divide a chunk's CPU time among its items by their costs, so that one cannot hide behind those that pay."""
+        total = sum(costs)
+        for item, cost in zip(items, costs, strict=True):
+            if cost and id(item) in self._seconds:
+                self._seconds[id(item)] += cost / total * seconds

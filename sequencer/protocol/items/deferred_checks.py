@@ -21,6 +21,8 @@ class DeferredChecks:
 
     def __init__(self, rules: ItemRules, verify_batch: BatchVerifier) -> None:
         self.items: list[bytes] = []
+        self.signature_counts: list[int] = []
+        """Each item's part of `signature_count`."""
         self._rules = rules
         self._verify_batch = verify_batch
         self._provisional: list[tuple[CheckedItem | ParsedEvmItem, slice]] = []
@@ -37,11 +39,12 @@ class DeferredChecks:
 
     def add(self, item: bytes) -> None:
         """Decode an untrusted item and run the checks that precede its signatures or do not depend on them."""
-        start = len(self._signatures)
+        start, count = len(self._signatures), self.signature_count
         result = begin_check(item, self._rules, self._record)
         if isinstance(result, ParsedEvmItem):
             self._recoveries += result.signatures.values()
         self.items.append(item)
+        self.signature_counts.append(self.signature_count - count)
         self._provisional.append((result, slice(start, len(self._signatures))))
 
     def _record(self, public_key: bytes, message: bytes, signature: bytes) -> bool:
