@@ -21,9 +21,11 @@ pytestmark = pytest.mark.slow
 SMALL = ("--validators", "2")
 
 
-def test_sigterm_exits_0_and_stops_every_node(tmp_path: Path) -> None:
+def test_sigterm_exits_0_stops_every_node_and_removes_the_ready_file(tmp_path: Path) -> None:
     with start_devnet(tmp_path, *SMALL) as devnet:
+        assert devnet.ready_file.exists()
         assert devnet.stop(signal.SIGTERM) == 0
+        assert not devnet.ready_file.exists()
         assert devnet.wait_for_event("stopped").keys() >= {"height", "committed", "aborted"}
         assert devnet.wait_for_orphans() == []
         assert devnet.read_errors() == ""

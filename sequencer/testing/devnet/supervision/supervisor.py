@@ -288,6 +288,10 @@ class Supervisor:
         await stop_nodes(self.children)
         if self._ready:
             ready.unpublish(self._ready)
+            if self.ready_file is not None:
+                # A script that waits for the file would otherwise take it for that of the next run.
+                with suppress(OSError):
+                    self.ready_file.unlink()
             self.reporter.on_stopped(self._totals)
 
 
