@@ -12,7 +12,8 @@ from sequencer.protocol.errors import LocalError
 FAILURE = "the EVM engine could not be built"
 REMEDY = (
     "install Rust 1.94.1 or later (https://rustup.rs) and a C compiler, "
-    "then run `uv sync --reinstall-package shared-sequencer-node`"
+    "then run `uv sync --reinstall-package shared-sequencer-node` in a checkout or project, "
+    "or repeat `uv tool install --reinstall` or `pip install`"
 )
 
 try:

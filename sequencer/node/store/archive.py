@@ -61,7 +61,7 @@ GROUP BY key ORDER BY key
 """
 """SQLite takes `value` from the row with the greatest height. Keys are printable ASCII."""
 _FIND_EXTERNAL_BLOCK = "SELECT first, inputs FROM external_blocks WHERE rollup = ? AND number = ?"
-_REMEDY = f"to rebuild it from the blocks, stop the node and delete {ARCHIVE_FILE}*"
+_REMEDY = f"stop the node and delete {ARCHIVE_FILE}* to rebuild it from the blocks"
 _encode, _decode = msgspec.msgpack.Encoder().encode, msgspec.msgpack.Decoder(int | bytes).decode
 
 
