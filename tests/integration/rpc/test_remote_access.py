@@ -169,4 +169,6 @@ async def test_clients_work_through_nginx_and_report_its_failures(
     await check_call_and_websocket(f"https://{proxy}/sequencer")
     await check_call_and_websocket(f"wss://user:secret@{proxy}/sequencer/?key=1")
     await check_failure(f"https://{proxy}/down", "HTTP 502")
+    async with httpx.AsyncClient(verify=tls, trust_env=False, timeout=None) as client:
+        assert (await client.get(f"https://{proxy}/sequencer/metrics")).status_code == 403
     await check_failure(f"https://127.0.0.1:{server.port}", "TLS failed")
