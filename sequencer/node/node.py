@@ -61,9 +61,11 @@ from sequencer.node.store.node_store import NodeStore, StoreOptions
 from sequencer.protocol.chain.genesis import ItemRules
 from sequencer.protocol.crypto.signatures import verify_ed25519, verify_ed25519_batch
 from sequencer.protocol.host.recovery import RecoveredState
+from sequencer.protocol.primitives import Height
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.replica import Replica
 from sequencer.replica.snapshot_schedule import SnapshotLimits
+from sequencer.replica.statistics import ReplicaStatistics
 from sequencer.vm.discovery import load_node_vms
 
 if TYPE_CHECKING:
@@ -266,7 +268,7 @@ async def _run_services(
         genesis,
         lambda: replica.membership,
         config.health.max_lag_seconds,
-        lambda: (replica.get_statistics(), publisher.height),
+        partial(_observe_progress, replica, publisher, store),
         log,
         [bridge.check_health, SeatChecker(home, replica).find_problems],
     )
@@ -335,6 +337,18 @@ async def _run_executor(home: Home, driver: Driver, log: FilteringBoundLogger) -
         return
     async with run_client(home, rollup, driver, log) as client:
         yield replace(role, client=client.geth.call)
+
+
+def _observe_progress(replica: Replica, publisher: Publisher, store: NodeStore) -> tuple[ReplicaStatistics, Height]:
+    """Return the replica's statistics and the stored height.
+
+    The operator stops the node once its last epoch has ended (U1), so the closing block and its proof must be on disk.
+    """
+    statistics = replica.get_statistics()
+    if statistics.has_stopped:
+        is_stored = publisher.height >= replica.engine.height and store.reader.epoch_changes.end > statistics.epoch
+        statistics = replace(statistics, has_stopped=is_stored)
+    return statistics, publisher.height
 
 
 async def _log_disputes(replica: Replica, publisher: Publisher) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -17,6 +18,7 @@ from sequencer.node.home.config_file import ConfigError
 from sequencer.node.home.home import change_setting
 from sequencer.node.store.disk import Disk
 from sequencer.node.store.epoch_changes import EpochChangeStore
+from sequencer.protocol.chain.epoch_change import EpochChange
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.items.inbox import WEI_PER_GWEI
 from sequencer.protocol.items.outcome import Status
@@ -28,6 +30,7 @@ from sequencer.testing.devnet.l1.anvil import Anvil
 from tests.support.cli import JsonCli
 from tests.support.node_cluster import NAMES, NodeCluster
 from tests.support.tools import needs_foundry
+from tests.support.waiting import wait_until
 
 
 class Commands:
@@ -104,6 +107,31 @@ async def test_U2_network_that_lost_its_quorum_continues_with_keys_that_each_ope
     await cluster.start("val0")
     await cluster.wait_for_height((await cluster.transfer("eve", 1)).height, "full", "val0")
     assert await cluster.get_gold("full", "bob") == await cluster.get_gold("val0", "bob") == gold[1] + 3
+
+
+async def test_U1_end_of_the_last_epoch_is_reported_only_once_an_export_would_have_it(
+    tmp_path: Path, nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    is_saving, may_save, save = threading.Event(), threading.Event(), EpochChangeStore.save
+
+    def save_late(store: EpochChangeStore, change: EpochChange) -> None:
+        is_saving.set()
+        may_save.wait()
+        save(store, change)
+
+    monkeypatch.setattr(EpochChangeStore, "save", save_late)
+    monkeypatch.setattr("sequencer.node.runtime.group_commit.FAST_WRITE_SECONDS", 0)  # Only the thread may block.
+    cluster = NodeCluster(tmp_path, nursery, ("val0",), epoch_ms=500)
+    change_setting(cluster.get_home("val0"), "upgrade.last_epoch", "0")
+    try:
+        await cluster.start()
+        await wait_until(is_saving.is_set)
+        async with cluster.nodes["val0"].client as client:
+            assert "last_epoch_ended" not in (await client.get_status()).problems
+    finally:
+        may_save.set()
+    await wait_for_stop(cluster, "val0")
+    await cluster.kill()
 
 
 async def test_U1_nodes_stop_after_their_last_epoch_and_an_external_rollup_continues_from_it(
