@@ -39,7 +39,7 @@ async def trade(session: ExampleSession, fill: Route | Quote, bob: SolverClient)
         receipt = await session.client.wait_for_final(bundle.id)
     else:
         receipt = await session.client.send_and_wait(sign_bundle(bundle, [alice]))
-    session.height = receipt.height
+    session.height = receipt.decided_height
     session.report(BundleResult(receipt, ()))
     after = [await session.get_balance(each.rollup, each.asset, alice) for each in holdings]
     paid, received = before[0] - after[0], after[1] - before[1]

@@ -86,7 +86,7 @@ class ExampleSession:
     executors: Mapping[str, str] = field(default_factory=dict)
     """Maps an external rollup to the URL of one of its executors, because validators do not have its state."""
     height: Height = 0
-    """The height of the latest receipt. Reads wait for this height, so that they see earlier writes."""
+    """The height that decided the latest bundle. Reads wait for this height, so that they see earlier writes."""
 
     @property
     def alice(self) -> Account:
@@ -147,7 +147,7 @@ class ExampleSession:
         receipt = await self.client.send_and_wait(sign_bundle(bundle, [self.alice, *signers]))
         details = await self.client.get_receipt(receipt.bundle_id)
         failures = [f"{leg.rollup}: expected {leg.expected}, actual {leg.actual}" for leg in details.failures]
-        self.height = receipt.height
+        self.height = receipt.decided_height
         return BundleResult(receipt, tuple(failures))
 
     async def wait_until(self, condition: Callable[[], Awaitable[bool]]) -> None:
