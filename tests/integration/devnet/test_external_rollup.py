@@ -19,6 +19,7 @@ from examples.markets.solver_server import SolverServer
 from examples.route import trade
 from examples.session import ExampleSession
 from sequencer.sdk import Account, Client
+from sequencer.testing.devnet.api import wait_until
 from tests.support.devnet import DevnetProcess, start_devnet
 
 pytestmark = pytest.mark.slow
@@ -47,6 +48,8 @@ def test_executor_attests_bundles_and_retains_its_state_across_a_restart(tmp_pat
         assert (entry["name"], entry["rollup"], sorted(entry["p2p"])) == ("gamma-0", "gamma", ["open"])
         assert first.run_json("status", "--rpc", entry["rpc"])["role"] == "executor"
         assert send_marker(first, tmp_path, "kv/first")["status"] == "committed"
+        height = first.call(first.ready["rpc"], "seq_status")["height"]
+        wait_until(lambda: first.call(entry["rpc"], "seq_status")["height"] >= height, 60, "the executor to commit")
         assert first.stop(signal.SIGINT) == 0
         assert first.wait_for_orphans() == []
     with start_devnet(tmp_path, *home) as second:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import sqlite3
 from contextlib import closing
 from pathlib import Path
@@ -50,8 +51,10 @@ async def test_R2_full_node_serves_the_synced_state_and_reports_pruned_history(
     with trio.fail_after(60):
         while (await node.call("seq_status", path="/"))["oldest_height"] <= height + 8:
             await node.transact(node.wallet.make(902))
+    # However far the full node falls behind from now on, neither node may prune or skip the last transaction's block.
+    monkeypatch.setattr("sequencer.node.node.MAINTENANCE_SECONDS", math.inf)
 
-    await node.cluster.start_full_node("full")
+    await node.cluster.start_full_node("full", {"storage.retain_heights": 10_000})
     await node.cluster.wait_for_height(await node.cluster.get_height("val0"), "full")
 
     full = EthNode(node.cluster, http, "full")

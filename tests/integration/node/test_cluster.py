@@ -43,6 +43,7 @@ async def test_R1_nodes_killed_together_resume_the_same_chain_without_equivocati
     votes: dict[str, set[VoteRecord]] = {name: set() for name in NAMES}
     for round_number in range(3):
         receipt = await cluster.transfer(NAMES[round_number], 1)
+        await cluster.wait_for_height(receipt.height, "val0")
         height = await cluster.get_height("val0")
         before = await cluster.get_commitments("val0", height)
         await cluster.kill()
@@ -54,7 +55,6 @@ async def test_R1_nodes_killed_together_resume_the_same_chain_without_equivocati
         await cluster.wait_for_height(height + 3)
         for name in NAMES:
             assert await cluster.get_commitments(name, height) == before
-        assert receipt.height <= height
         assert await cluster.get_gold("val3", "bob") == 1_000_001 + round_number
     await cluster.kill()
     for name in NAMES:

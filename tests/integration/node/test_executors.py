@@ -69,7 +69,7 @@ async def test_bundle_across_embedded_and_external_rollups_is_atomic(nursery: tr
 
     assert (committed.status, aborted.status) == (Status.COMMIT, Status.ABORT)
     assert aborted.reason.startswith("NO:gamma:")
-    await cluster.wait_for_height(await cluster.get_height("val0"), *cluster.executor_names)
+    await cluster.wait_for_height(await cluster.get_height("val0"), *NAMES, *cluster.executor_names)
     assert {await read(cluster, name, "alpha", "kv/true") for name in NAMES} == {"1"}
     assert {await read(cluster, name, "gamma", "kv/true") for name in cluster.executor_names} == {"1"}
     assert {await read(cluster, name, "alpha", "kv/false") for name in NAMES} == {None}
@@ -129,7 +129,9 @@ async def test_one_byzantine_executor_of_three_does_not_change_outcomes(nursery:
 
     assert [outcome.status for outcome in outcomes] == [Status.COMMIT, Status.ABORT]
     assert outcomes[1].reason.startswith("NO:gamma:NOT_EQUAL@")
-    assert sum(await cluster.get_metrics("gamma-1", 'event="gossip_verdicts_published"')) > 0
+    with trio.fail_after(60):  # The other two executors may have decided both bundles before this one has seen them.
+        while not sum(await cluster.get_metrics("gamma-1", 'event="gossip_verdicts_published"')):
+            await trio.lowlevel.checkpoint()
     nursery.cancel_scope.cancel()
 
 

@@ -57,15 +57,14 @@ async def test_restarted_full_node_catches_up(nursery: trio.Nursery, tmp_path: P
     cluster = NodeCluster(tmp_path, nursery)
     await cluster.start()
     await cluster.start_full_node(FULL)
-    await cluster.transfer("val0", 5)
-    await cluster.wait_for_height(3, FULL)
+    await cluster.wait_for_height((await cluster.transfer("val0", 5)).height, FULL, "val1")
     await cluster.kill(FULL)
     await cluster.transfer("val1", 6)
 
     await cluster.start(FULL)
 
-    height = await cluster.get_height("val0")
-    await cluster.wait_for_height(height, FULL)
+    height = await cluster.get_height("val1")
+    await cluster.wait_for_height(height, FULL, "val0")
     assert await cluster.get_gold(FULL, "bob") == 1_000_011
     assert await cluster.get_commitments(FULL, height) == await cluster.get_commitments("val0", height)
     nursery.cancel_scope.cancel()

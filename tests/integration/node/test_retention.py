@@ -9,15 +9,19 @@ import pytest
 import trio
 
 from sequencer.cli.main import main
+from sequencer.node.home.home import change_setting
 from tests.support.node_cluster import NodeCluster
 
 
 async def test_L7_queries_for_pruned_data_report_the_oldest_height(
     tmp_path: Path, nursery: trio.Nursery, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    cluster = NodeCluster(tmp_path, nursery, ("val0",), retain_heights=4)
+    cluster = NodeCluster(tmp_path, nursery, ("val0",))
     await cluster.start()
     item_id = "0x" + (await cluster.transfer("val0", 1)).bundle_id.hex()
+    await cluster.kill()  # With this retention from the start, the receipt could be pruned before it is fetched.
+    change_setting(cluster.get_home("val0"), "storage.retain_heights", "4")
+    await cluster.start()
     node = cluster.nodes["val0"]
     async with node.client as client:
         with trio.fail_after(60):

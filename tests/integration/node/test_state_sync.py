@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from pathlib import Path
 from typing import Any
 
@@ -55,16 +56,19 @@ async def get_commitment(cluster: NodeCluster, name: str, height: int) -> str:
 
 
 async def test_R2_new_full_node_installs_a_snapshot_and_requests_only_later_blocks(
-    nursery: trio.Nursery, tmp_path: Path
+    nursery: trio.Nursery, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     cluster = await start_pruned(nursery, tmp_path)
+    height = await cluster.get_height("val0")
+    monkeypatch.setattr("sequencer.node.node.MAINTENANCE_SECONDS", math.inf)  # The compared block must not be pruned.
 
     await cluster.start_full_node(FULL)
 
-    height = await cluster.get_height("val0")
-    await cluster.wait_for_height(height + 3, FULL)
+    await cluster.wait_for_height(height, FULL)
+    height = await cluster.get_height(FULL) + 2
+    await cluster.wait_for_height(height, FULL, "val1")
     assert await cluster.get_gold(FULL, "bob") == 1_000_005
-    assert await get_commitment(cluster, FULL, height + 2) == await get_commitment(cluster, "val1", height + 2)
+    assert await get_commitment(cluster, FULL, height) == await get_commitment(cluster, "val1", height)
     status = await get_status(cluster, FULL)
     assert (status["role"], status["alarm"], status["faulty_snapshot_peers"]) == ("full", None, {})
     requested = [await cluster.get_metrics(name, "sequencer_follower_lowest_requested_height") for name in NAMES]
