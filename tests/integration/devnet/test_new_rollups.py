@@ -17,6 +17,7 @@ from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.items.outcome import Status
 from sequencer.sdk import Account, BundleBuilder, SyncClient, operation
 from sequencer.sdk.evm import Call, SyncEvmClient
+from sequencer.testing.devnet.api import wait_until
 from tests.support.devnet import STOP_TIMEOUT_SECONDS, DevnetProcess, start_devnet
 from tests.support.geth import needs_geth
 
@@ -26,7 +27,8 @@ KEY, RECIPIENT = derive_key(0), b"\x77" * 20
 MAX_ATTEMPTS = 200
 OPTIONS = (
     *("--validators", "1", "--rollups", "alpha", "--epoch-seconds", "2", "--param", "idle_ms=100"),
-    *("--retain", "60", "--set", "storage.retain_empty_heights=0"),
+    # A bundle that times out has a receipt only if the retention exceeds its 64 heights.
+    *("--retain", "100", "--set", "storage.retain_empty_heights=0"),
 )
 
 
@@ -51,11 +53,12 @@ def run_executor(devnet: DevnetProcess, rollup: str, home: Path, *options: str) 
 
 def wait_for_height(client: SyncClient, height: int, is_pruned: bool = False) -> None:
     """Follow a node's blocks until it has executed a height, or has pruned it."""
-    for _ in range(100 * MAX_ATTEMPTS):
+
+    def is_reached() -> bool:
         status = client.get_status()
-        if (status.oldest_height - 1 if is_pruned else status.height) >= height:
-            return
-    raise AssertionError(f"the node is stuck below height {height}: {status}")
+        return bool((status.oldest_height - 1 if is_pruned else status.height) >= height)
+
+    wait_until(is_reached, 120, f"height {height}")
 
 
 def move_gold(client: SyncClient, alice: Account, source: str, target: str, amount: int) -> bytes:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 import trio
@@ -12,6 +13,7 @@ import trio
 from sequencer.api.mnemonic import derive_key
 from sequencer.node.executor.payloads import PAYLOADS_FILE, read_page
 from sequencer.node.home.home import change_setting
+from sequencer.node.store.node_store import NodeStore
 from sequencer.protocol.ethereum.transaction import Transaction, sign_transaction
 from sequencer.protocol.items.bundle import AccessMode, Bundle, Equals
 from sequencer.protocol.items.outcome import Status
@@ -26,6 +28,13 @@ pytestmark = pytest.mark.slow
 
 ROLLUPS = "alpha,gamma:key_value:executors=3"
 DECIDE_WITHIN = 256
+MAINTAIN = NodeStore.maintain
+
+
+@pytest.fixture(autouse=True)
+def _suspend_pruning(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Prune only in `wait_until_pruned`, because a bundle that stays pending beyond the retention gets no receipt."""
+    monkeypatch.setattr(NodeStore, "maintain", lambda _: None)
 
 
 async def start(directory: Path, nursery: trio.Nursery, **options: object) -> NodeCluster:
@@ -179,7 +188,7 @@ async def test_status_reports_which_rollups_a_node_executes(nursery: trio.Nurser
 
 
 async def wait_until_pruned(cluster: NodeCluster, height: int) -> None:
-    with trio.fail_after(60):
+    with trio.fail_after(60), patch.object(NodeStore, "maintain", MAINTAIN):
         while (await get_status(cluster, "val0"))["oldest_height"] <= height + 1:
             await trio.lowlevel.checkpoint()
 
