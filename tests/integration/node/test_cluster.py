@@ -157,18 +157,20 @@ async def test_second_node_on_the_same_home_is_rejected(nursery: trio.Nursery, t
     nursery.cancel_scope.cancel()
 
 
-async def test_D2_every_height_requires_at_least_one_sync(nursery: trio.Nursery, tmp_path: Path) -> None:
-    cluster = NodeCluster(tmp_path, nursery)
+async def test_D2_chain_that_needs_a_validators_votes_advances_only_with_its_syncs(
+    nursery: trio.Nursery, tmp_path: Path
+) -> None:
+    """One sync can cover at most two heights: the peer's proposal and the validator's own proposal that extends it."""
+    cluster = NodeCluster(tmp_path, nursery, NAMES[:2])
     sync = FlakySync()
-    await cluster.start("val0", "val1", "val2")
-    await cluster.start("val3", sync_file=sync)
-    await cluster.wait_for_height(1)
-    height, calls = await cluster.get_height("val3"), sync.calls
+    await cluster.start("val1", sync_file=sync)
+    calls = sync.calls  # These may include the validator's proposal in the first view.
 
-    await cluster.wait_for_height(height + 10, "val3")
+    await cluster.start("val0")
+    await cluster.wait_for_height(21, "val1")
 
-    gained = await cluster.get_height("val3") - height
-    assert sync.calls - calls >= gained
+    height = await cluster.get_height("val1")
+    assert 2 * (sync.calls - calls) >= height - 1
     nursery.cancel_scope.cancel()
 
 
