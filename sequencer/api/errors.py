@@ -74,6 +74,8 @@ class RejectedData(TypedDict):
     id: NotRequired[Hex32]
     record: NotRequired[TransactionInfo]
     """Present if the node already knows the transaction."""
+    oldest_height: NotRequired[int]
+    """Present if the sequence number is used, and a block that the node lacks may have had this same transaction."""
     rollup: NotRequired[str]
     code: NotRequired[str]
     expected: NotRequired[str]

@@ -518,7 +518,8 @@ class Client(RpcCaller):
                 reason is `DEADLINE` if none had capacity in `seconds`.
             UnreachableError: No node accepted a connection.
             DroppedError: Every reachable node reports it as replaced, expired, inadmissible or evicted.
-            NotFinalError: The transaction is not final after `seconds`, but a node may have it.
+            NotFinalError: The transaction is not final after `seconds`, but a node may have it. Or its sequence number
+                is used, and the nodes have pruned the blocks that could contain it.
         """
         check_payer_option(encrypt, payer)
         item: SignedBundle | EncryptedItem = signed

@@ -36,6 +36,10 @@ POLL_SECONDS = 0.05
 LOSS_EVIDENCE_BLOCKS = 2
 """How many further blocks must be certified without an overdue transaction before it is resent."""
 _STATUS_BY_REJECTION = {"SEQUENCE_USED": "replaced", "EXPIRED": "expired", "UNFUNDED": "inadmissible"}
+_PRUNED = (
+    "may have executed: its sequence number is used, but the nodes have pruned the blocks that would tell by which "
+    "transaction; ask an archive node before you pay again"
+)
 
 
 class FailoverClient(Protocol):
@@ -88,6 +92,8 @@ class Submission:
         self._backoff = Backoff()
         self._has_given_up: dict[Endpoint, bool] = {}
         """True for a node that has dropped the transaction or was never reached, and False if it may have it."""
+        self._may_be_pruned = False
+        """Whether a node reports the sequence number as used, but lacks blocks that could contain the transaction."""
 
     async def start(self) -> None:
         """Hand the transaction to its first node, or raise `RejectedError`."""
@@ -117,6 +123,8 @@ class Submission:
         """Try the next node, so that one node cannot censor the transaction. Raise `DroppedError` after the last."""
         self._has_given_up[self._endpoint] = True
         if all(map(self._has_given_up.get, self._client.endpoints)):
+            if self._may_be_pruned:
+                raise NotFinalError(self._signed.id, _PRUNED)
             raise DroppedError(self._signed.id, status, detail)
         self._fail_over()
 
@@ -145,6 +153,8 @@ class Submission:
                     raise
                 if error.reason not in _STATUS_BY_REJECTION:
                     return
+                oldest_height = error.data.get("oldest_height")
+                self._may_be_pruned |= isinstance(oldest_height, int) and oldest_height > self._signed.valid_from
                 self._on_dropped(_STATUS_BY_REJECTION[error.reason], error.reason)
             except UnreachableError as error:
                 self.is_exposed = was_exposed or error.check != "connect"

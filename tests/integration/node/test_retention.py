@@ -10,7 +10,22 @@ import trio
 
 from sequencer.cli.main import main
 from sequencer.node.home.home import change_setting
+from sequencer.protocol.items.item import SignedBundle
+from sequencer.sdk import BundleBuilder, sign_bundle
+from sequencer.sdk.errors import DroppedError, NotFinalError, RejectedError
+from sequencer.sdk.submission import Submission
 from tests.support.node_cluster import NodeCluster
+
+
+async def prune(cluster: NodeCluster, item_id: str) -> None:
+    """Shorten the retention only now, because the receipt could otherwise be pruned before it is fetched."""
+    await cluster.kill()
+    change_setting(cluster.get_home("val0"), "storage.retain_heights", "4")
+    await cluster.start()
+    async with cluster.nodes["val0"].client as client:
+        with trio.fail_after(60):
+            while (await client.call("seq_getBundleReceipt", {"id": item_id}))["status"] != "unknown":
+                await trio.lowlevel.checkpoint()
 
 
 async def test_L7_queries_for_pruned_data_report_the_oldest_height(
@@ -19,14 +34,8 @@ async def test_L7_queries_for_pruned_data_report_the_oldest_height(
     cluster = NodeCluster(tmp_path, nursery, ("val0",))
     await cluster.start()
     item_id = "0x" + (await cluster.transfer("val0", 1)).bundle_id.hex()
-    await cluster.kill()  # With this retention from the start, the receipt could be pruned before it is fetched.
-    change_setting(cluster.get_home("val0"), "storage.retain_heights", "4")
-    await cluster.start()
+    await prune(cluster, item_id)
     node = cluster.nodes["val0"]
-    async with node.client as client:
-        with trio.fail_after(60):
-            while (await client.call("seq_getBundleReceipt", {"id": item_id}))["status"] != "unknown":
-                await trio.lowlevel.checkpoint()
     assert node.addresses is not None
     out = ("--out", str(tmp_path / "proof"))
     for command in (
@@ -38,3 +47,36 @@ async def test_L7_queries_for_pruned_data_report_the_oldest_height(
     ):
         assert await trio.to_thread.run_sync(main, [*command, "--rpc", node.addresses.rpc]) == 2
         assert re.search(r"pruned.*oldest height.* \d+", capsys.readouterr().err)
+
+
+async def test_executed_transaction_that_is_pruned_is_not_reported_as_replaced(
+    tmp_path: Path, nursery: trio.Nursery
+) -> None:
+    """A sender that believed such a report would pay again with the next sequence number."""
+    cluster = NodeCluster(tmp_path, nursery, ("val0",))
+    alice, bob = cluster.accounts["alice"], cluster.accounts["bob"]
+
+    def pay(valid_from: int) -> SignedBundle:
+        builder = BundleBuilder(cluster.genesis).add_payment(alice, bob.address, 1)
+        return sign_bundle(builder.build(alice, 0, valid_from), [alice])
+
+    executed, rival = pay(0), pay(10**6)
+    await cluster.start()
+    async with cluster.nodes["val0"].client as client:
+        await client.send_and_wait(executed)
+    await prune(cluster, "0x" + executed.id.hex())
+
+    async with cluster.nodes["val0"].client as client:
+
+        async def resend(signed: SignedBundle) -> None:
+            submission = Submission(client, signed, 60)
+            submission.is_exposed = True
+            await submission.submit()
+
+        with pytest.raises(NotFinalError, match="may have executed") as caught:
+            await resend(executed)
+        assert not isinstance(caught.value, DroppedError)
+        with pytest.raises(RejectedError, match="has pruned it"):
+            await client.send(executed)
+        with pytest.raises(DroppedError, match="was replaced"):  # No pruned block could contain it.
+            await resend(rival)

@@ -16,7 +16,7 @@ from msgspec.structs import asdict, replace
 
 from sequencer.api import methods
 from sequencer.api.encoding import Amount
-from sequencer.api.errors import ErrorCode, RpcError
+from sequencer.api.errors import ErrorCode, RpcError, explain_unknown_id
 from sequencer.api.methods import IdParams, SendManyParams, SendParams, SimulateParams
 from sequencer.api.results.common import FailureInfo
 from sequencer.api.results.submissions import (
@@ -102,6 +102,9 @@ async def _raise_rejected(call: CallContext, submission: SubmissionResult, rejec
     if record is not None:
         data["record"] = _make_transaction_info(record)
         message += f"; this same transaction, 0x{record.item_id.hex()}, is already {record.status.value}"
+    elif rejection.reason is Reason.SEQUENCE_USED and (oldest := (await call.backend.get_status()).oldest_height) > 1:
+        data["oldest_height"] = oldest
+        message += f"; {explain_unknown_id(oldest)}"
     raise RpcError(ErrorCode.REJECTED, message, data)
 
 
