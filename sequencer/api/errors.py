@@ -75,7 +75,7 @@ class RejectedData(TypedDict):
     record: NotRequired[TransactionInfo]
     """Present if the node already knows the transaction."""
     oldest_height: NotRequired[int]
-    """Present if the sequence number is used, and a block that the node lacks may have had this same transaction."""
+    """Present if the sequence number is used, and the node has no record of the transaction and lacks old blocks."""
     rollup: NotRequired[str]
     code: NotRequired[str]
     expected: NotRequired[str]
