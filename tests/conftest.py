@@ -1,4 +1,4 @@
-"""Order the tests, hide the user's keys and trusted state, and decide which tests may skip.
+"""Order the tests, choose their clock, hide the user's keys and trusted state, and decide which tests may skip.
 
 Without the EVM engine, whatever fails for lack of it is skipped instead. In CI, which has all tools, every skip fails.
 GitHub has only the repository, so the tests that read data from outside it may skip there.
@@ -19,6 +19,7 @@ from hypothesis import HealthCheck, settings
 from sequencer.api import keys
 from sequencer.protocol.native import FAILURE, LOAD_ERROR
 from sequencer.testing.devnet.l1.anvil import Anvil, run_l1_anvil
+from tests.support.clock import run_test
 from tests.support.tools import SHARED_IS_MISSING, TOOL_PATH
 
 RECURSION_LIMIT = sys.getrecursionlimit()
@@ -42,7 +43,10 @@ def pytest_collection() -> Generator[None, object, object]:
 
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Start with the files that have the most slow tests, so that no worker is left running one of them alone."""
+    for item in items:
+        if item.get_closest_marker("trio"):
+            item.add_marker(pytest.mark.trio(run=run_test), append=False)
+    # Start with the files that have the most slow tests, so that no worker is left running one of them alone.
     slow_tests = Counter(item.path for item in items if item.get_closest_marker("slow"))
     items.sort(key=lambda item: -slow_tests[item.path])
 

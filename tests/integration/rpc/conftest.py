@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-from contextlib import suppress
 from dataclasses import dataclass
 
 import httpx
@@ -23,8 +22,6 @@ class RunningServer:
 
     node: InMemoryBackend
     port: int
-    retries: int = 0
-    """A server with very short timeouts also drops honest requests whenever this process stalls."""
 
     @property
     def url(self) -> str:
@@ -33,9 +30,6 @@ class RunningServer:
     async def post(self, body: bytes, **headers: str) -> httpx.Response:
         headers = {"content-type": "application/json", **headers}
         async with httpx.AsyncClient(trust_env=False, timeout=60) as http:
-            for _ in range(self.retries):
-                with suppress(httpx.TransportError):
-                    return await http.post(self.url, content=body, headers=headers)
             return await http.post(self.url, content=body, headers=headers)
 
     async def call(self, method: str, parameters: object = None) -> dict[str, object]:
@@ -64,9 +58,8 @@ class RunningServer:
 
 async def serve(nursery: trio.Nursery, node: InMemoryBackend, limits: RpcLimits | None = None) -> RunningServer:
     """Start a server that ends with the nursery."""
-    limits = limits or RpcLimits()
-    port = await nursery.start(serve_rpc, node, RpcConfig(limits=limits))
-    return RunningServer(node, port, retries=2 if limits.max_idle_seconds < 1 else 0)
+    port = await nursery.start(serve_rpc, node, RpcConfig(limits=limits or RpcLimits()))
+    return RunningServer(node, port)
 
 
 @pytest.fixture

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
@@ -12,6 +13,7 @@ import trio
 
 from p2p.addresses import HostPort
 from p2p.errors import ListenError
+from sequencer.api.results.status import StatusResponse
 from sequencer.node.http.config import RpcConfig
 from sequencer.node.http.limits import RpcLimits
 from sequencer.node.rpc.server import serve_rpc
@@ -19,7 +21,7 @@ from tests.integration.rpc.conftest import RunningServer, serve
 from tests.support.rpc_backend import InMemoryBackend
 
 STATUS = b'{"jsonrpc":"2.0","id":1,"method":"seq_status"}'
-SHORT_TIMEOUTS = RpcLimits(max_idle_seconds=0.3, max_request_seconds=0.3, max_write_seconds=0.3)
+SHORT_TIMEOUTS = RpcLimits(max_idle_seconds=1, max_request_seconds=1, max_write_seconds=1)
 
 
 def make_post(port: int, body: bytes, length: int | None = None) -> bytes:
@@ -131,8 +133,7 @@ async def test_oversized_header_is_rejected(server: RunningServer) -> None:
 @pytest.mark.parametrize(
     "text", [b"\x00\x01\x02\r\n\r\n", b"GET\r\n\r\n", b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", b"\x16\x03\x01\x02\x00"]
 )
-async def test_other_protocols_close_only_their_own_connection(nursery: trio.Nursery, text: bytes) -> None:
-    server = await serve(nursery, InMemoryBackend(), SHORT_TIMEOUTS)
+async def test_other_protocols_close_only_their_own_connection(server: RunningServer, text: bytes) -> None:
     async with connect(server.port) as stream:
         await stream.send_all(text)
         await read_to_end(stream)
@@ -142,7 +143,7 @@ async def test_other_protocols_close_only_their_own_connection(nursery: trio.Nur
 async def test_header_sent_byte_by_byte_times_out(nursery: trio.Nursery) -> None:
     server = await serve(nursery, InMemoryBackend(), SHORT_TIMEOUTS)
     async with connect(server.port) as stream:
-        with trio.fail_after(5):
+        with trio.fail_after(10):
             await _drip(stream)
 
 
@@ -251,3 +252,17 @@ async def test_client_over_the_rate_limit_is_rejected_until_the_bucket_refills(n
 async def test_server_fails_to_start_on_a_port_in_use(server: RunningServer) -> None:
     with pytest.raises(ListenError, match=str(server.port)):
         await serve_rpc(InMemoryBackend(), RpcConfig(HostPort("127.0.0.1", server.port)))
+
+
+async def test_stall_of_the_test_process_expires_no_timeout(nursery: trio.Nursery) -> None:
+    """The tests with short timeouts rely on this, because a busy machine can suspend them at any point."""
+
+    class StallingNode(InMemoryBackend):
+        async def get_status(self) -> StatusResponse:
+            time.sleep(1.2 * SHORT_TIMEOUTS.max_request_seconds)  # noqa: ASYNC251
+            for _ in range(3):
+                await trio.lowlevel.checkpoint()
+            return await super().get_status()
+
+    server = await serve(nursery, StallingNode(), SHORT_TIMEOUTS)
+    assert await server.result("seq_status")

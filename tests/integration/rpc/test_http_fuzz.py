@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import random
-from contextlib import suppress
 
 import httpx
 import pytest
@@ -29,9 +28,7 @@ REQUESTS = (
     b"GET /health HTTP/1.1\r\n" + HOST + b"Connection: upgrade\r\nUpgrade: websocket\r\n"
     b"Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Version: 13\r\n\r\n",
 )
-LIMITS = RpcLimits(
-    max_idle_seconds=0.3, max_request_seconds=0.3, max_write_seconds=0.3, rate_per_second=1e6, rate_burst=1e6
-)
+LIMITS = RpcLimits(rate_per_second=1e6, rate_burst=1e6)
 
 
 def mutate_request(rng: random.Random) -> bytes:
@@ -59,7 +56,7 @@ async def send_and_disconnect(port: int, text: bytes, seconds: float) -> None:
 
 async def count_connections(server: RunningServer) -> float:
     """Return the number of open connections, excluding the one that fetches the metric."""
-    async with httpx.AsyncClient(trust_env=False) as http:
+    async with httpx.AsyncClient(trust_env=False, timeout=60) as http:
         lines = (await http.get(server.url + "metrics")).text.splitlines()
     return next(float(line.split()[1]) for line in lines if line.startswith("sequencer_rpc_connections ")) - 1
 
@@ -76,9 +73,7 @@ async def test_mutated_requests_leak_no_connections(
             for _ in range(10):
                 clients.start_soon(send_and_disconnect, server.port, mutate_request(rng), rng.random() / 20)
     with trio.fail_after(60):
-        while True:
-            with suppress(httpx.TransportError):  # On a busy machine, the short timeouts also hit these requests.
-                assert await server.result("seq_status")
-                if await count_connections(server) == 0:
-                    break
+        while await count_connections(server):
+            pass
+    assert await server.result("seq_status")
     assert not caplog.records

@@ -219,7 +219,7 @@ async def test_request_for_the_committees_of_a_new_network_waits_for_its_first_c
     server = await serve(nursery, InMemoryBackend(add_encryption_keys(make_genesis())))
     async with Client(server.url, server.node.genesis) as client, trio.open_nursery() as tasks:
         tasks.start_soon(client.get_committees)
-        await wait_all_tasks_blocked(cushion=0.1)
+        await wait_all_tasks_blocked(cushion=0.05)
         server.node.advance()
 
 
