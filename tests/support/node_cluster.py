@@ -25,6 +25,7 @@ from sequencer.node.store.vote_log import read_records
 from sequencer.protocol.errors import InvariantViolation, StoreError
 from sequencer.protocol.host.recovery import RecordKind, VoteRecord
 from sequencer.protocol.items.assets import make_balance_key
+from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.light import VerifiedReceipt
 from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
 from sequencer.sdk.client import Client
@@ -156,15 +157,19 @@ class NodeCluster:
                     await trio.lowlevel.checkpoint()
 
     async def transfer(self, name: str, amount: int, channel: int = 0) -> VerifiedReceipt:
-        """Submit a transfer from alice to bob on alpha through one node, and return the verified receipt."""
+        """Submit the result of `sign_transfer` through one node, and return the verified receipt."""
+        async with self.nodes[name].client as client:
+            return await client.send_and_wait(await self.sign_transfer(name, amount, channel), seconds=90)
+
+    async def sign_transfer(self, name: str, amount: int, channel: int = 0) -> SignedBundle:
+        """Return a transfer from alice to bob on alpha, with the next sequence number that one node reports."""
         alice, bob = self.accounts["alice"], self.accounts["bob"]
         async with self.nodes[name].client as client:
             account = await client.get_account(alice.address)
-            builder = BundleBuilder(self.genesis).add_leg(
-                "alpha", alice, [operation("transfer", "gold", bob.address, amount)]
-            )
-            bundle = builder.build(alice, account.sequences[channel], account.height, channel=channel)
-            return await client.send_and_wait(sign_bundle(bundle, [alice]), seconds=90)
+        builder = BundleBuilder(self.genesis).add_leg(
+            "alpha", alice, [operation("transfer", "gold", bob.address, amount)]
+        )
+        return sign_bundle(builder.build(alice, account.sequences[channel], account.height, channel=channel), [alice])
 
     async def get_gold(self, name: str, account: str) -> int:
         key = make_balance_key("gold", self.accounts[account].address)

@@ -28,9 +28,18 @@ async def start_pruned(nursery: trio.Nursery, directory: Path, *names: str) -> N
     """Start the named validators, or all, and wait until they have pruned their first blocks."""
     cluster = NodeCluster(directory, nursery, retain_heights=RETAIN)
     await cluster.start(*names)
-    await cluster.transfer("val0", 5)
+    await pay_bob(cluster)
     await wait_until_pruned(cluster, names or NAMES)
     return cluster
+
+
+async def pay_bob(cluster: NodeCluster) -> None:
+    """Transfer 5 gold and wait for the balance, because the receipt can be pruned before a client reads it."""
+    async with cluster.nodes["val0"].client as client:
+        await client.send(await cluster.sign_transfer("val0", 5))
+    with trio.fail_after(60):
+        while await cluster.get_gold("val0", "bob") != 1_000_005:
+            pass
 
 
 async def wait_until_pruned(cluster: NodeCluster, names: tuple[str, ...]) -> None:
@@ -85,7 +94,7 @@ async def test_R1_R2_validator_votes_again_after_state_sync_and_another_restart(
     await cluster.start()
     await cluster.wait_for_height(3)
     await cluster.kill("val3")
-    await cluster.transfer("val0", 5)
+    await pay_bob(cluster)
     await wait_until_pruned(cluster, NAMES[:3])
 
     await cluster.start("val3")
