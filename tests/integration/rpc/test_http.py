@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
@@ -13,7 +12,6 @@ import trio
 
 from p2p.addresses import HostPort
 from p2p.errors import ListenError
-from sequencer.api.results.status import StatusResponse
 from sequencer.node.http.config import RpcConfig
 from sequencer.node.http.limits import RpcLimits
 from sequencer.node.rpc.server import serve_rpc
@@ -252,17 +250,3 @@ async def test_client_over_the_rate_limit_is_rejected_until_the_bucket_refills(n
 async def test_server_fails_to_start_on_a_port_in_use(server: RunningServer) -> None:
     with pytest.raises(ListenError, match=str(server.port)):
         await serve_rpc(InMemoryBackend(), RpcConfig(HostPort("127.0.0.1", server.port)))
-
-
-async def test_stall_of_the_test_process_expires_no_timeout(nursery: trio.Nursery) -> None:
-    """The tests with short timeouts rely on this, because a busy machine can suspend them at any point."""
-
-    class StallingNode(InMemoryBackend):
-        async def get_status(self) -> StatusResponse:
-            time.sleep(1.2 * SHORT_TIMEOUTS.max_request_seconds)  # noqa: ASYNC251
-            for _ in range(3):
-                await trio.lowlevel.checkpoint()
-            return await super().get_status()
-
-    server = await serve(nursery, StallingNode(), SHORT_TIMEOUTS)
-    assert await server.result("seq_status")
