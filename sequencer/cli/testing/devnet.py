@@ -40,7 +40,11 @@ from sequencer.protocol.errors import LocalError
 
 DEFAULT_VALIDATORS = 4
 MAX_START_ATTEMPTS = 3
-RESTART_COMMAND = (sys.executable, "-c", f"from {__name__} import run_restarted_child; run_restarted_child()")
+RESTART_COMMAND = (
+    sys.executable,
+    "-c",
+    f"import os; os.setsid(); from {__name__} import run_restarted_child; run_restarted_child()",
+)
 """Runs a devnet's node in a new interpreter. It is not a subcommand, so `sequencer node` has no fault controls."""
 TESTING = "Options for protocol testing"
 

@@ -184,7 +184,10 @@ def fork_node(name: str, home: Path, run_node: Callable[[Path], int]) -> NodePro
 
 
 def spawn_node(name: str, home: Path, command: Sequence[str], faults: NodeFaults) -> NodeProcess:
-    """Run `command` with the home as its last argument. This is slower than `fork_node`, but safe inside `trio.run`."""
+    """Run `command` with the home as its last argument. This is slower than `fork_node`, but safe inside `trio.run`.
+
+    The command must create its own session, because portable builds of Python lack that option of `posix_spawn`.
+    """
     stdin, stdin_writer = os.pipe()
     stdout_reader, stdout = os.pipe()
     actions = [
@@ -193,7 +196,7 @@ def spawn_node(name: str, home: Path, command: Sequence[str], faults: NodeFaults
         (os.POSIX_SPAWN_OPEN, 2, str(home / LOG_FILE), os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600),
     ]
     try:
-        pid = os.posix_spawn(command[0], [*command, str(home)], os.environ, file_actions=actions, setsid=True)
+        pid = os.posix_spawn(command[0], [*command, str(home)], os.environ, file_actions=actions)
     except OSError as error:
         os.close(stdin_writer)
         os.close(stdout_reader)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
@@ -56,6 +57,7 @@ def test_killed_node_stays_dead_until_it_is_restarted(pair: Devnet) -> None:
     pair.restart("val0")
     assert pair.faults == []
     assert Devnet.attach(pair.directory / "ready.json").get_node("val0")["pid"] == pair.get_pid("val0") != pid
+    assert os.getsid(pair.get_pid("val0")) == pair.get_pid("val0")
     pair.wait_for_height(pair.nodes, height + 3)
 
 
