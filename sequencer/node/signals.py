@@ -6,11 +6,13 @@ by library code or interrupt cleanup.
 
 from __future__ import annotations
 
-import faulthandler
 import os
 import signal
+import sys
+import threading
+import traceback
 from collections.abc import Awaitable, Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from types import FrameType
 
@@ -48,9 +50,20 @@ def handle_node_signals() -> Iterator[None]:
 
     Exiting at once is safe, because the event loop installs its own handlers before the node opens its store.
     """
-    faulthandler.register(signal.SIGUSR1, file=2)  # `sys.stderr` may be redirected to an object without a descriptor.
+    signal.signal(signal.SIGUSR1, _print_stacks)
     with _handle_stop_signals(lambda number, frame: os._exit(0)):
         yield
+
+
+def _print_stacks(number: int, frame: FrameType | None) -> None:
+    """Unlike `faulthandler`, which often prints no stack at all on Python 3.13, this reads the frames under the GIL."""
+    names = {thread.ident: thread.name for thread in threading.enumerate()}
+    stacks = [
+        f"Thread {names.get(ident, ident)} (most recent call last):\n{''.join(traceback.format_stack(top))}\n"
+        for ident, top in sys._current_frames().items()  # It is documented despite its name.
+    ]
+    with suppress(OSError):  # A closed standard error must not stop the node.
+        os.write(2, "".join(stacks).encode(errors="replace"))  # The interrupted code may be writing to `sys.stderr`.
 
 
 @contextmanager

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import json
 import os
+import select
 import signal
 import subprocess
 import sys
 from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -58,9 +60,16 @@ def make_command(home: Path) -> list[str]:
     return [sys.executable, "-m", "sequencer", "node", "--home", str(home), "--json"]
 
 
-def start(home: Path, command: list[str] | None = None) -> subprocess.Popen[bytes]:
+@contextmanager
+def start(home: Path, command: list[str] | None = None) -> Iterator[subprocess.Popen[bytes]]:
+    """Start a node, and wait for its exit when the block ends. Kill it if the block fails."""
     command = command or make_command(home)
-    return subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as process:
+        try:
+            yield process
+        except BaseException:
+            process.kill()
+            raise
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT, signal.SIGHUP], ids=lambda number: number.name)
@@ -92,7 +101,8 @@ def test_signals_during_startup_have_their_usual_effect(home: Path, number: sign
     os.mkfifo(pipe := home / "passphrase")  # Reading it blocks the startup.
     with start(home, [*make_command(home), "--passphrase-file", str(pipe)]) as process, pipe.open("wb"):
         assert process.stderr is not None
-        process.send_signal(signal.SIGUSR1)
+        while not select.select([process.stderr], [], [], 0.2)[0]:  # A signal just before the read does not end it.
+            process.send_signal(signal.SIGUSR1)
         assert any(b"read_passphrase" in line for line in process.stderr)
         process.send_signal(number)
     assert process.returncode == 0
@@ -115,8 +125,8 @@ def test_closed_stdin_exits_with_status_0_and_says_so(process: subprocess.Popen[
 def test_second_process_on_the_same_home_exits_2_and_names_the_first(
     process: subprocess.Popen[bytes], home: Path
 ) -> None:
-    second = start(home)
-    output, errors = second.communicate(timeout=30)
+    with start(home) as second:
+        output, errors = second.communicate(timeout=30)
     assert second.returncode == 2
     assert b" %d" % process.pid in errors
     assert json.loads(output)["error"] == "failed"
@@ -142,8 +152,8 @@ def test_production_node_imports_no_test_tools(home: Path) -> None:
 
 def test_key_that_does_not_match_the_genesis_prevents_startup(home: Path) -> None:
     write_key(home / "keys" / "consensus.pem", bytes(32))
-    rejected = start(home)
-    output, errors = rejected.communicate(timeout=30)
+    with start(home) as rejected:
+        output, errors = rejected.communicate(timeout=30)
     assert (rejected.returncode, json.loads(output)["error"]) == (2, "key_mismatch")
     assert b"keys/consensus.pem" in errors
 
@@ -155,7 +165,8 @@ def test_encrypted_home_starts_only_with_its_passphrase(tmp_path: Path, monkeypa
     home = tmp_path / "net" / "a"
 
     monkeypatch.delenv(PASSPHRASE_VARIABLE)
-    assert json.loads(start(home).communicate(timeout=30)[0])["error"] == "passphrase_required"
+    with start(home) as locked:
+        assert json.loads(locked.communicate(timeout=30)[0])["error"] == "passphrase_required"
 
     (tmp_path / "passphrase").write_text("secret")
     options = ["--home", str(home), "--json", "--passphrase-file", str(tmp_path / "passphrase")]
