@@ -12,6 +12,8 @@ import subprocess
 import sys
 import sysconfig
 import tempfile
+from collections import deque
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -22,6 +24,8 @@ MODULE = "_sequencer_evm"
 PLATFORM = sysconfig.get_platform().replace("-", "_").replace(".", "_")
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "shared-sequencer-node")
 MAX_ERROR_LINES = 12
+CRATE_COUNT = 210
+"""About the number of crates in a first build."""
 
 
 class BuildError(Exception):
@@ -44,6 +48,17 @@ class Hook(BuildHookInterface[Any]):
 
     def finalize(self, version: str, build_data: dict[str, Any], artifact_path: str) -> None:
         shutil.rmtree(self._scratch)
+
+
+def show_status(message: str) -> None:
+    """Replace the line below the terminal's cursor, if there is a terminal.
+
+    Installers hide a build's output, and uv keeps redrawing the lines up to the cursor, which therefore must not move.
+    """
+    make_room, save_cursor, erase_line, restore_cursor = "\033D\033M", "\0337", "\033[K", "\0338"
+    with suppress(OSError), open("/dev/tty", "w") as terminal:
+        text = message[: (os.get_terminal_size(terminal.fileno()).columns or 80) - 1]
+        terminal.write(f"{make_room}{save_cursor}\r\n{erase_line}{text}{restore_cursor}")
 
 
 def hash_sources() -> str:
@@ -73,7 +88,7 @@ def compile_crate(version: str) -> Path:
         if shutil.which(program.split()[0]) is None:
             raise BuildError(f"{name} is not on PATH")
     # Cargo compares file times, which mean nothing across clones. A new flag makes it compile this crate again.
-    command = ["cargo", "rustc", "--release", "--locked", "--quiet", "--", f"-Cmetadata={version}"]
+    command = ["cargo", "rustc", "--release", "--locked", "--color=never", "--", f"-Cmetadata={version}"]
     if is_macos := sys.platform == "darwin":
         command += ["-Clink-arg=-undefined", "-Clink-arg=dynamic_lookup"]
     # Each installation has a new temporary interpreter, for which PyO3 would otherwise be compiled again.
@@ -82,7 +97,22 @@ def compile_crate(version: str) -> Path:
         # This adds AVX-512 to the backends among which the library chooses at run time, and halves a verification.
         # The same setting in RUSTFLAGS would replace the user's flags and compile every crate again.
         environment["CARGO_CFG_CURVE25519_DALEK_BACKEND"] = "avx512"
-    result = subprocess.run(command, cwd=CRATE, env=environment, capture_output=True, text=True, check=False)
-    if result.returncode:
-        raise BuildError("cargo failed:\n" + "\n".join(result.stderr.strip().splitlines()[-MAX_ERROR_LINES:]))
+    run_cargo(command, environment)
     return CACHE / "target" / "release" / f"libsequencer_evm.{'dylib' if is_macos else 'so'}"
+
+
+def run_cargo(command: list[str], environment: dict[str, str]) -> None:
+    """Run cargo and show its progress. Raise `BuildError` with the end of its output if it fails."""
+    show_status("Fetching the crates of the EVM engine")
+    last_lines, count = deque[str](maxlen=MAX_ERROR_LINES), 0
+    with subprocess.Popen(command, cwd=CRATE, env=environment, stderr=subprocess.PIPE, text=True) as cargo:
+        for line in cargo.stderr or ():
+            print(line, end="", file=sys.stderr, flush=True)  # Installers show this with --verbose.
+            if line.lstrip().startswith("Compiling "):
+                count += 1
+                show_status(f"Compiling the EVM engine once: crate {count} of about {CRATE_COUNT}, {line.split()[1]}")
+            else:
+                last_lines.append(line)
+    show_status("")
+    if cargo.returncode:
+        raise BuildError("cargo failed:\n" + "".join(last_lines).strip())
