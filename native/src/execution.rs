@@ -16,9 +16,10 @@ use revm::primitives::{B256, Log, U256, hardfork::SpecId};
 use revm_inspectors::tracing::DebugInspector;
 
 use crate::chains::Chains;
+use crate::console::Console;
 use crate::frames::PausingHandler;
 use crate::host::{Host, Suspension};
-use crate::messages::{self, CalledChain, Request, Response};
+use crate::messages::{self, CalledChain, ConsoleOutput, Request, Response};
 use crate::precompiles::Precompiles;
 use crate::state::{State, list_changes};
 use crate::tracing::{Meter, Tracer};
@@ -44,6 +45,8 @@ fn run<'a>(request: Request, host: &'a Host<'a>) -> Result<Response, Box<dyn Err
     context.cfg.disable_eip3607 = true;
     context.cfg.disable_block_gas_limit = true;
     context.cfg.tx_gas_limit_cap = Some(u64::MAX);
+    context.cfg.limit_contract_code_size = Some(request.block.max_code_bytes);
+    context.cfg.limit_contract_initcode_size = Some(request.block.max_code_bytes.saturating_mul(2));
     context.block = convert_block(&request.block);
     context.tx = convert_transaction(request.transaction, request.block.chain_id)?;
     let chains = Chains::new(host, &mut context, request.crossing_rules, request.transient);
@@ -53,11 +56,13 @@ fn run<'a>(request: Request, host: &'a Host<'a>) -> Result<Response, Box<dyn Err
     let inspectors = (tracer.make_meter(host), tracer.inspector);
     let precompiles = Precompiles(EthPrecompiles::new(fork));
     let mut evm = Evm::new_with_inspector(context, inspectors, Instructions::new_mainnet_with_spec(fork), precompiles);
-    let mut handler = PausingHandler { host, chains, is_traced };
+    let console = request.console.map(|options| Console { options, output: ConsoleOutput::default() });
+    let mut handler = PausingHandler { host, chains, is_traced, console };
     let result = handler.run(&mut evm)?;
     let outcome = ResultAndState::new(result, evm.ctx.journaled_state.inner.finalize());
 
     let mut response = describe(&outcome, handler.chains.finish(outcome.result.is_success()));
+    response.console = handler.console.map(|console| console.output);
     if is_traced {
         tracer.inspector = evm.inspector.1;
         response.trace = tracer.finish(State(host), evm.ctx.tx, evm.ctx.block, outcome)?.into();
@@ -124,5 +129,6 @@ fn describe(ResultAndState { result, state }: &ResultAndState, called: Vec<Calle
         changes: list_changes(state),
         called,
         trace: revm::primitives::Bytes::new(),
+        console: None,
     }
 }

@@ -8,6 +8,7 @@ use revm::inspector::InspectorEvmTr;
 use revm::interpreter::{FrameInput, interpreter_action::FrameInit, interpreter_types::LoopControl};
 
 use crate::chains::Chains;
+use crate::console::Console;
 use crate::execution::Evm;
 use crate::host::Host;
 
@@ -18,6 +19,7 @@ pub struct PausingHandler<'a> {
     pub chains: Chains<'a>,
     /// A traced transaction takes revm's slower path, on which `Tracer` pauses it.
     pub is_traced: bool,
+    pub console: Option<Console>,
 }
 
 impl<'a> PausingHandler<'a> {
@@ -47,7 +49,10 @@ impl<'a> PausingHandler<'a> {
     }
 
     /// Push a frame. Return its result instead if it has no code to run, like a call to a precompile.
-    fn open_frame(&self, evm: &mut Evm<'a>, init: FrameInit) -> Result<Option<FrameResult>, Error> {
+    fn open_frame(&mut self, evm: &mut Evm<'a>, init: FrameInit) -> Result<Option<FrameResult>, Error> {
+        if let (Some(console), FrameInput::Call(call)) = (&mut self.console, &init.frame_input) {
+            console.observe(&evm.ctx, call);
+        }
         Ok(match if self.is_traced { evm.inspect_frame_init(init) } else { evm.frame_init(init) }? {
             ItemOrResult::Item(_) => None,
             ItemOrResult::Result(result) => Some(result),

@@ -6,6 +6,7 @@
 //! The module also binds hash functions, signature checks and the verifier that validity rollups use.
 
 mod chains;
+mod console;
 mod execution;
 mod frames;
 mod host;

@@ -18,6 +18,7 @@ pub struct Request {
     /// Whether the run may read and fill the thread's code cache. Otherwise it reads all code from the caller's state.
     pub shares_code: bool,
     pub tracer: Option<TracerOptions>,
+    pub console: Option<ConsoleOptions>,
 }
 
 pub type Log = (Address, Vec<B256>, Bytes);
@@ -40,6 +41,8 @@ pub struct Block {
     pub base_fee: u64,
     pub coinbase: Address,
     pub prev_randao: B256,
+    /// The limit of EIP-170. That of the transaction's own chain also applies on the chains that it calls.
+    pub max_code_bytes: usize,
 }
 
 #[derive(Deserialize)]
@@ -75,6 +78,22 @@ pub struct TracerOptions {
     pub max_bytes: usize,
 }
 
+/// The address whose calls are recorded, and the limits on all of them together.
+#[derive(Deserialize)]
+pub struct ConsoleOptions {
+    pub address: Address,
+    pub max_calls: usize,
+    pub max_bytes: usize,
+}
+
+#[derive(Default, Serialize)]
+pub struct ConsoleOutput {
+    /// The chain id and the input of each call, in order.
+    pub calls: Vec<(u64, Bytes)>,
+    /// The number of later calls, which exceeded a limit.
+    pub omitted: u64,
+}
+
 #[derive(Serialize)]
 pub struct Response {
     /// `None` for a success, "Revert", or the name of revm's `HaltReason`.
@@ -90,6 +109,8 @@ pub struct Response {
     pub called: Vec<CalledChain>,
     /// JSON, or empty if the request had no tracer.
     pub trace: Bytes,
+    /// `None` if the request had no console.
+    pub console: Option<ConsoleOutput>,
 }
 
 #[derive(Serialize)]

@@ -15,8 +15,12 @@ from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS, FIRST_WRITE_G
 from sequencer.protocol.ethereum.transaction import Fork, Transaction
 from sequencer.protocol.state.journal import Journal
 from sequencer.vm.evm.execution import (
+    CONSOLE_ADDRESS,
     GAS_PER_SLICE,
+    MAX_CONSOLE_BYTES,
+    MAX_CONSOLE_CALLS,
     REVERTED,
+    ConsoleOutput,
     Environment,
     Execution,
     Sliced,
@@ -45,6 +49,7 @@ _GETH_ERRORS = {
 }
 """geth's messages for the ways in which revm ends a transaction."""
 _CROSSING_RULES = CALLS_ADDRESS, SWITCH_ADDRESS, FIRST_WRITE_GAS
+_CONSOLE_OPTIONS = CONSOLE_ADDRESS, MAX_CONSOLE_CALLS, MAX_CONSOLE_BYTES
 
 JournalFinder: TypeAlias = Callable[[int], tuple[Journal, Environment] | None]
 """Returns the state and the block of another chain by its id, or None if the transaction may not call it."""
@@ -72,6 +77,7 @@ class _Response(msgspec.Struct, array_like=True, gc=False):
     changes: list[_AccountChange]
     called: list[_CalledChain]
     trace: bytes
+    console: ConsoleOutput | None
 
 
 _encode, _decode = msgspec.msgpack.Encoder().encode, msgspec.msgpack.Decoder(_Response).decode
@@ -117,6 +123,8 @@ class Engine(NamedTuple):
     """
     shares_code: bool = True
     """Whether to use the thread's cache of analysed code, which spares reads and so would change a witness (W9)."""
+    records_console: bool = False
+    """Whether to fill `Execution.console`."""
 
     def execute(
         self,
@@ -140,7 +148,8 @@ class Engine(NamedTuple):
         slots = [(address, slot.to_bytes(32), value) for (address, slot), value in transient.items()]
         request = self.fork, environment, _list_fields(transaction), _CROSSING_RULES, slots
         reader = _StateReader(environment.chain_id, transaction.sender, journal, find_journal)
-        run = native.extension.Run(_encode((*request, GAS_PER_SLICE, self.shares_code, tracer)))
+        console = _CONSOLE_OPTIONS if self.records_console else None
+        run = native.extension.Run(_encode((*request, GAS_PER_SLICE, self.shares_code, tracer, console)))
         try:
             while (encoded := run.step(reader, self.wait_seconds)) is None:
                 yield
@@ -159,6 +168,8 @@ class Engine(NamedTuple):
         failure = response.error and _GETH_ERRORS.get(response.error.partition("(")[0], "exceptional halt")
         gas_spent = max(response.gas_spent, response.gas_used)  # The calldata floor can exceed what the code spent.
         execution = Execution(failure, response.output, gas_spent, response.gas_used, response.logs, response.trace)
+        if response.console and any(response.console):
+            execution = execution._replace(console=response.console)
         if not response.called:
             return execution
         for chain in response.called:

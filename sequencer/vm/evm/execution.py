@@ -12,6 +12,11 @@ GAS_PER_SLICE = 100_000
 """A running transaction pauses whenever it has consumed this much gas, which takes under 10 ms for most code."""
 WORK_PER_SLICE = GAS_PER_SLICE // GAS_PER_WORK
 """The work of one slice of an item that can pause. Most Ethereum transactions end in their first slice."""
+CONSOLE_ADDRESS = b"console.log".rjust(20, b"\0")
+"""The account without code that the `console` libraries of Hardhat and forge-std call."""
+MAX_CONSOLE_CALLS = 1_000
+MAX_CONSOLE_BYTES = 256 * 1_024
+"""Limit on the recorded calldata of one transaction."""
 
 _T = TypeVar("_T")
 Sliced: TypeAlias = Generator[None, None, _T]
@@ -30,6 +35,8 @@ class Environment(NamedTuple):
     base_fee: int = MIN_BASE_FEE
     coinbase: bytes = COINBASE
     prev_randao: bytes = bytes(32)
+    max_code_bytes: int = 24_576
+    """Limit on a new contract's code (EIP-170), also on the chains that are called. Init code gets twice that."""
 
     @staticmethod
     def from_header(chain_id: int, header: Header) -> Environment:
@@ -46,6 +53,15 @@ class Tracer(NamedTuple):
     """In JSON, a list of Parity's trace types or else geth's tracing options."""
     max_bytes: int
     """Limit on the estimated size of the trace."""
+
+
+class ConsoleOutput(NamedTuple):
+    """The calls that a transaction has made to `console.log`, including those in frames that reverted."""
+
+    calls: tuple[tuple[int, bytes], ...]
+    """The chain id and the calldata of each call, in order."""
+    omitted: int
+    """The number of later calls, which exceeded `MAX_CONSOLE_CALLS` or `MAX_CONSOLE_BYTES`."""
 
 
 class Execution(NamedTuple):
@@ -65,6 +81,8 @@ class Execution(NamedTuple):
     """The ids of the other chains that the transaction has called, in ascending order."""
     remote_logs: tuple[tuple[int, tuple[Log, ...]], ...] = ()
     """The id and the logs of each of those on which a write or a log has survived (A46)."""
+    console: ConsoleOutput | None = None
+    """None unless the engine records the console and the transaction has called it."""
 
 
 REVERTED = "execution reverted"

@@ -7,6 +7,9 @@ from random import Random
 from typing import NamedTuple
 
 import pytest
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.asymmetric.utils import Prehashed, decode_dss_signature
+from cryptography.hazmat.primitives.hashes import SHA256
 
 from scripts.benchmarks.hostile_bytecode import measure
 from scripts.benchmarks.hostile_programs import (
@@ -236,3 +239,36 @@ def test_A34_hostile_program_is_included_and_runs_in_slices(name: str) -> None:
     assert receipt.is_success
     # One instruction is never split, and those of the large programs cost many slices' gas.
     assert len(slices) >= (4 if is_large else receipt.gas_used // (4 * GAS_PER_SLICE) + 1)
+
+
+@pytest.mark.parametrize("limit", [MAX_CODE_BYTES, 1 << 20])
+def test_environment_limits_code_and_init_code_at_a_base_fee_of_zero(limit: int) -> None:
+    environment, journal = ENVIRONMENT._replace(max_code_bytes=limit, base_fee=0), Journal(build_tree(()))
+
+    def send(data: bytes, to: bytes = b"") -> Execution:
+        transaction = Transaction(sender=SENDER, to=to, data=data, gas=10**9)
+        return run_to_end(ENGINE.execute(journal, environment, transaction, {}))
+
+    ending = op("JUMPDEST") + op("MSTORE", 0, op("CODESIZE")) + op("RETURN", 0, 32)
+    code = op("JUMP", limit - len(ending)).ljust(limit - len(ending), b"\0") + ending
+    assert send((op("CODECOPY", 0, 32, limit) + op("RETURN", 0, limit)).ljust(32, b"\0") + code).error is None
+    assert int.from_bytes(send(b"", keccak(rlp.encode((SENDER, 0)))[12:]).output) == limit
+    assert send(op("RETURN", 0, limit + 1)).error == "max code size exceeded"
+    assert send(op("CREATE", 0, 0, 2 * limit)).error is None
+    assert send(op("CREATE", 0, 0, 2 * limit + 1)).error == "max initcode size exceeded"
+
+
+def test_p256_precompile_accepts_both_forms_of_a_signature_and_nothing_altered() -> None:
+    curve, digest = ec.SECP256R1(), keccak(b"message")
+    key, order = ec.derive_private_key(3**100, curve), curve.group_order
+    r, s = decode_dss_signature(key.sign(digest, ec.ECDSA(Prehashed(SHA256()))))
+    point = key.public_key().public_numbers()
+
+    def verify(*words: int) -> bytes:
+        check = store(int.from_bytes(digest), *words) + op("STATICCALL", GAS, 0x100, 0, 160, 160, 32)
+        return run(check + op("RETURN", 160, 32)).execution.output
+
+    assert verify(r, s, point.x, point.y) == verify(r, order - s, point.x, point.y) == (1).to_bytes(32)
+    for signature in ((r + 1, s), (0, s), (r, 0), (order, s), (r, order)):
+        assert verify(*signature, point.x, point.y) == bytes(32)
+    assert verify(r, s, point.x, point.y + 1) == verify(r, s, 0, 0) == bytes(32)
