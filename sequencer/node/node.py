@@ -295,7 +295,7 @@ async def _run_services(
     async with _run_executor(home, driver, log) as executor, trio.open_nursery() as nursery:
         with _listening_on("p2p.listen"):
             await nursery.start(router.run, driver.event_queue)
-        with _listening_on("rpc.listen"):
+        with _listening_on("rpc.listen or rpc.evm_ports" if rpc.evm_ports else "rpc.listen"):
             serve = partial(serve_rpc, backend, rpc, evm=evm, executor=executor, registry=registry)
             rpc_port = await nursery.start(serve)
         for task in (

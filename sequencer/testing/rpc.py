@@ -65,7 +65,7 @@ def call_batch(url: str, method: str, parameters: Sequence[object], max_seconds:
 
 def call(url: str, method: str, *positional: object, **named: object) -> Any:
     """Return the result of one call, or raise `CallError`."""
-    (response,) = call_batch(url, method, [positional or named], CALL_SECONDS)
+    (response,) = call_batch(url, method, [named or positional], CALL_SECONDS)
     if "error" in response:
         raise CallError(f"{method} at {url}: {response['error']}")
     return response["result"]

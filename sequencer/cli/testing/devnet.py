@@ -10,10 +10,11 @@ from contextlib import nullcontext
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Annotated, Literal
+from typing import Annotated, Any, Literal
 
 from typer import Option
 
+from sequencer.api.mnemonic import MAX_ACCOUNTS
 from sequencer.cli.commands.node import load_mutant, run_node
 from sequencer.cli.common import (
     Allocations,
@@ -39,6 +40,7 @@ from sequencer.node.signals import defer_signals, run_until_signal
 from sequencer.protocol.errors import LocalError
 
 DEFAULT_VALIDATORS = 4
+MAX_ETHER = 10**18
 MAX_START_ATTEMPTS = 3
 RESTART_COMMAND = (
     sys.executable,
@@ -52,6 +54,15 @@ TESTING = "Options for protocol testing"
 def devnet(
     validators: Annotated[int | None, Option(metavar="N", help="Number of validators (default 4).")] = None,
     rollups: Rollups = None,
+    mnemonic: Annotated[
+        str | None, Option(metavar="WORDS", help="Fund and unlock the accounts of this mnemonic (default anvil's).")
+    ] = None,
+    accounts: Annotated[
+        int | None, Option(metavar="N", min=1, max=MAX_ACCOUNTS, help="Number of those accounts (default 10).")
+    ] = None,
+    balance: Annotated[
+        int | None, Option(metavar="ETHER", min=0, max=MAX_ETHER, help="Balance of each of them (default 10000).")
+    ] = None,
     alloc: Allocations = None,
     genesis_state: StateFiles = None,
     param: GenesisParameters = None,
@@ -75,6 +86,12 @@ def devnet(
     ] = 0,
     home: Annotated[Path | None, Option(metavar="DIR", help="Store the network here, or resume it.")] = None,
     port: Annotated[int | None, Option(metavar="N", help="First RPC port (default 8600); 0 picks free ports.")] = None,
+    evm_port: Annotated[
+        int | None,
+        Option(
+            metavar="N", help="Also serve each EVM chain on its own port, from N (such as 8545); 0 picks free ports."
+        ),
+    ] = None,
     host: Annotated[
         str | None, Option(metavar="ADDRESS", help="Serve RPC on this address, such as 0.0.0.0 (default 127.0.0.1).")
     ] = None,
@@ -135,7 +152,7 @@ def devnet(
 
     Each node runs in its own process until you press Ctrl-C. Without --home, all data is deleted on exit. A resumed
     network cannot change its --validators, --rollups, --alloc, --genesis-state, --param, --epoch-seconds, --l1,
-    --profile or --seed.
+    --mnemonic, --accounts, --balance, --profile or --seed.
     """
     from sequencer.testing.devnet.temporary import temporary_directory
 
@@ -159,6 +176,7 @@ def devnet(
             prepare_directory,
             resume,
         )
+        from sequencer.testing.devnet.genesis.evm_genesis import FundedAccounts
         from sequencer.testing.devnet.genesis.rollups import DEFAULT_ROLLUPS, ROLLUPS_WITHOUT_ENGINE
         from sequencer.testing.devnet.l1.anvil import DEFAULT_PORT
         from sequencer.testing.devnet.l1.bridge import STATE_FILE, L1Access, check_settlement, open_l1, settle_devnet
@@ -168,6 +186,8 @@ def devnet(
         from sequencer.vm.discovery import load_node_vms
 
         default_rollups = DEFAULT_ROLLUPS if LOAD_ERROR is None else ROLLUPS_WITHOUT_ENGINE
+        mnemonic = mnemonic and " ".join(mnemonic.split())
+        funding: dict[str, Any] = {"mnemonic": mnemonic, "count": accounts, "ether": balance}
         config = DevnetConfig(
             DEFAULT_VALIDATORS if validators is None else validators,
             default_rollups if rollups is None else rollups,
@@ -175,6 +195,7 @@ def devnet(
             allocations=allocations,
             state_files=tuple(genesis_state or ()),
             parameters=tuple(param or ()),
+            accounts=FundedAccounts(**{name: value for name, value in funding.items() if value is not None}),
             l1=l1,
             freeze_delay=freeze_delay,
             is_development=profile != "public",
@@ -183,6 +204,7 @@ def devnet(
             reject_options("cannot be used with --archive", retain=retain, retain_bytes=retain_bytes)
         options = RunOptions(
             port=port,
+            evm_port=evm_port,
             durability=durability,
             is_gossip_enabled=gossip,
             disabled_lanes=tuple(disable_lane or ()),
@@ -211,6 +233,9 @@ def devnet(
                 l1,
                 freeze_delay,
                 profile,
+                mnemonic,
+                accounts,
+                balance,
             )
         if config.l1 is None:
             reject_options("requires --l1", freeze_delay=freeze_delay)
@@ -227,8 +252,8 @@ def devnet(
                 check_settlement(network.genesis, freeze_delay)
                 prepare_directory(directory)  # This must fail before anything is deployed.
             state = directory / STATE_FILE if home else None
-            with open_l1(config.l1, key, state, DEFAULT_PORT if port is None else None) as access:
-                network = network and trio.run(settle_devnet, network, access, freeze_delay)
+            with open_l1(config.l1, key, state, DEFAULT_PORT if port is None else 0, config.accounts) as access:
+                network = network and trio.run(settle_devnet, network, access, freeze_delay, config.accounts)
                 return run(network, replace(options, l1_url=access.provider_url), access)
 
         def run(network: NetworkSpec | None, options: RunOptions, access: L1Access | None) -> None:

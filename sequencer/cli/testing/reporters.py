@@ -14,13 +14,10 @@ from pathlib import Path
 from typing import Any
 
 from sequencer import __version__
-from sequencer.api.mnemonic import MNEMONIC, derive_key
 from sequencer.cli.output import print_diagnostic, print_json, print_line, print_result
 from sequencer.protocol.chain.genesis import EVM_VM
-from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.testing.devnet.fault_types import describe_fault
 from sequencer.testing.devnet.genesis.accounts import USER_ACCOUNTS, USER_BALANCE
-from sequencer.testing.devnet.genesis.evm_genesis import ACCOUNT_BALANCE
 from sequencer.testing.devnet.supervision.blocks import BlockLog, BlockSummary
 from sequencer.testing.devnet.supervision.supervisor import Totals
 
@@ -113,10 +110,11 @@ def _make_banner_sections(ready: Mapping[str, Any]) -> Iterator[tuple[str, Mappi
     chains = {each["name"]: _describe_chain(each) for each in ready["rollups"] if "eth_rpc" in each}
     yield "EVM chains", chains
     if chains:
-        key = derive_key(0)
-        ethereum = {"Address": "0x" + get_address(key).hex(), "Private key": "0x" + key.hex(), "Mnemonic": MNEMONIC}
-        funds = "a small deposit" if l1 and l1["pid"] is None else f"{ACCOUNT_BALANCE // 10**18:,} ether"
-        yield f"Ethereum account (the first of anvil's ten, each with {funds})", ethereum
+        ethereum = ready["ethereum"]
+        first, total = ethereum["accounts"][0], len(ethereum["accounts"])
+        fields = {"Address": first["address"], "Private key": first["private_key"], "Mnemonic": ethereum["mnemonic"]}
+        funds = "a small deposit" if l1 and l1["pid"] is None else f"{ethereum['ether']:,} ether"
+        yield f"Ethereum account (the first of {total}, each with {funds})", fields
     network = {
         "Dashboard": ready["dashboard"],
         "RPC": f"{ready['rpc']} (for this command line and the SDKs)",

@@ -6,7 +6,8 @@ import re
 from dataclasses import dataclass, field
 from ipaddress import ip_network
 
-from p2p.addresses import HostPort
+from p2p.addresses import MAX_PORT, HostPort
+from sequencer.api.mnemonic import ACCOUNT_COUNT, MAX_ACCOUNTS, MNEMONIC
 from sequencer.node.http.limits import RpcLimits
 
 _HOST = r"(?:[a-z0-9_.-]+|\[[0-9a-f:.]+\])"
@@ -30,6 +31,12 @@ class RpcConfig:
     relays those rollups' Ethereum methods to them, and trusts their answers. An executor needs them to simulate and
     accept bundles that also touch those rollups.
     """
+    unlocked_mnemonic: str = MNEMONIC
+    """The mnemonic for whose accounts the node signs. Only a devnet with the development profile unlocks accounts."""
+    unlocked_accounts: int = ACCOUNT_COUNT
+    """The number of those accounts."""
+    evm_ports: dict[str, int] = field(default_factory=dict)
+    """Further ports on the host of `listen`, as ROLLUP = PORT. Each serves that Ethereum rollup at its root path."""
     limits: RpcLimits = field(default_factory=RpcLimits)
     """Limits on RPC clients."""
 
@@ -45,6 +52,11 @@ class RpcConfig:
                 ip_network(proxy)
             except ValueError:
                 raise ValueError(f"trusted_proxies: {proxy!r} must be an IP address or a CIDR network") from None
+        if not 1 <= self.unlocked_accounts <= MAX_ACCOUNTS:
+            raise ValueError(f"unlocked_accounts: expected 1..{MAX_ACCOUNTS}")
+        for rollup, port in self.evm_ports.items():
+            if not 1 <= port <= MAX_PORT or [self.listen.port, *self.evm_ports.values()].count(port) > 1:
+                raise ValueError(f"evm_ports.{rollup}: expected a port of its own in 1..{MAX_PORT}")
         for entry in self.executors:
             if not re.fullmatch(r"[a-z][a-z0-9-]*=https?://[^\s/]+(/\S*)?", entry):
                 raise ValueError('executors: each entry must be ROLLUP=URL, such as "left=http://10.0.0.5:8600"')

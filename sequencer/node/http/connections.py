@@ -161,8 +161,11 @@ class ConnectionManager:
         self._connections: set[HttpConnection] = set()
         metrics.connections.set_function(self._connections.__len__)
 
-    async def handle(self, stream: trio.SocketStream) -> None:
-        """Serve an accepted socket, which the caller closes. Raises only `InvariantViolation`."""
+    async def handle(self, stream: trio.SocketStream, root: str = "/") -> None:
+        """Serve an accepted socket, which the caller closes. Raises only `InvariantViolation`.
+
+        The application sees a request for `/` as one for the path `root`.
+        """
         try:
             peer = stream.socket.getpeername()[0]
         except OSError:
@@ -174,7 +177,7 @@ class ConnectionManager:
         CURRENT_METER.set(connection.meter)
         try:
             with connection.cancel_scope:
-                await run_metered(self._serve, connection, peer)
+                await run_metered(self._serve, connection, peer, root)
         except* (trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError):
             pass
         except* InvariantViolation:
@@ -192,11 +195,11 @@ class ConnectionManager:
         self._metrics.connections_dropped.inc()
         victim.abort()
 
-    async def _serve(self, connection: HttpConnection, peer: str) -> None:
+    async def _serve(self, connection: HttpConnection, peer: str, root: str) -> None:
         direct_client = connection.client
         try:
             while request := await connection.read_request():
-                scope = _make_scope(request, connection)
+                scope = _make_scope(request, connection, root)
                 if forwarded := Headers(scope=scope).getlist("x-forwarded-for"):
                     connection.meter.client = self._guard.identify_client(peer, ",".join(forwarded))
                 await wait_for_cpu()
@@ -210,7 +213,7 @@ class ConnectionManager:
         await connection.linger()
 
 
-def _make_scope(request: h11.Request, connection: HttpConnection) -> Scope:
+def _make_scope(request: h11.Request, connection: HttpConnection, root: str) -> Scope:
     path, _, query = request.target.partition(b"?")
     headers = list(request.headers)
     if path.lower().startswith((b"http://", b"https://")):  # The absolute form overrides Host (RFC 9112, 3.2.2).
@@ -221,7 +224,7 @@ def _make_scope(request: h11.Request, connection: HttpConnection) -> Scope:
         "asgi": {"version": "3.0", "spec_version": "2.4"},
         "http_version": request.http_version.decode(),
         "method": request.method.decode(),
-        "path": unquote(path.decode("latin-1")),
+        "path": root if path == b"/" else unquote(path.decode("latin-1")),
         "query_string": query,
         "headers": headers,
         "connection": connection,

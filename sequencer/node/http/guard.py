@@ -9,8 +9,10 @@ from __future__ import annotations
 import re
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
 
+from starlette.middleware.cors import CORSMiddleware
 from starlette.requests import Request
 from starlette.responses import Response
+from starlette.types import ASGIApp, Receive, Scope, Send
 
 from p2p.rate_limit import get_address_group
 from sequencer.api.errors import ErrorCode, RpcError
@@ -70,6 +72,24 @@ class RequestGuard:
                 break
             address = previous
         return get_address_group(str(address))
+
+    def protect(self, app: ASGIApp) -> ASGIApp:
+        """Return an application that runs `check`, answers CORS preflights, and passes other requests to `app`."""
+        cors = CORSMiddleware(
+            app,
+            sorted(self._origins),
+            allow_origin_regex=LOCAL_ORIGINS,  # `check` has already refused them where they are not allowed.
+            allow_methods=("GET", "HEAD", "POST"),
+            allow_headers=("*",),
+            allow_private_network=True,
+            expose_headers=("Retry-After",),
+        )
+
+        async def admit(scope: Scope, receive: Receive, send: Send) -> None:
+            self.check(Request(scope))
+            await cors(scope, receive, send)
+
+        return admit
 
     def check(self, request: Request) -> None:
         """Raise `HttpError` if the HTTP version, `Host`, `Origin` or `Expect` is unacceptable."""

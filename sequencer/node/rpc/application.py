@@ -14,7 +14,6 @@ from typing import TypeAlias
 
 import trio
 from prometheus_client import CONTENT_TYPE_PLAIN_0_0_4, generate_latest
-from starlette.middleware.cors import CORSMiddleware
 from starlette.requests import Request
 from starlette.responses import JSONResponse, Response
 from starlette.types import ASGIApp, Receive, Scope, Send
@@ -28,7 +27,7 @@ from sequencer.api.stream import BLOCKS_PATH, MAX_REQUEST_BYTES, SUBMIT_PATH, Er
 from sequencer.api.websocket import DisconnectedError, WebSocket
 from sequencer.node.http.config import RpcConfig
 from sequencer.node.http.connections import HttpConnection
-from sequencer.node.http.guard import EVM_PATH_PREFIX, LOCAL_ORIGINS, HttpError, RequestGuard, check_json_content
+from sequencer.node.http.guard import EVM_PATH_PREFIX, HttpError, RequestGuard, check_json_content
 from sequencer.node.http.jsonrpc import JsonRpc, encode_error
 from sequencer.node.http.limits import MAX_ADDRESSES, FairPool, Throttle
 from sequencer.node.http.metrics import RpcMetrics
@@ -64,7 +63,6 @@ class RpcApplication:
         ethereum: EthereumService | None,
     ) -> None:
         self._backend = backend
-        self._guard = guard
         self._limits = limits = config.limits
         self._jsonrpc = JsonRpc(limits, metrics)
         self._rate_limiter = RateLimiter(limits.rate_per_second, limits.rate_burst, MAX_ADDRESSES)
@@ -89,15 +87,7 @@ class RpcApplication:
         }
         for path, file in load_static_files().items():
             self._routes.setdefault(path, {}).update(dict.fromkeys(("GET", "HEAD"), partial(self._handle_file, file)))
-        self._cors = CORSMiddleware(
-            partial(self._report_errors, self._route),
-            config.cors_origins,
-            allow_origin_regex=LOCAL_ORIGINS,  # The guard has already refused them where they are not allowed.
-            allow_methods=("GET", "HEAD", "POST"),
-            allow_headers=("*",),
-            allow_private_network=True,
-            expose_headers=("Retry-After",),
-        )
+        self._admit = guard.protect(partial(self._report_errors, self._route))
 
     def _find_route(self, path: str) -> dict[str, RouteHandler] | None:
         if path not in self._routes and path.startswith(EVM_PATH_PREFIX) and self._ethereum is not None:
@@ -119,10 +109,6 @@ class RpcApplication:
         except HttpError as error:
             self._metrics.rejected.labels(error.http_status).inc()
             await error.to_response()(scope, receive, send)
-
-    async def _admit(self, scope: Scope, receive: Receive, send: Send) -> None:
-        self._guard.check(Request(scope))
-        await self._cors(scope, receive, send)
 
     async def _route(self, scope: Scope, receive: Receive, send: Send) -> None:
         request, path = Request(scope, receive), scope["path"]

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+from contextlib import AsyncExitStack
+from functools import partial
 from typing import TYPE_CHECKING
 
 import trio
 from prometheus_client import CollectorRegistry
 
+from p2p.addresses import HostPort
 from p2p.sockets import open_listeners, serve_listeners
 from sequencer.node.http.config import RpcConfig
 from sequencer.node.http.connections import ConnectionManager
-from sequencer.node.http.guard import RequestGuard
+from sequencer.node.http.guard import EVM_PATH_PREFIX, RequestGuard
 from sequencer.node.http.metrics import RpcMetrics
 from sequencer.node.rpc.application import RpcApplication
 from sequencer.node.rpc.backend import RpcBackend
@@ -38,7 +41,7 @@ async def serve_rpc(
     Ethereum endpoint for each Ethereum rollup. An `executor` of one also runs its gateway.
 
     Raises:
-        ListenError: The port cannot be bound.
+        ListenError: A port cannot be bound.
         InvariantViolation: A handler detected an inconsistency, so the node must stop.
     """
     metrics = RpcMetrics(registry or CollectorRegistry())
@@ -46,9 +49,16 @@ async def serve_rpc(
     ethereum = None if evm is None else EthereumService(backend, evm, config, executor)
     application = RpcApplication(backend, guard, config, metrics, ethereum)
     connections = ConnectionManager(application, guard, config.limits, metrics)
-    listeners = await open_listeners(config.listen, LISTEN_BACKLOG)
-    task_status.started(int(listeners[0].socket.getsockname()[1]))
-    async with trio.open_nursery() as nursery:
-        if ethereum is not None:
-            nursery.start_soon(ethereum.run)
-        await serve_listeners(connections.handle, listeners, metrics.accept_failures.inc)
+    ports = {"/": config.listen.port} | {EVM_PATH_PREFIX + name: port for name, port in config.evm_ports.items()}
+    async with AsyncExitStack() as stack:
+        listeners = {}
+        for root, port in ports.items():
+            opened = await open_listeners(HostPort(config.listen.host, port), LISTEN_BACKLOG)
+            listeners[root] = [await stack.enter_async_context(listener) for listener in opened]
+        task_status.started(int(listeners["/"][0].socket.getsockname()[1]))
+        async with trio.open_nursery() as nursery:
+            if ethereum is not None:
+                nursery.start_soon(ethereum.run)
+            for root, opened in listeners.items():
+                handle = partial(connections.handle, root=root)
+                nursery.start_soon(serve_listeners, handle, opened, metrics.accept_failures.inc)

@@ -54,6 +54,11 @@ class Devnet:
         byzantine: Mapping[str, str] | None = None,
         options: Sequence[str] = (),
         profile: Literal["development", "public"] = "public",
+        *,
+        mnemonic: str | None = None,
+        accounts: int | None = None,
+        balance: int | None = None,
+        evm_port: int | None = None,
     ) -> None:
         """Describe the network. It starts when the `with` block is entered.
 
@@ -63,10 +68,22 @@ class Devnet:
             options: Further arguments of `sequencer devnet`.
             profile: The value of `--profile`. The default differs from that of the command, because an experiment
                 with faults needs the limits and the genesis of a real network.
+            mnemonic: The mnemonic of the Ethereum accounts, which `ready["ethereum"]` lists.
+            accounts: The number of those accounts.
+            balance: The ether that each of them has on each chain.
+            evm_port: The value of `--evm-port`.
         """
         self._arguments = ["--validators", str(validators), "--full-nodes", str(full_nodes), "--profile", profile]
-        if rollups is not None:
-            self._arguments += ["--rollups", rollups]
+        named = {
+            "rollups": rollups,
+            "mnemonic": mnemonic,
+            "accounts": accounts,
+            "balance": balance,
+            "evm-port": evm_port,
+        }
+        for name, value in named.items():
+            if value is not None:
+                self._arguments += [f"--{name}", str(value)]
         self.byzantine = dict(byzantine or {})
         for name, behaviour in self.byzantine.items():
             self._arguments += ["--misbehave", f"{name}={behaviour}"]

@@ -49,6 +49,7 @@ def create_candidate(directory: Path, name: str, others: Sequence[Path]) -> Home
         "p2p.peers": {home.config.name: home.config.p2p.advertise for home in homes[:count]},
         "p2p.seeds": {compute_peer_ids(home.keys)["open"]: get_p2p_addresses(home)["open"] for home in homes[count:]},
         "rpc.listen": HostPort(address.host, address.port + len(VALIDATOR_HOSTS)),
+        "rpc.evm_ports": {},
     }
     config = replace(template.config, name=name, validator=ValidatorConfig(), devnet=DevnetFaultsConfig())
     keys = make_validator_keys(secrets.token_bytes(32), name)

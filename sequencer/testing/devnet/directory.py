@@ -35,6 +35,7 @@ from sequencer.protocol.errors import LocalError
 from sequencer.testing.byzantine.registry import VALIDATOR_BEHAVIOURS
 from sequencer.testing.devnet.configs import get_public_addresses, make_configs, write_homes
 from sequencer.testing.devnet.errors import DevnetError
+from sequencer.testing.devnet.genesis.evm_genesis import FundedAccounts
 from sequencer.testing.devnet.genesis.executors import get_executor_rollups
 from sequencer.testing.devnet.genesis.rollups import parse_rollups
 from sequencer.testing.devnet.network import DevnetConfig, NetworkSpec, generate_network, make_full_node_keys
@@ -78,6 +79,8 @@ class RunOptions:
     """The origins of web pages that may call the nodes. Any entry replaces the previous list."""
     settings: tuple[str, ...] = ()
     """`NAME=VALUE` entries for every node's `config.toml`, which take precedence over the other options."""
+    evm_port: int | None = None
+    """First of the consecutive ports that each serve one Ethereum rollup. 0 picks free ports."""
 
     @property
     def is_pruned(self) -> bool:
@@ -87,6 +90,15 @@ class RunOptions:
 def is_devnet(directory: Path) -> bool:
     """Return whether the directory contains a devnet."""
     return (directory / CONFIG_FILE).is_file()
+
+
+def read_config(directory: Path) -> DevnetConfig:
+    """Return the options that a devnet was created with, or raise `DevnetError`."""
+    path = directory / CONFIG_FILE
+    try:
+        return msgspec.json.decode(path.read_bytes(), type=DevnetConfig)
+    except (msgspec.DecodeError, UnicodeDecodeError) as error:
+        raise DevnetError(f"{path} is invalid: {error}", "invalid_directory") from None
 
 
 def create(
@@ -101,7 +113,9 @@ def create(
     configs = make_configs(network)
     count = len(configs)
     configs += _make_full_node_configs(name_full_nodes(options.full_nodes), configs)
-    configs = apply_options(_apply_profile(configs, network.genesis, options), network.genesis, options)
+    configs = apply_options(
+        _apply_profile(configs, network.genesis, config.accounts, options), network.genesis, options
+    )
     write_network(directory, network, configs[:count])
     for node in configs[count:]:
         keys = make_full_node_keys(config.seed, node.name)
@@ -153,14 +167,13 @@ def check_genesis_options(
     l1: str | None = None,
     freeze_delay: int | None = None,
     profile: Profile | None = None,
+    mnemonic: str | None = None,
+    accounts: int | None = None,
+    balance: int | None = None,
 ) -> DevnetConfig:
     """Return the options that the devnet was created with. Raise `DevnetError` if a given one differs."""
     _read_homes(directory, "val")  # An incompatible home is the more useful error.
-    path = directory / CONFIG_FILE
-    try:
-        config = msgspec.json.decode(path.read_bytes(), type=DevnetConfig)
-    except (msgspec.DecodeError, UnicodeDecodeError) as error:
-        raise DevnetError(f"{path} is invalid: {error}", "invalid_directory") from None
+    config = read_config(directory)
     original_profile = "development" if config.is_development else "public"
     for option, original, matches in (
         ("--profile", original_profile, profile in (None, original_profile)),
@@ -169,6 +182,9 @@ def check_genesis_options(
         ("--alloc", " --alloc ".join(config.allocations) or None, allocations in ((), config.allocations)),
         ("--genesis-state", " ".join(config.state_files) or None, state_files in ((), config.state_files)),
         ("--param", " --param ".join(config.parameters) or None, parameters in ((), config.parameters)),
+        ("--mnemonic", repr(config.accounts.mnemonic), mnemonic in (None, config.accounts.mnemonic)),
+        ("--accounts", config.accounts.count, accounts in (None, config.accounts.count)),
+        ("--balance", config.accounts.ether, balance in (None, config.accounts.ether)),
         ("--seed", config.seed, seed in (None, config.seed)),
         ("--l1", config.l1 and redact_urls(config.l1), l1 in (None, config.l1)),
         ("--freeze-delay", config.freeze_delay, freeze_delay in (None, config.freeze_delay)),
@@ -214,7 +230,7 @@ def _add_full_nodes(directory: Path, validators: Sequence[Home], options: RunOpt
     """Create any missing full node homes. The caller assigns their ports afterwards."""
     names = [name for name in name_full_nodes(options.full_nodes) if not (directory / name).exists()]
     configs = _make_full_node_configs(names, [home.config for home in validators])
-    for config in _apply_profile(configs, validators[0].genesis, options):
+    for config in _apply_profile(configs, validators[0].genesis, read_config(directory).accounts, options):
         keys = make_full_node_keys(None, config.name)
         write_home(directory / config.name, config, keys, validators[0].genesis, validators[0].accounts)
 
@@ -223,9 +239,11 @@ def _make_full_node_configs(names: Sequence[str], validators: Sequence[NodeConfi
     return [NodeConfig(name, P2pConfig(peers=get_public_addresses(validators))) for name in names]
 
 
-def _apply_profile(configs: Sequence[NodeConfig], genesis: Genesis, options: RunOptions) -> list[NodeConfig]:
+def _apply_profile(
+    configs: Sequence[NodeConfig], genesis: Genesis, accounts: FundedAccounts, options: RunOptions
+) -> list[NodeConfig]:
     """Only new nodes get the profile's settings, so that a resumed devnet keeps what its user has edited."""
-    settings = make_development_settings(options.is_pruned) if genesis.is_development else {}
+    settings = make_development_settings(options.is_pruned, accounts) if genesis.is_development else {}
     return [override(config, settings) for config in configs]
 
 
@@ -239,10 +257,12 @@ def apply_options(configs: Sequence[NodeConfig], genesis: Genesis, options: RunO
     ports = tuple(config.rpc.listen.port for config in configs)
     if options.port is not None or not all(port and is_port_free(port) for port in ports):
         ports = choose_rpc_ports(len(configs), options.port)
+    evm_ports = _assign_evm_ports(configs, genesis, options.evm_port, ports)
     changed, executors = [], _list_executors(configs, ports, options.host)
     for config, port, spare in zip(configs, ports, find_free_addresses(len(configs)), strict=True):
+        listen = HostPort(options.host or config.rpc.listen.host, port)
         changes = {
-            "rpc.listen": HostPort(options.host or config.rpc.listen.host, port),
+            "rpc": replace(config.rpc, listen=listen, evm_ports=evm_ports[config.name]),
             "rpc.cors_origins": options.allowed_origins or None,
             "rpc.executors": executors or None,
             "p2p.listen": None if config.p2p.listen.port else spare,
@@ -265,6 +285,24 @@ def apply_options(configs: Sequence[NodeConfig], genesis: Genesis, options: RunO
         role: Role = "validator" if config.name in validators else "executor" if config.executor.rollup else "full node"
         changed.append(_apply_settings(override(config, changes), role, options.settings))
     return changed
+
+
+def _assign_evm_ports(
+    configs: Sequence[NodeConfig], genesis: Genesis, base: int | None, rpc_ports: Sequence[int]
+) -> dict[str, dict[str, int]]:
+    """Return `rpc.evm_ports` by node name. A rollup's port is on its first executor, or else on the first node."""
+    assigned = {config.name: config.rpc.evm_ports if base is None else {} for config in configs}
+    if base is not None:
+        if not (chains := [rollup.name for rollup in genesis.rollups if rollup.chain_id]):
+            raise DevnetError("--evm-port: this devnet has no EVM chain; add NAME:evm to --rollups", "usage")
+        for name, port in zip(chains, choose_rpc_ports(len(chains), base, "--evm-port"), strict=True):
+            node = next((config for config in configs if config.executor.rollup == name), configs[0])
+            assigned[node.name][name] = port
+    for port in (port for ports in assigned.values() for port in ports.values()):
+        if port in rpc_ports or not is_port_free(port):
+            owner = " as a node's RPC port" if port in rpc_ports else describe_owner(port)
+            raise DevnetError(f"port {port} is in use{owner}; choose another --evm-port", "port_busy")
+    return assigned
 
 
 def _list_fellow_executors(
@@ -325,20 +363,20 @@ def _check_options(options: RunOptions, validators: Sequence[str]) -> None:
             raise DevnetError(f"--allow-peer {peer_id}: expected a libp2p peer id (12D3Koo... or Qm...)", "usage")
 
 
-def choose_rpc_ports(count: int, base: int | None) -> tuple[int, ...]:
+def choose_rpc_ports(count: int, base: int | None, option: str = "--port") -> tuple[int, ...]:
     """Return `count` consecutive RPC ports starting at `base`, or raise `DevnetError` if they are unavailable.
 
     A `base` of 0 picks any free ports. None tries the default ports and falls back to free ones.
     """
     first = DEFAULT_RPC_PORT if base is None else base
     if not 0 <= first <= MAX_PORT + 1 - count:
-        raise DevnetError(f"--port: expected 0..{MAX_PORT + 1 - count} for {count} nodes, got {first}", "usage")
+        raise DevnetError(f"{option}: expected 0..{MAX_PORT + 1 - count} for {count} ports, got {first}", "usage")
     ports = tuple(range(first, first + count))
     busy = [port for port in ports if not is_port_free(port)] if base != 0 else list(ports)
     if not busy:
         return ports
     if base:
-        raise DevnetError(f"port {busy[0]} is in use{describe_owner(busy[0])}; try --port 0", "port_busy")
+        raise DevnetError(f"port {busy[0]} is in use{describe_owner(busy[0])}; try {option} 0", "port_busy")
     return tuple(address.port for address in find_free_addresses(count))
 
 

@@ -9,7 +9,7 @@ import hashlib
 import secrets
 import time
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from itertools import count
 from typing import Any
 
@@ -39,7 +39,7 @@ from sequencer.testing.devnet.genesis.accounts import (
     make_stake_accounts,
 )
 from sequencer.testing.devnet.genesis.allocations import allocate
-from sequencer.testing.devnet.genesis.evm_genesis import make_development_contracts, make_evm_state
+from sequencer.testing.devnet.genesis.evm_genesis import FundedAccounts, make_development_contracts, make_evm_state
 from sequencer.testing.devnet.genesis.executors import (
     ExecutorConfig,
     ExecutorSpec,
@@ -99,6 +99,8 @@ class DevnetConfig:
     """The `--freeze-delay` option."""
     is_development: bool = False
     """Whether the genesis admits test controls (A43), and the nodes have the development profile."""
+    accounts: FundedAccounts = field(default_factory=FundedAccounts)
+    """The Ethereum accounts of a devnet."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -249,7 +251,7 @@ def _make_rollups(
         kind = RollupKind.EXTERNAL if executors else RollupKind.EMBEDDED
         has_bridge = network.l1 and (not config.executors or config.security is not Security.ATTESTED)
         has_ether = network.has_public_keys and not (has_bridge and config.vm == EVM_VM)
-        entries = dict(make_rollup_state(config.vm, accounts, funded, has_ether))
+        entries = dict(make_rollup_state(config.vm, accounts, funded, network.accounts if has_ether else None))
         if network.is_development and config.chain_id:
             entries |= make_development_contracts()
         entries = override_state(entries, files[config.name], is_ethereum=bool(config.chain_id))

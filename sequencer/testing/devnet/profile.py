@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import Any, Literal, TypeAlias
 
 from sequencer.node.http.limits import RpcLimits
+from sequencer.testing.devnet.genesis.evm_genesis import FundedAccounts
 
 Profile: TypeAlias = Literal["development", "public"]
 
@@ -41,6 +42,12 @@ CONTAINER_HOSTS = ("host.docker.internal", "host.containers.internal")
 """The names by which containers reach their host. Nobody can register them, so they do not allow DNS rebinding."""
 
 
-def make_development_settings(is_pruned: bool) -> dict[str, object]:
+def make_development_settings(is_pruned: bool, accounts: FundedAccounts) -> dict[str, object]:
     """Return the settings of a new node by their paths. It is an archive node unless the user has set a retention."""
-    return {"rpc.limits": DEVELOPMENT_LIMITS, "rpc.allowed_hosts": CONTAINER_HOSTS, "storage.archive": not is_pruned}
+    return {
+        "rpc.limits": DEVELOPMENT_LIMITS,
+        "rpc.allowed_hosts": CONTAINER_HOSTS,
+        "rpc.unlocked_mnemonic": accounts.mnemonic,
+        "rpc.unlocked_accounts": accounts.count,
+        "storage.archive": not is_pruned,
+    }

@@ -28,12 +28,10 @@ def make_ready(
 
     `control` is the base URL of the control server.
     """
-    from sequencer.testing.devnet.directory import ACCOUNTS_DIRECTORY, GENESIS_FILE
+    from sequencer.testing.devnet.directory import ACCOUNTS_DIRECTORY, GENESIS_FILE, read_config
 
-    genesis = homes[0].genesis
+    genesis, ethereum = homes[0].genesis, read_config(directory).accounts
     nodes = [(home, _describe(home, child)) for home, child in zip(homes, children, strict=True)]
-    # Only a rollup's executors can answer for it, so its endpoint is on the first of them.
-    executor_urls = {home.config.executor.rollup: str(node["rpc"]) for home, node in reversed(nodes)}
     return {
         "rpc": children[0].rpc,
         "control": control,
@@ -42,12 +40,20 @@ def make_ready(
         "profile": "development" if genesis.is_development else "public",
         "is_exposed": not all(home.config.rpc.listen.is_loopback for home in homes),
         "genesis": str(directory / GENESIS_FILE),
-        "rollups": [_describe_rollup(each, executor_urls.get(each.name, children[0].rpc)) for each in genesis.rollups],
+        "rollups": [_describe_rollup(each, homes, children) for each in genesis.rollups],
         "validators": [node for home, node in nodes if home.keys.is_validator],
         "executors": [
             {**node, "rollup": home.config.executor.rollup} for home, node in nodes if home.config.executor.rollup
         ],
         "full_nodes": [node for home, node in nodes if not home.keys.is_validator and not home.config.executor.rollup],
+        "ethereum": {
+            "mnemonic": ethereum.mnemonic,
+            "ether": ethereum.ether,
+            "accounts": [
+                {"address": "0x" + address.hex(), "private_key": "0x" + key.hex()}
+                for address, key in ethereum.keys.items()
+            ],
+        },
         "accounts": [
             {
                 "name": account.name,
@@ -59,8 +65,12 @@ def make_ready(
     }
 
 
-def _describe_rollup(rollup: Rollup, rpc: str) -> dict[str, object]:
-    ethereum = {"chain_id": rollup.chain_id, "eth_rpc": f"{rpc}/evm/{rollup.name}"} if rollup.chain_id else {}
+def _describe_rollup(rollup: Rollup, homes: Sequence[Home], children: Sequence[NodeProcess]) -> dict[str, object]:
+    # Only a rollup's executors can answer for it, so its endpoint is on the first of them.
+    index = next((index for index, home in enumerate(homes) if home.config.executor.rollup == rollup.name), 0)
+    rpc, port = children[index].rpc, homes[index].config.rpc.evm_ports.get(rollup.name)
+    url = f"{rpc.rpartition(':')[0]}:{port}" if port else f"{rpc}/evm/{rollup.name}"
+    ethereum = {"chain_id": rollup.chain_id, "eth_rpc": url} if rollup.chain_id else {}
     return {"name": rollup.name, "vm": rollup.vm, "kind": rollup.kind.value, **ethereum}
 
 

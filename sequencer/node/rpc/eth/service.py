@@ -13,6 +13,7 @@ from sequencer.api import ethereum as api
 from sequencer.api.encoding import from_json
 from sequencer.api.errors import RpcError
 from sequencer.api.methods import GET_RAW_BUNDLE, NETWORK_ID, SEND_RAW_BUNDLE, SIMULATE_RAW_BUNDLE, NoParams
+from sequencer.api.mnemonic import derive_accounts
 from sequencer.api.results.submissions import BundleStatus
 from sequencer.node.http.config import RpcConfig
 from sequencer.node.rpc.backend import RpcBackend
@@ -113,7 +114,8 @@ class EthereumService:
         send_conditional = partial(submission.send_conditional, node, chain)
         endpoint.add("eth_sendRawTransactionConditional", api.ConditionalParams, send_conditional)
         if node.genesis.is_development:
-            endpoint.add_chain(source, list_development_methods(self._controls, Wallet(node, self._slots)))
+            keys = derive_accounts(self._config.unlocked_mnemonic, self._config.unlocked_accounts)
+            endpoint.add_chain(source, list_development_methods(self._controls, Wallet(node, self._slots, keys)))
         return endpoint
 
     def _make_executed(self, rollup: Rollup, role: ExecutorRole) -> Endpoint:

@@ -16,7 +16,7 @@ from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.items.bundle import validate_key
 from sequencer.protocol.primitives import Address, StateValue, StoredValue
 from sequencer.sdk.faucet import FAUCET_ACCOUNT
-from sequencer.testing.devnet.genesis.evm_genesis import make_evm_state
+from sequencer.testing.devnet.genesis.evm_genesis import FundedAccounts, make_evm_state
 from sequencer.vm.builtin.amm import make_reserve_key, swap
 from sequencer.vm.discovery import load_vm, report_plugin_errors
 
@@ -65,11 +65,13 @@ def make_fee_balances(
 
 
 def make_rollup_state(
-    vm: str, accounts: Sequence[DevAccount], unnamed: Sequence[Address] = (), has_public_keys: bool = True
+    vm: str, accounts: Sequence[DevAccount], unnamed: Sequence[Address] = (), ethereum: FundedAccounts | None = None
 ) -> tuple[tuple[str, StateValue], ...]:
     """Return a rollup's initial state, sorted by key. Raise `LocalError` if the VM is unknown."""
     if vm in (EVM_VM, CLIENT_VM):
-        return tuple(sorted(make_evm_state(has_public_keys).items()))
+        return tuple(
+            sorted((make_evm_state(has_public_keys=False) | (ethereum.make_entries() if ethereum else {})).items())
+        )
     definition = load_vm(vm)
     operations = definition.operations
     state: dict[str, StateValue] = {}

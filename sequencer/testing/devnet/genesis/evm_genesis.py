@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
+
 from sequencer.api.contracts import (
     CREATE2_DEPLOYER,
     CREATE2_DEPLOYER_CODE,
@@ -10,14 +12,15 @@ from sequencer.api.contracts import (
     TOKEN_BRIDGE_ADDRESS,
     load_contract,
 )
-from sequencer.api.mnemonic import ACCOUNT_COUNT, derive_key
+from sequencer.api.mnemonic import ACCOUNT_COUNT, MNEMONIC, derive_accounts
+from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS, SWITCH_ADDRESS
 from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS
 from sequencer.protocol.ethereum.state import list_account_entries
-from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.results.claims import WITHDRAWALS_ADDRESS
 
-ACCOUNT_BALANCE = 10_000 * 10**18
+WEI_PER_ETHER = 10**18
+ACCOUNT_BALANCE = 10_000 * WEI_PER_ETHER
 FAUCET_INDEX = ACCOUNT_COUNT - 1
 SYSTEM_CONTRACTS = {
     MAILBOX_ADDRESS: "Mailbox",
@@ -27,6 +30,36 @@ SYSTEM_CONTRACTS = {
     GATEWAY_ADDRESS: "Gateway",
     TOKEN_BRIDGE_ADDRESS: "TokenBridge",
 }
+
+
+@dataclass(frozen=True, slots=True)
+class FundedAccounts:
+    """The options `--mnemonic`, `--accounts` and `--balance`. Raises `LocalError` if the mnemonic is invalid."""
+
+    mnemonic: str = MNEMONIC
+    count: int = ACCOUNT_COUNT
+    ether: int = ACCOUNT_BALANCE // WEI_PER_ETHER
+
+    def __post_init__(self) -> None:
+        if self.mnemonic != MNEMONIC:
+            from eth_account.hdaccount.mnemonic import Mnemonic  # The import is slow.
+
+            if not (self.mnemonic.isascii() and Mnemonic().is_mnemonic_valid(self.mnemonic)):
+                raise LocalError("--mnemonic: expected 12 to 24 English BIP-39 words with a valid checksum, in quotes")
+
+    @property
+    def keys(self) -> dict[bytes, bytes]:
+        """The private keys by their addresses."""
+        return derive_accounts(self.mnemonic, self.count)
+
+    @property
+    def balances(self) -> dict[bytes, int]:
+        """The wei of each address. anvil's ten are always included, because the faucet and the examples use them."""
+        return dict.fromkeys(derive_accounts(), ACCOUNT_BALANCE) | dict.fromkeys(self.keys, self.ether * WEI_PER_ETHER)
+
+    def make_entries(self) -> dict[str, bytes]:
+        """Return the balances as entries of a rollup's state."""
+        return dict(entry for address, wei in self.balances.items() for entry in list_account_entries(address, wei))
 
 
 def make_development_contracts() -> dict[str, bytes]:
@@ -39,6 +72,4 @@ def make_evm_state(has_public_keys: bool = True) -> dict[str, bytes]:
     state = dict(list_account_entries(CREATE2_DEPLOYER, code=CREATE2_DEPLOYER_CODE))
     for address, name in SYSTEM_CONTRACTS.items():
         state.update(list_account_entries(address, code=load_contract(name).deployed_bytecode))
-    for index in range(ACCOUNT_COUNT if has_public_keys else 0):
-        state.update(list_account_entries(get_address(derive_key(index)), ACCOUNT_BALANCE))
-    return state
+    return state | FundedAccounts().make_entries() if has_public_keys else state

@@ -5,18 +5,18 @@ This is synchronous, because the contract must exist before the genesis, and the
 
 from __future__ import annotations
 
+import secrets
 import shutil
 import socket
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, suppress
-from pathlib import Path
 from typing import NamedTuple
 
 from sequencer.node.executor.process import ChildProcess
 from sequencer.protocol.errors import LocalError
 from sequencer.testing.devnet.errors import DevnetError
-from sequencer.testing.devnet.ports import HOST, find_free_addresses, is_port_free
+from sequencer.testing.devnet.ports import HOST, find_free_addresses
 
 DEFAULT_PORT = 8_545
 BLOCK_SECONDS = 0.5
@@ -42,35 +42,41 @@ def find_anvil() -> str:
     return path
 
 
-def run_l1_anvil(state: Path | None = None, port: int | None = None) -> AbstractContextManager[Anvil]:
-    """Run anvil as an L1, as `run_anvil` does. It loads the file `state` if it exists, and saves it on exit."""
-    options = ["--hardfork", "prague", "--block-time", str(BLOCK_SECONDS), "--slots-in-an-epoch", "1"]
-    options += ["--prune-history", str(KEPT_STATES), *(["--state", str(state)] if state else [])]
-    return run_anvil(options, port)
+def run_l1_anvil(options: Sequence[str] = ()) -> AbstractContextManager[Anvil]:
+    """Run anvil as an L1, as `run_anvil` does."""
+    timing = ["--block-time", str(BLOCK_SECONDS), "--slots-in-an-epoch", "1"]
+    return run_anvil(["--hardfork", "prague", *timing, "--prune-history", str(KEPT_STATES), *options])
 
 
 @contextmanager
-def run_anvil(options: Sequence[str], port: int | None = None) -> Iterator[Anvil]:
-    """Run anvil with these options, on `port` if that is free.
+def run_anvil(options: Sequence[str]) -> Iterator[Anvil]:
+    """Run anvil with these options, at a random loopback address.
 
     Raises:
         LocalError: anvil is not installed or failed to start.
     """
-    if port is None or not is_port_free(port):
-        port = find_free_addresses(1)[0].port
-    common = ["--host", HOST, "--port", str(port), "--quiet", "--threads", "1"]
+    host, port = _choose_host(), find_free_addresses(1)[0].port
+    common = ["--host", host, "--port", str(port), "--no-cors", "--quiet", "--threads", "1"]
     anvil = ChildProcess([find_anvil(), *common, *options], STOP_TIMEOUT_SECONDS)
     try:
-        _wait_until_listening(anvil, port)
-        yield Anvil(f"http://{HOST}:{port}", anvil.process.pid)
+        _wait_until_listening(anvil, host, port)
+        yield Anvil(f"http://{host}:{port}", anvil.process.pid)
     finally:
         anvil.stop()
 
 
-def _wait_until_listening(anvil: ChildProcess, port: int) -> None:
+def _choose_host() -> str:
+    """Return an address that a web page cannot find by scanning, because anvil accepts any page's WebSocket."""
+    host = "127." + ".".join(str(1 + secrets.randbelow(254)) for _ in range(3))
+    with suppress(OSError), socket.create_server((host, 0)):
+        return host
+    return HOST  # macOS has no other loopback address.
+
+
+def _wait_until_listening(anvil: ChildProcess, host: str, port: int) -> None:
     deadline = time.monotonic() + START_TIMEOUT_SECONDS
     while anvil.process.poll() is None and time.monotonic() < deadline:
-        with suppress(OSError), socket.create_connection((HOST, port), timeout=1):
+        with suppress(OSError), socket.create_connection((host, port), timeout=1):
             return
         time.sleep(0.05)
     message = f"anvil failed to start: {anvil.stop()[-500:].decode(errors='replace').strip() or 'it does not listen'}"

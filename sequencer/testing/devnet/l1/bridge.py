@@ -16,6 +16,7 @@ from sequencer.api.l1_urls import resolve_urls
 from sequencer.api.mnemonic import ACCOUNT_COUNT, derive_key
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.l1 import L1Config
+from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.errors import LocalError, SequencerError
 from sequencer.protocol.ethereum.transaction import Transaction, get_address, sign_transaction
 from sequencer.protocol.items.inbox import WEI_PER_GWEI
@@ -27,7 +28,7 @@ from sequencer.sdk.bridge.transactions import broadcast, wait_for_receipt
 from sequencer.sdk.client import Client
 from sequencer.testing.devnet.errors import DevnetError
 from sequencer.testing.devnet.genesis.accounts import USER_ACCOUNTS
-from sequencer.testing.devnet.genesis.evm_genesis import ACCOUNT_BALANCE
+from sequencer.testing.devnet.genesis.evm_genesis import ACCOUNT_BALANCE, FundedAccounts
 from sequencer.testing.devnet.l1.anvil import run_l1_anvil
 from sequencer.testing.devnet.network import NetworkSpec
 from sequencer.testing.devnet.ports import HOST
@@ -59,11 +60,15 @@ class L1Access:
     """The process group of anvil, if the devnet has started it."""
     provider_url: str = ""
     """The proxy through which the nodes and the relayer reach the chain."""
+    port: int = 0
+    """The preferred port of the proxy through which users reach anvil."""
 
 
 @contextmanager
-def open_l1(choice: str, key: bytes | None, state: Path | None, port: int | None) -> Iterator[L1Access]:
-    """Interpret the `--l1` option. The arguments `state` and `port` are those of `run_l1_anvil`."""
+def open_l1(
+    choice: str, key: bytes | None, state: Path | None, port: int, accounts: FundedAccounts
+) -> Iterator[L1Access]:
+    """Interpret the `--l1` option. anvil loads the file `state` if it exists, and saves it on exit."""
     with socket.create_server((HOST, 0)) as listener:
         provider_url = f"http://{HOST}:{listener.getsockname()[1]}"
         if choice != ANVIL:
@@ -77,16 +82,19 @@ def open_l1(choice: str, key: bytes | None, state: Path | None, port: int | None
                 raise DevnetError("--l1 URL needs --l1-key, the private key of an account with ether there", "usage")
             yield L1Access(url, key, listener, None, provider_url)
             return
-        with run_l1_anvil(state, port) as anvil:
-            # The account is none of anvil's ten, so the relayer never replaces a user's transaction.
-            access = L1Access(anvil.url, key or derive_key(ACCOUNT_COUNT), listener, anvil.pid, provider_url)
-            trio.run(_make_rich, access)
-            yield access
+        options = ["--mnemonic", accounts.mnemonic, "--accounts", str(accounts.count), "--balance", str(accounts.ether)]
+        balances = {} if state and state.exists() else accounts.balances
+        # The account is none of the funded ones, so the relayer never replaces a user's transaction.
+        key = key or derive_key(max(ACCOUNT_COUNT, accounts.count))
+        with run_l1_anvil([*options, *(["--state", str(state)] if state else [])]) as anvil:
+            trio.run(_set_balances, anvil.url, balances | {get_address(key): 2 * U64_MAX * WEI_PER_GWEI})
+            yield L1Access(anvil.url, key, listener, anvil.pid, provider_url, port)
 
 
-async def _make_rich(access: L1Access) -> None:
-    async with L1Client(access.url) as l1:
-        await l1.call("anvil_setBalance", [get_address(access.key), hex(2**64 * WEI_PER_GWEI)])
+async def _set_balances(url: str, balances: Mapping[bytes, int]) -> None:
+    async with L1Client(url) as l1:
+        for address, wei in balances.items():
+            await l1.call("anvil_setBalance", [address, hex(wei)])
 
 
 def check_settlement(genesis: Genesis, freeze_delay_seconds: int | None) -> None:
@@ -106,9 +114,10 @@ def name_contract(network: NetworkSpec, config: L1Config, recovery_address: byte
     return replace(network, genesis=structs.replace(network.genesis, rollups=rollups, l1=config))
 
 
-async def settle_devnet(network: NetworkSpec, access: L1Access, freeze_delay_seconds: int | None) -> NetworkSpec:
+async def settle_devnet(
+    network: NetworkSpec, access: L1Access, freeze_delay_seconds: int | None, accounts: FundedAccounts
+) -> NetworkSpec:
     """Deploy the contract, and deposit for each user on every bridged rollup. Call `check_settlement` first."""
-    gwei = EXTERNAL_DEPOSIT_GWEI if access.pid is None else ACCOUNT_BALANCE // WEI_PER_GWEI
     validators, delay = (
         network.genesis.get_committee(0).validators,
         freeze_delay_seconds or DEFAULT_FREEZE_DELAY_SECONDS,
@@ -116,10 +125,16 @@ async def settle_devnet(network: NetworkSpec, access: L1Access, freeze_delay_sec
     async with L1Client(access.url) as l1:
         contract = await SettlementContract.deploy(l1, access.key, validators, delay)
         network = name_contract(network, contract.config, get_address(access.key))
+        deposits = [
+            (rollup, recipient, EXTERNAL_DEPOSIT_GWEI if access.pid is None else gwei)
+            for rollup, recipient, gwei in _list_deposits(network, accounts)
+        ]
+        if sum(gwei for _, _, gwei in deposits) > U64_MAX:
+            raise DevnetError("--balance: the L1 accepts 18 billion ether of deposits in all; choose less", "usage")
         # All deposits are sent before the first is awaited, so that they share a few L1 blocks.
         sent: list[Transaction] = []
-        for recipient in _list_recipients(network):
-            transaction = await contract.prepare_deposit(access.key, *recipient, gwei)
+        for deposit in deposits:
+            transaction = await contract.prepare_deposit(access.key, *deposit)
             if sent:  # A server that lags would not count the pending ones.
                 transaction = sign_transaction(structs.replace(transaction, nonce=sent[-1].nonce + 1), access.key)
             await broadcast(l1, transaction)
@@ -129,12 +144,13 @@ async def settle_devnet(network: NetworkSpec, access: L1Access, freeze_delay_sec
     return network
 
 
-def _list_recipients(network: NetworkSpec) -> Iterator[tuple[RollupId, bytes]]:
+def _list_deposits(network: NetworkSpec, accounts: FundedAccounts) -> Iterator[tuple[RollupId, bytes, int]]:
+    """Yield the rollup, the recipient and the gwei of each deposit."""
+    users = {account.address: ACCOUNT_BALANCE for account in network.accounts if account.name in USER_ACCOUNTS}
     for rollup in network.genesis.rollups:
-        if rollup.has_bridge and rollup.has_builtin_evm:
-            yield from ((rollup.id, get_address(derive_key(index))) for index in range(ACCOUNT_COUNT))
-        elif rollup.has_bridge and has_balances(rollup):
-            yield from ((rollup.id, account.address) for account in network.accounts if account.name in USER_ACCOUNTS)
+        if rollup.has_bridge and (rollup.has_builtin_evm or has_balances(rollup)):
+            balances = accounts.balances if rollup.has_builtin_evm else users
+            yield from ((rollup.id, address, wei // WEI_PER_GWEI) for address, wei in balances.items() if wei)
 
 
 async def wait_for_funds(access: L1Access, genesis: Genesis, urls: Sequence[str]) -> None:
@@ -170,7 +186,7 @@ async def relay(
             report(describe_report(error))
 
 
-def describe_l1(access: L1Access, config: L1Config) -> dict[str, object]:
+def describe_l1(access: L1Access, config: L1Config, proxy_url: str | None) -> dict[str, object]:
     """Return the `l1` entry of the ready file. The provider stands for an existing chain, whose URL is secret."""
-    urls = {"rpc": access.provider_url if access.pid is None else access.url, "provider": access.provider_url}
+    urls = {"rpc": proxy_url or access.provider_url, "provider": access.provider_url}
     return {**urls, "chain_id": config.chain_id, "contract": to_hex(config.contract), "pid": access.pid}

@@ -37,6 +37,7 @@ from sequencer.testing.devnet.faults.controller import FaultController
 from sequencer.testing.devnet.faults.methods import invoke
 from sequencer.testing.devnet.l1.bridge import L1Access, describe_l1, relay, wait_for_funds
 from sequencer.testing.devnet.l1.provider import L1Provider, serve_provider
+from sequencer.testing.devnet.l1.proxy import serve_proxy
 from sequencer.testing.devnet.process import (
     LISTEN_TIMEOUT_SECONDS,
     NodeProcess,
@@ -117,6 +118,7 @@ class Supervisor:
     """Runs a node when its home is appended."""
     l1: L1Access | None = None
     _control_url: str = ""
+    _anvil_url: str | None = None
     _added: int = 0
     """The number of nodes that `node_add` started. The ready file does not list them."""
     _ready: dict[str, Any] = field(default_factory=dict)
@@ -154,6 +156,10 @@ class Supervisor:
                 endpoints: dict[str, Invoke] = {"/control": partial(invoke, faults), **dashboard.make_endpoints()}
                 server = JsonRpcServer(CONTROL_CONFIG, endpoints, dashboard.make_routes())
                 self._control_url = await server.start(nursery)
+                if self.l1 is not None and self.l1.pid is not None:
+                    is_taken = any(self.l1.port in home.config.rpc.evm_ports.values() for home in self.homes)
+                    port = 0 if is_taken else self.l1.port
+                    self._anvil_url = await nursery.start(serve_proxy, self.l1.url, port, self.homes[0].config.rpc)
                 self._write_ready()
                 self.reporter.on_ready(self._ready, time.monotonic() - self.started_at)
                 for home, child in zip(self.homes, self.children, strict=True):
@@ -177,7 +183,7 @@ class Supervisor:
         count = len(self.homes) - self._added
         self._ready = ready.make_ready(self.directory, self.homes[:count], self.children[:count], self._control_url)
         if self.l1 is not None and (config := self.homes[0].genesis.l1) is not None:
-            self._ready["l1"] = describe_l1(self.l1, config)
+            self._ready["l1"] = describe_l1(self.l1, config, self._anvil_url)
         if is_latest_devnet:
             ready.publish(self._ready)
         if self.ready_file is not None:

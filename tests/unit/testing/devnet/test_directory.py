@@ -19,7 +19,9 @@ from sequencer.node.home.identity import find_executor_identity, make_network_co
 from sequencer.node.http.limits import RpcLimits
 from sequencer.testing.devnet.directory import RunOptions, create, resume
 from sequencer.testing.devnet.errors import DevnetError
+from sequencer.testing.devnet.genesis.evm_genesis import FundedAccounts
 from sequencer.testing.devnet.network import DevnetConfig
+from sequencer.testing.devnet.ports import find_free_addresses
 from sequencer.testing.devnet.profile import DEVELOPMENT_LIMITS
 
 OPTIONS = RunOptions(0, "os", True, (), ())
@@ -45,6 +47,13 @@ CONFIG = DevnetConfig(2, "alpha", 1)
         (["--disable-lane", "val9"], "--disable-lane val9"),
         (["--retain", "0"], "--retain"),
         (["--allow-origin", "example.org"], "--allow-origin"),
+        (["--mnemonic", "test " * 12], "--mnemonic"),
+        (["--mnemonic", ""], "--mnemonic"),
+        (["--accounts", "0"], "--accounts"),
+        (["--balance", "-1"], "--balance"),
+        (["--evm-port", "65535"], "--evm-port"),
+        (["--evm-port", "0", "--rollups", "alpha"], "--evm-port"),
+        (["--set", "rpc.evm_ports.evm-a=0"], "rpc.evm_ports.evm-a"),
         (["--host", "no host"], "--host"),
         (["--set", "log.level"], "NAME=VALUE"),
         (["--set", "log.levl=debug"], "did you mean log.level"),
@@ -258,3 +267,26 @@ def test_resume_adds_full_nodes_but_never_removes_them(tmp_path: Path) -> None:
     assert more[2].keys == created[2].keys
     assert len({get_p2p_addresses(home)["open"] for home in more}) == 5
     assert len({home.config.rpc.listen for home in more}) == 5
+
+
+def test_resumed_devnet_keeps_its_accounts_and_refuses_others(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    accounts = FundedAccounts("abandon " * 11 + "about", 3, 0)
+    create(tmp_path, DevnetConfig(1, "a:evm", 1, is_development=True, accounts=accounts), OPTIONS)
+    configs = [home.config.rpc for home in resume(tmp_path, replace(OPTIONS, full_nodes=1))]
+    assert [(each.unlocked_mnemonic, each.unlocked_accounts) for each in configs] == [(accounts.mnemonic, 3)] * 2
+    for option, value in (("--mnemonic", FundedAccounts().mnemonic), ("--accounts", "10"), ("--balance", "1")):
+        assert main(["devnet", "--home", str(tmp_path), option, value]) == 2
+        assert f"omit {option}" in capsys.readouterr().err
+
+
+def test_chains_get_consecutive_ports_and_keep_them_unless_they_are_taken(tmp_path: Path) -> None:
+    port = find_free_addresses(1, 3)[0].port
+    created = create(tmp_path, DevnetConfig(2, "a:evm,b,c:evm:executors=1", 1), replace(OPTIONS, evm_port=port))
+    for homes in (created, resume(tmp_path, OPTIONS)):
+        assert [home.config.rpc.evm_ports for home in homes] == [{"a": port}, {}, {"c": port + 1}]
+    with pytest.raises(DevnetError, match="--evm-port"):
+        resume(tmp_path, replace(OPTIONS, port=port))
+    with socket.create_server(("127.0.0.1", port + 1)), pytest.raises(DevnetError, match="--evm-port"):
+        resume(tmp_path, OPTIONS)

@@ -134,7 +134,8 @@ def test_banner_suggests_only_commands_that_the_rollups_support() -> None:
 
 def test_banner_shows_the_endpoint_and_first_key_of_an_evm_rollup(capsys: pytest.CaptureFixture[str]) -> None:
     rollup = {"name": "evm-a", "vm": "evm", "kind": "embedded", "chain_id": 901, "eth_rpc": "http://node/evm/evm-a"}
-    TextReporter("seed 42").on_ready({**READY, "rollups": [rollup]}, 1)
+    ethereum = {"mnemonic": "some words", "ether": 5_000, "accounts": [{"address": "0xad", "private_key": "0x5ec2e7"}]}
+    TextReporter("seed 42").on_ready({**READY, "rollups": [rollup], "ethereum": ethereum}, 1)
     banner = capsys.readouterr().out
     assert banner.splitlines()[2:4] == ["EVM chains", "  evm-a  chain id 901, http://node/evm/evm-a"]
-    assert "0xac0974bec39a17e36ba4a6b4d238ff944bacb478cbed5efcae784d7bf4f2ff80" in banner
+    assert all(text in banner for text in ("0x5ec2e7", "some words", "5,000 ether"))

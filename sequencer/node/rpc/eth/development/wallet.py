@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from functools import cache
+from collections.abc import Mapping
 from typing import Any
 
 import trio
@@ -12,7 +12,6 @@ from msgspec import structs
 from sequencer.api import ethereum as eth
 from sequencer.api import ethereum_controls as api
 from sequencer.api.methods import NoParams
-from sequencer.api.mnemonic import ACCOUNT_COUNT, derive_key
 from sequencer.node.http.cpu_budget import run_metered_thread
 from sequencer.node.rpc.backend import RpcBackend
 from sequencer.node.rpc.eth import submission
@@ -28,22 +27,12 @@ from sequencer.protocol.items.control import L1_REFUSAL
 MAX_IMPERSONATED = 65_536
 
 
-@cache
-def _map_keys() -> dict[bytes, bytes]:
-    return {transactions.get_address(key): key for key in map(derive_key, range(ACCOUNT_COUNT))}
-
-
-def _get_key(address: bytes, remedy: str = "use one of eth_accounts") -> bytes:
-    if (key := _map_keys().get(address)) is None:
-        raise make_error(f"unknown account 0x{address.hex()}; {remedy}")
-    return key
-
-
 class Wallet:
     """The methods of one endpoint. Only this node knows which accounts are impersonated, and only until it stops."""
 
-    def __init__(self, node: RpcBackend, slots: ExecutionSlots) -> None:
-        self._node, self._slots = node, slots
+    def __init__(self, node: RpcBackend, slots: ExecutionSlots, keys: Mapping[bytes, bytes]) -> None:
+        """`keys` has the private key of each unlocked address."""
+        self._node, self._slots, self._keys = node, slots, keys
         self._impersonated: set[bytes] = set()
         self._impersonates_all = False
         self._lock = trio.Lock()
@@ -70,33 +59,35 @@ class Wallet:
 
     async def sign_transaction(self, chain: Chain, params: eth.TransactionParams) -> bytes:
         """Complete and sign a transaction, and return its bytes. The sender defaults to the first account."""
-        sender = params.transaction.sender or next(iter(_map_keys()))
-        is_impersonated = sender not in _map_keys() and (self._impersonates_all or sender in self._impersonated)
-        key = None if is_impersonated else _get_key(sender, "call anvil_impersonateAccount first, or sign locally")
+        sender = params.transaction.sender or next(iter(self._keys))
+        is_impersonated = sender not in self._keys and (self._impersonates_all or sender in self._impersonated)
+        key = None if is_impersonated else self._get_key(sender, "call anvil_impersonateAccount first, or sign locally")
         transaction = await complete_call(self._slots, chain, structs.replace(params.transaction, sender=sender))
         return (transactions.sign_transaction(transaction, key) if key else transactions.impersonate(transaction)).raw
+
+    async def list_accounts(self, chain: Chain, params: NoParams) -> list[bytes]:
+        """Return the unlocked accounts."""
+        return list(self._keys)
+
+    async def sign_message(self, chain: Chain, params: api.SignParams | api.PersonalSignParams) -> bytes:
+        """Return the EIP-191 signature of a message."""
+        prefix = b"\x19Ethereum Signed Message:\n%d" % len(params.message)
+        return sign_digest(self._get_key(params.address), keccak(prefix + params.message))
+
+    async def sign_typed_data(self, chain: Chain, params: api.TypedDataParams) -> bytes:
+        """Return the EIP-712 signature of structured data."""
+        key = self._get_key(params.address)
+        return sign_digest(key, await run_metered_thread(lambda: _hash_typed_data(params.data)))
+
+    def _get_key(self, address: bytes, remedy: str = "use one of eth_accounts") -> bytes:
+        if (key := self._keys.get(address)) is None:
+            raise make_error(f"unknown account 0x{address.hex()}; {remedy}")
+        return key
 
 
 def _check_impersonation(chain: Chain) -> None:
     if not chain.genesis.item_rules.allows_state_edits:
         raise make_error(f"impersonation {L1_REFUSAL}")
-
-
-async def list_accounts(chain: Chain, params: NoParams) -> list[bytes]:
-    """Return the unlocked accounts."""
-    return list(_map_keys())
-
-
-async def sign_message(chain: Chain, params: api.SignParams | api.PersonalSignParams) -> bytes:
-    """Return the EIP-191 signature of a message."""
-    prefix = b"\x19Ethereum Signed Message:\n%d" % len(params.message)
-    return sign_digest(_get_key(params.address), keccak(prefix + params.message))
-
-
-async def sign_typed_data(chain: Chain, params: api.TypedDataParams) -> bytes:
-    """Return the EIP-712 signature of structured data."""
-    key = _get_key(params.address)
-    return sign_digest(key, await run_metered_thread(lambda: _hash_typed_data(params.data)))
 
 
 def _hash_typed_data(data: str | dict[str, Any]) -> bytes:
