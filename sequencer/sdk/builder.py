@@ -53,6 +53,8 @@ from sequencer.vm.registry import make_vm_factory
 
 DEFAULT_VALID_HEIGHTS = 1_000
 """The default length of the window in which a bundle can be included, in blocks."""
+DEVELOPMENT_VALID_HEIGHTS = 10_000
+"""The same on a development network, which can make hundreds of blocks per second (P4)."""
 DEFAULT_DECIDE_WITHIN = 64
 """The default number of blocks that a bundle waits for the verdicts of external rollups."""
 MAX_ENTRY_BYTES = MAX_ITEM_BYTES - 384
@@ -238,7 +240,7 @@ class BundleBuilder:
             sequence: The payer's next sequence number on `channel`, from `Client.get_account`.
             valid_from: The first height at which the bundle can be included, usually the current height.
             channel: One of the payer's 16 independent sequences.
-            valid_until: The last height at which it can be included. The default is `valid_from` + 1,000.
+            valid_until: The last height at which it can be included. `get_valid_heights` gives the default window.
             decide_within: The timeout for verdicts, in blocks. The default is 64, or 0 if no rollup is external.
             no_wait: Abort with CONTENDED instead of waiting for a conflicting bundle or an undecided dependency.
         """
@@ -250,13 +252,18 @@ class BundleBuilder:
             channel=channel,
             sequence=sequence,
             valid_from=valid_from,
-            valid_until=valid_from + DEFAULT_VALID_HEIGHTS if valid_until is None else valid_until,
+            valid_until=valid_from + get_valid_heights(self._genesis) if valid_until is None else valid_until,
             decide_within=default_timeout if decide_within is None else decide_within,
             deps=tuple(self._deps),
             legs=tuple(self._legs),
             no_wait=no_wait,
         )
         return declare_access(bundle, self._genesis)
+
+
+def get_valid_heights(genesis: Genesis) -> int:
+    """Return the default length of a bundle's validity window: 1,000 blocks, or 10,000 on a development network."""
+    return DEVELOPMENT_VALID_HEIGHTS if genesis.is_development else DEFAULT_VALID_HEIGHTS
 
 
 def declare_access(bundle: Bundle, genesis: Genesis) -> Bundle:

@@ -41,9 +41,9 @@ from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Address, Digest
 from sequencer.sdk.builder import (
     DEFAULT_DECIDE_WITHIN,
-    DEFAULT_VALID_HEIGHTS,
     Account,
     declare_access,
+    get_valid_heights,
     make_unique,
     sign_bundle,
 )
@@ -151,7 +151,7 @@ class Wallet:
             "chain_id": to_hex(genesis.chain_id),
             "channel": channel,
             "valid_from": height,
-            "valid_until": height + DEFAULT_VALID_HEIGHTS,
+            "valid_until": height + get_valid_heights(genesis),
             "decide_within": DEFAULT_DECIDE_WITHIN if needs_deadline else 0,
             "deps": [],
             **draft,

@@ -68,8 +68,10 @@ class Consensus:
         verifier: Verifier,
         availability: Availability,
         anchor: Anchor,
+        is_interactive: bool = False,
     ) -> None:
         self._state = ConsensusState(chain_id, committee, parameters, own_index, signer, verifier, availability, anchor)
+        self._state.is_interactive = is_interactive
         self.output = ConsensusOutput(self._state.effects, self._state.finality.output, self._state.unverified_evidence)
         self._view_change = ViewChange(self._state)
         self._voter = Voter(self._state, self._view_change)

@@ -72,8 +72,11 @@ def compute_pace(parent: BlockHeader, grandparent: BlockHeader | None, parameter
     """
     if grandparent is None:
         return parameters.pace_ms
-    batches = sum(new.position - old.position for new, old in zip(parent.cut, grandparent.cut, strict=True))
-    return parameters.pace_ms * min(batches, FULL_PACE_BATCHES) // FULL_PACE_BATCHES
+    return parameters.pace_ms * min(_count_batches(parent, grandparent), FULL_PACE_BATCHES) // FULL_PACE_BATCHES
+
+
+def _count_batches(block: BlockHeader, parent: BlockHeader) -> int:
+    return sum(new.position - old.position for new, old in zip(block.cut, parent.cut, strict=True))
 
 
 def make_header(parent_header: BlockHeader, cut: Cut, parent: Parent, view: View, now: Instant) -> BlockHeader:
@@ -166,9 +169,14 @@ class Leader:
     def _compute_proposal_time(self, parent: BlockHeader, cut: Cut) -> int:
         """Return the monotonic time in ms at which to propose `cut`. An empty block waits for `idle_ms` (P4)."""
         state = self._state
+        if state.is_interactive and parent.height == 0:
+            return state.clock.entered_ms  # A devnet is ready once it has a block.
         if cut != parent.cut:
-            pace_ms = compute_pace(parent, state.tree.get(parent.parent_digest), state.parameters)
-            pace_ms = min(pace_ms, state.max_pace_ms)
+            grandparent = state.tree.get(parent.parent_digest)
+            pace_ms = min(compute_pace(parent, grandparent, state.parameters), state.max_pace_ms)
+            is_final = parent.view <= state.finality.view
+            if state.is_interactive and is_final and grandparent and _count_batches(parent, grandparent) == 1:
+                pace_ms = 0  # The sender may be a test that waits for each block.
             # mutant: pace_ignored
             return state.get_record(parent.view).proposal_received_ms + max(pace_ms, state.min_pace_ms)
         if not state.is_halted and state.availability.has_weakly_held_batches_above(cut):

@@ -110,6 +110,8 @@ class ConsensusState:
         self.clock: ViewClock = make_view_clock(self.view, self.finality.view, committee, parameters, 0, 0)
         self.min_pace_ms, self.max_pace_ms = 0, parameters.pace_ms
         """The execution delay and the pace limit, which bound the time between this node's blocks (P4)."""
+        self.is_interactive = False
+        """Whether this is a development network without executors, which does not make a lone client wait (P4)."""
         self.is_cut_frozen = False
         """Whether to propose only empty blocks, because of `is_halted` or because delivery lags (O1)."""
         self.is_awaiting_execution = False

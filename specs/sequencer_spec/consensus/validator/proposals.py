@@ -63,8 +63,15 @@ def justify(state: ValidatorState, header: BlockHeader) -> tuple[Certificate, ..
 def compute_proposal_time(state: ValidatorState, parent: BlockHeader, cut: Cut) -> int:
     """Return when the leader proposes this cut (P4)."""
     times = [state.view.entered_ms + state.parameters.idle_ms]
+    genesis, grandparent = state.host.genesis, state.headers.get(parent.parent_digest)
+    is_interactive = genesis.is_development and not any(rollup.executors for rollup in genesis.rollups)
+    if is_interactive and parent.height == 0:
+        times.append(state.view.entered_ms)
     if cut != parent.cut:
-        pace_ms = voting.compute_pace(parent, state.headers.get(parent.parent_digest), state.parameters.pace_ms)
+        pace_ms = voting.compute_pace(parent, grandparent, state.parameters.pace_ms)
+        has_one_batch = grandparent is not None and sum(voting.list_advances(parent, grandparent)) == 1
+        if is_interactive and has_one_batch and parent.view <= state.finalized_view:
+            pace_ms = 0
         times.append(state.proposal_ms[parent.view] + pace_ms if parent.view in state.proposal_ms else 0)
     elif state.lanes.is_weakly_held_above(cut) and not state.certifier.is_halted:
         times.append(state.view.entered_ms + state.view.timeout_ms)

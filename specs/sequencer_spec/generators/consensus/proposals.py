@@ -1,7 +1,7 @@
 """Cases for the leader (P1-P6), including the rules that limit its cut (L8, L9, O1, E2)."""
 
 from sequencer_spec.consensus.host import Record
-from sequencer_spec.consensus.voting import NOTARIZE, NULLIFY
+from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE, NULLIFY
 from sequencer_spec.encoding import encode
 from sequencer_spec.generators.case import Case
 from sequencer_spec.generators.consensus.scenario import Suite
@@ -122,6 +122,23 @@ def _add_times(suite: Suite) -> None:
         s = suite.case(f"The pace is {pace_ms} ms after a parent that advanced a lane by {count}", "P4", leads=2)
         s.push(*(lane := s.chain(s.a, count + 1))).wait(20).propose(block := s.block(1, None, lane[-2]))
         s.wait(10).certify(NOTARIZE, block).expect_after(pace_ms - 10, PROPOSES).expect_block(1, lane[-1])
+
+    s = suite.case("An interactive network proposes its first block at once", "P4", leads=2, is_development=True)
+    s.certify(NULLIFY, 1).expect(PROPOSES).expect_block(0)
+
+    s = suite.case(
+        "An interactive network ends the pace when a lone batch is final", "P4", leads=2, is_development=True
+    )
+    s.push(*(lane := s.chain(s.a, 2))).propose(block := s.block(1, None, lane[0])).certify(NOTARIZE, block)
+    s.wait(10).certify(FINALIZE, block).expect(PROPOSES).expect_block(1, lane[1])
+
+    for name, count, is_development, has_executors in (
+        ("An interactive network keeps the pace after two final batches", 2, True, False),
+        ("A development network with executors keeps the pace after a lone final batch", 1, True, True),
+        ("A public network keeps the pace after a lone final batch", 1, False, False),
+    ):
+        s = suite.negative(name, "P4", leads=2, is_development=is_development, has_executors=has_executors)
+        s.push(*(lane := s.chain(s.a, count + 1))).commit(lane[-2]).expect_after(50 * count, PROPOSES)
 
     s = suite.case("A leader that lacks a weakly held batch proposes after one view timeout", "P4", leads=1)
     s.announce([s.a, s.b], s.batch(s.a)).expect_after(300, PROPOSES).expect_block(0)
