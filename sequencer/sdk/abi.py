@@ -1,4 +1,7 @@
-"""Encode and decode Solidity calls by signatures in the style of cast, such as `balanceOf(address)(uint256)`."""
+"""Encode and decode Solidity calls by signatures in the style of cast, such as `balanceOf(address)(uint256)`.
+
+The functions import eth-abi themselves, because it would lengthen the start of every node by a tenth.
+"""
 
 from __future__ import annotations
 
@@ -7,10 +10,6 @@ from fractions import Fraction
 from functools import lru_cache
 from itertools import accumulate
 from typing import Any, NamedTuple
-
-from eth_abi.abi import decode, encode, is_encodable, is_encodable_type
-from eth_abi.exceptions import ABITypeError, DecodingError, EncodingError, ParseError
-from eth_abi.grammar import normalize, parse
 
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.hashing import keccak
@@ -34,6 +33,8 @@ class Signature(NamedTuple):
 @lru_cache(maxsize=256)
 def parse_signature(text: str) -> Signature:
     """Parse `name(inputs)` or `name(inputs)(outputs)`. Raise `LocalError` if it is malformed."""
+    from eth_abi.exceptions import ABITypeError, ParseError
+
     if match := re.fullmatch(r"([\w$]*)(\(.*\))", re.sub(r"\s*([(),])\s*", r"\1", text)):
         name, lists = match.groups()
         depths = list(accumulate((character == "(") - (character == ")") for character in lists))
@@ -46,6 +47,9 @@ def parse_signature(text: str) -> Signature:
 
 
 def _parse_types(text: str) -> tuple[str, ...]:
+    from eth_abi.abi import is_encodable_type
+    from eth_abi.grammar import normalize, parse
+
     if text == "()":
         return ()
     parsed: Any = parse(normalize(text))  # type: ignore[no-untyped-call]
@@ -59,6 +63,9 @@ def encode_call(signature: str, *arguments: object) -> bytes:
 
     An address is 20 bytes or a hex string. Raises `LocalError` if the arguments do not fit the signature.
     """
+    from eth_abi.abi import encode
+    from eth_abi.exceptions import EncodingError
+
     parsed = parse_signature(signature)
     if len(arguments) != len(parsed.inputs):
         raise LocalError(f"{signature}: expected {len(parsed.inputs)} arguments, got {len(arguments)}")
@@ -70,6 +77,9 @@ def encode_call(signature: str, *arguments: object) -> bytes:
 
 def decode_result(signature: str, data: bytes) -> Any:
     """Return the only output of a function, or a tuple if it has none or several. Addresses become hex strings."""
+    from eth_abi.abi import decode
+    from eth_abi.exceptions import DecodingError
+
     try:
         values = decode(parse_signature(signature).outputs, data)
     except (DecodingError, OverflowError, UnicodeDecodeError):
@@ -84,6 +94,8 @@ def parse_argument(kind: str, text: str) -> Any:
     Integers may be hex or have a unit (`1.5ether`). Arrays are written `[1,2]` and tuples `(1,true)`. Strings inside
     those cannot contain commas or brackets.
     """
+    from eth_abi.grammar import parse
+
     try:
         return _parse_value(parse(kind), text)
     except ValueError:
@@ -91,6 +103,8 @@ def parse_argument(kind: str, text: str) -> Any:
 
 
 def _parse_value(kind: Any, text: str) -> object:
+    from eth_abi.abi import is_encodable
+
     if kind.is_array:
         return [_parse_value(kind.item_type, part) for part in _split_list(text, "[]")]
     if hasattr(kind, "components"):
