@@ -45,6 +45,9 @@ def prepare_standard_streams() -> None:
 
 def print_line(text: str | Text = "", style: str | None = None, stream: TextIO | None = None) -> None:
     """Print and flush text in a rich style such as `bold red`, to stdout by default."""
+    if style is None and isinstance(text, str) and text.replace("\n", "").isprintable():
+        print(text, file=stream, flush=True)  # rich would change nothing, and a devnet prints for every transaction.
+        return
     from rich.console import Console
 
     console = Console(file=stream, soft_wrap=True, markup=False, highlight=False, emoji=False)

@@ -56,12 +56,14 @@ from sequencer.node.runtime.publisher import Publisher
 from sequencer.node.seat import SeatChecker
 from sequencer.node.stop_record import StopRecord
 from sequencer.node.store.archive import ARCHIVE_FILE
-from sequencer.node.store.disk import Disk, Durability, SyncFile, sync_data
+from sequencer.node.store.disk import Disk, Durability, SyncFile
 from sequencer.node.store.node_store import NodeStore, StoreOptions
-from sequencer.protocol.chain.genesis import ItemRules
+from sequencer.protocol.chain.genesis import Genesis, ItemRules, Rollup
 from sequencer.protocol.crypto.signatures import verify_ed25519, verify_ed25519_batch
+from sequencer.protocol.ethereum.console import ConsoleOutput
 from sequencer.protocol.host.recovery import RecoveredState
 from sequencer.protocol.primitives import Height
+from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.replica import Replica
 from sequencer.replica.snapshot_schedule import SnapshotLimits
@@ -103,7 +105,8 @@ class NodeHooks:
     """The parts of a node that tests and devnets replace. The defaults are those of a production node."""
 
     make_network: NetworkFactory = make_libp2p_network
-    sync_file: SyncFile = sync_data
+    sync_file: SyncFile | None = None
+    """Replaces the sync that the configured durability implies."""
     get_time_ns: Callable[[], int] = time.time_ns
     wrap_replica: Callable[[Replica, CollectorRegistry], Core] | None = None
     """Returns the state machine to run in place of the replica. It may register metrics."""
@@ -111,6 +114,10 @@ class NodeHooks:
     """Changes an executor's votes before they are gossiped."""
     describe_stop: Callable[[], str] = lambda: "the node's task was cancelled"
     """Says who has asked the node to stop."""
+    on_block: Callable[[Genesis, ExecutedBlock], None] = lambda genesis, block: None
+    """Receives each new block once it is stored, with a genesis that includes the registered rollups."""
+    on_console: Callable[[Genesis, Rollup, str, ConsoleOutput], None] = lambda genesis, rollup, method, output: None
+    """Receives the output to `console.log` of an RPC method on a development network."""
 
 
 PRODUCTION_HOOKS = NodeHooks()
@@ -164,7 +171,7 @@ def _fit_file_limit(home: Home, *, is_validator: bool) -> RpcConfig:
     return replace(rpc, limits=replace(rpc.limits, max_connections=connections))
 
 
-def open_store(home: Home, sync_file: SyncFile = sync_data) -> NodeStore:
+def open_store(home: Home, sync_file: SyncFile | None = None) -> NodeStore:
     """Lock a home and open its store. Raise `LocalError` if a node is running there."""
     is_validator = home.keys.is_validator
     storage = home.config.storage
@@ -241,6 +248,9 @@ async def _run_services(
     def get_rules() -> ItemRules:
         return replica.engine.genesis.item_rules
 
+    def on_block(block: ExecutedBlock) -> None:
+        hooks.on_block(replica.engine.genesis, block)
+
     gossip = GossipBatcher(network, get_rules=get_rules)
     verdicts = VerdictGossip(network, hooks.transform_votes, get_rules)
     directory = PeerDirectory(home)
@@ -255,7 +265,7 @@ async def _run_services(
         log=log,
         recorder=recorder,
     )
-    publisher = Publisher(router, gossip, verdicts, log, replica.engine.commitment, registry)
+    publisher = Publisher(router, gossip, verdicts, log, replica.engine.commitment, registry, on_block)
     core = replica if hooks.wrap_replica is None else hooks.wrap_replica(replica, registry)
     driver = Driver(
         core, store, publisher, get_rules, verify_ed25519_batch, registry, network.coalesce, hooks.get_time_ns
@@ -291,7 +301,7 @@ async def _run_services(
         read_client_blocks=partial(read_page, home.path / PAYLOADS_FILE),
         offer_state=None if identity is None else StateServer(genesis.chain_id, identity, store).get,
     )
-    evm = NodeEvmBackend(replica, publisher, store.reader, store.archive, hooks.get_time_ns)
+    evm = NodeEvmBackend(replica, publisher, store.reader, store.archive, hooks.get_time_ns, hooks.on_console)
     async with _run_executor(home, driver, log) as executor, trio.open_nursery() as nursery:
         with _listening_on("p2p.listen"):
             await nursery.start(router.run, driver.event_queue)

@@ -59,7 +59,7 @@ def run_node(
 ) -> None:
     """Run a node in this process, and exit with its status. A supervised node takes faults from standard input."""
     # structlog imports rich for its console renderer, but a node logs only JSON.
-    with _permanent_allocations(), defer_imports("rich.console", "rich.traceback"):
+    with permanent_allocations(), defer_imports("rich.console", "rich.traceback"):
         from sequencer.node.home.home import read_home
         from sequencer.node.node import NodeAddresses, NodeHooks
         from sequencer.node.process import preload, run_process
@@ -76,13 +76,19 @@ def run_node(
             print_diagnostic(f"{name} is listening: RPC {addresses.rpc}, p2p {', '.join(addresses.hosts.values())}")
         if addresses.observer_reason is not None:
             print_diagnostic(f"warning: {name} is an observer and will not sign: {addresses.observer_reason}", "yellow")
+        if reports is not None:
+            reports.take_stdout()
 
-    config, hooks, on_input = node_home.config, NodeHooks(), None
+    config, hooks, on_input, reports = node_home.config, NodeHooks(), None, None
     if is_supervised:
+        from sequencer.node.store.disk import Durability
         from sequencer.testing.devnet.faults.injector import FaultInjector
+        from sequencer.testing.devnet.supervision.reports import ReportWriter
 
-        injector = FaultInjector()
-        hooks, on_input = NodeHooks(injector.make_network, injector.sync_file, injector.get_time_ns), injector.on_input
+        reports = ReportWriter()
+        injector = FaultInjector(Durability(config.storage.durability), reports.acknowledge)
+        faults, on_input = (injector.make_network, injector.sync_file, injector.get_time_ns), injector.on_input
+        hooks = NodeHooks(*faults, on_block=reports.on_block, on_console=reports.on_console)
     if config.devnet.behaviours or config.executor.behaviour:
         from sequencer.testing.byzantine.node_hooks import add_behaviours
 
@@ -106,7 +112,7 @@ def load_mutant(name: str, setting: str) -> AbstractContextManager[None]:
 
 
 @contextmanager
-def _permanent_allocations() -> Iterator[None]:
+def permanent_allocations() -> Iterator[None]:
     """Keep the garbage collector from scanning objects that live as long as the process, such as modules."""
     gc.disable()
     try:

@@ -14,8 +14,9 @@ from typing import Annotated, Any, Literal
 
 from typer import Option
 
+from p2p.lazy_imports import defer_imports
 from sequencer.api.mnemonic import MAX_ACCOUNTS
-from sequencer.cli.commands.node import load_mutant, run_node
+from sequencer.cli.commands.node import load_mutant, permanent_allocations, run_node
 from sequencer.cli.common import (
     Allocations,
     Archive,
@@ -119,7 +120,10 @@ def devnet(
     ready_file: Annotated[Path | None, Option(metavar="FILE", help="Describe the network here once it is up.")] = None,
     durability: Annotated[
         Literal["fsync", "os"] | None,
-        Option(help="Sync writes (default), or leave them to the OS.", rich_help_panel=TESTING),
+        Option(
+            help="Sync writes (default with --home or --profile public), or leave them to the OS.",
+            rich_help_panel=TESTING,
+        ),
     ] = None,
     gossip: Annotated[
         bool | None, Option(help="Gossip transactions between nodes (default).", rich_help_panel=TESTING)
@@ -162,11 +166,14 @@ def devnet(
     key = None if l1_key is None else parse_key("--l1-key", l1_key)
     started_at = time.monotonic()
     with defer_signals() as stop, nullcontext(home.absolute()) if home else temporary_directory() as directory:
+        with permanent_allocations(), defer_imports("httpx._main", "rich.console", "rich.traceback"):
+            from sequencer.node.process import preload
+
+            preload()  # Import the node and libp2p before forking, so that the children share the cost.
         import trio
 
         from sequencer.cli.testing.reporters import JsonReporter, TextReporter
         from sequencer.node.executor.client_runner import check_client
-        from sequencer.node.process import preload
         from sequencer.protocol.native import LOAD_ERROR
         from sequencer.testing.devnet.directory import (
             RunOptions,
@@ -205,7 +212,7 @@ def devnet(
         options = RunOptions(
             port=port,
             evm_port=evm_port,
-            durability=durability,
+            durability=durability or ("os" if home is None and config.is_development else None),
             is_gossip_enabled=gossip,
             disabled_lanes=tuple(disable_lane or ()),
             allowed_peer_ids=tuple(allow_peer or ()),
@@ -262,7 +269,6 @@ def devnet(
             load_node_vms(genesis, genesis.item_rules.executor_sets)  # Report a bad plug-in once, not for each node.
             for entry in homes:
                 check_client(entry)
-            preload()  # Import libp2p before forking, so that the children share the cost.
             if not stop.is_set:
                 children = [fork_node(entry.config.name, entry.path, _run_child) for entry in homes]
                 supervisor = Supervisor(

@@ -19,6 +19,7 @@ from sequencer.protocol.chain.genesis import EVM_VM
 from sequencer.testing.devnet.fault_types import describe_fault
 from sequencer.testing.devnet.genesis.accounts import USER_ACCOUNTS, USER_BALANCE
 from sequencer.testing.devnet.supervision.blocks import BlockLog, BlockSummary
+from sequencer.testing.devnet.supervision.reports import CallReport
 from sequencer.testing.devnet.supervision.supervisor import Totals
 
 MAX_VALIDATORS_SHOWN = 8
@@ -35,10 +36,6 @@ class JsonReporter:
     warning: str | None = None
     """Goes to stderr once the devnet is ready."""
 
-    @property
-    def shows_transactions(self) -> bool:
-        return False  # A program can read the receipts itself.
-
     def on_ready(self, ready: Mapping[str, Any], seconds: float) -> None:
         if self.warning:
             print_diagnostic(self.warning)
@@ -47,6 +44,9 @@ class JsonReporter:
     def on_block(self, summary: BlockSummary) -> None:
         if not summary.is_empty:
             print_json(summary.to_json())
+
+    def on_call(self, report: CallReport) -> None:
+        """Print nothing, as for transactions. A program can find the calls of `console.log` in a trace."""
 
     def on_node_exited(self, name: str, message: str, has_quorum: bool) -> None:
         print_json({"event": "node_exited", "name": name, "message": message, "has_quorum": has_quorum})
@@ -69,12 +69,10 @@ class TextReporter:
     """Shown in the banner, for example `seed 42` or `resumed`."""
     warning: str | None = None
     """Follows the banner, where it cannot scroll out of sight."""
-    shows_transactions: bool = False
     _log: BlockLog = field(default_factory=BlockLog)
 
     def on_ready(self, ready: Mapping[str, Any], seconds: float) -> None:
-        self.shows_transactions = ready["profile"] == "development"
-        self._log.shows_idle = not self.shows_transactions
+        self._log.shows_idle = ready["profile"] != "development"
         print_line(f"sequencer {__version__} devnet ({self.key_source}), ready in {seconds:.1f} s", "bold")
         for title, fields in _make_banner_sections(ready):
             if fields:
@@ -87,8 +85,11 @@ class TextReporter:
         print_line("\nPress Ctrl-C to stop.\n")
 
     def on_block(self, summary: BlockSummary) -> None:
-        for line in self._log.on_block(summary, time.monotonic(), time.strftime("%H:%M:%S")):
-            print_line(line, "yellow" if summary.aborted else None)
+        if lines := self._log.on_block(summary, time.monotonic(), time.strftime("%H:%M:%S")):
+            print_line("\n".join(lines), "yellow" if summary.aborted else None)
+
+    def on_call(self, report: CallReport) -> None:
+        print_line("\n    ".join((f" {time.strftime('%H:%M:%S')}  {report.rollup}  {report.method}", *report.lines)))
 
     def on_node_exited(self, name: str, message: str, has_quorum: bool) -> None:
         print_line(f" {time.strftime('%H:%M:%S')}  {name} {message}", "yellow" if has_quorum else "red")

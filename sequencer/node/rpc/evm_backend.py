@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Set
+from collections.abc import Callable, Iterator, Set
 from functools import partial
 
 import trio
@@ -10,15 +10,18 @@ import trio
 from sequencer.execution.atomicity.development.settings import read_settings
 from sequencer.execution.atomicity.development.undo_log import RECENT_REVERTS, make_reverted_key
 from sequencer.execution.atomicity.evm_bundles import EvmRunner
-from sequencer.node.http.cpu_budget import run_metered_thread
+from sequencer.node.http.cpu_budget import cpu_checkpoint, run_metered_thread
 from sequencer.node.rpc.backend import UnavailableError
 from sequencer.node.rpc.node_backend import READ_THREADS
 from sequencer.node.runtime.publisher import Publisher
 from sequencer.node.store.archive import Archive
 from sequencer.node.store.block_reader import BlockReader
+from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.block import EvmBlock, Header
 from sequencer.protocol.ethereum.block_inputs import BlockInputs
+from sequencer.protocol.ethereum.console import ConsoleOutput
+from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.state import HEAD_KEY, list_head_entries, read_head
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.items.evm_bundle import make_evm_account
@@ -41,7 +44,9 @@ class NodeEvmBackend:
         reader: BlockReader,
         archive: Archive | None,
         get_time_ns: Callable[[], int],
+        on_console: Callable[[Genesis, Rollup, str, ConsoleOutput], None],
     ) -> None:
+        self._on_console = on_console
         self._get_time_ns = get_time_ns
         self._archive = archive
         self._replica = replica
@@ -65,6 +70,9 @@ class NodeEvmBackend:
             return self._replica.engine.read_state(self.get_durable_height(), namespace, key).value
         except LocalError:
             raise UnavailableError("the node's disk is far behind its execution; retry later") from None
+
+    def report_console(self, rollup: Rollup, method: str, output: ConsoleOutput) -> None:
+        self._on_console(self._replica.engine.genesis, rollup, method, output)
 
     def get_recent_header(self, rollup: RollupId, number: int) -> Header | None:
         return self._replica.engine.evm_histories[rollup].get_header(number)
@@ -119,9 +127,22 @@ class NodeEvmBackend:
     async def read_blocks(
         self, rollup: RollupId, numbers: range, is_wanted: Callable[[int], bool]
     ) -> tuple[list[EvmBlock], int]:
+        await cpu_checkpoint()
+        for block in self._walk_recent_blocks(rollup) if len(numbers) == 1 else ():
+            if block.header.number == numbers.start:
+                return [block] if is_wanted(int.from_bytes(block.header.logs_bloom)) else [], numbers.stop
         return await run_metered_thread(partial(self._reader.get_evm_blocks, rollup, numbers, is_wanted), self._limiter)
 
+    def _walk_recent_blocks(self, rollup: RollupId) -> Iterator[EvmBlock]:
+        head = self._read_durable(rollup, HEAD_KEY)
+        assert isinstance(head, bytes)
+        return self._publisher.recent.walk_evm_chain(rollup, keccak(head))
+
     async def find_block(self, rollup: RollupId, digest: Digest) -> EvmBlock | None:
+        await cpu_checkpoint()
+        for block in self._walk_recent_blocks(rollup):
+            if block.hash == digest or block.find_transaction(digest) is not None:
+                return block
         return await run_metered_thread(partial(self._reader.find_evm_block, rollup, digest), self._limiter)
 
     async def wait_until_stored(self) -> None:

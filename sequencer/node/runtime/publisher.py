@@ -9,7 +9,7 @@ from __future__ import annotations
 import logging
 import time
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 import trio
 from prometheus_client import CollectorRegistry, Histogram
@@ -41,6 +41,7 @@ class Publisher:
         log: FilteringBoundLogger,
         newest: Commitment,
         registry: CollectorRegistry,
+        on_block: Callable[[ExecutedBlock], None],
     ) -> None:
         self.height: Height = newest.height
         """The highest height that is executed and stored."""
@@ -53,6 +54,7 @@ class Publisher:
         self._gossip = gossip
         self._verdicts = verdicts
         self._log = log
+        self._on_block = on_block
         self._block_latency = Histogram(
             "sequencer_block_latency_seconds",
             "Time from a block's timestamp until it is executed and stored.",
@@ -97,6 +99,7 @@ class Publisher:
         self._block_latency.observe(max(0.0, time.time() - block.header.time_ms / 1000))
         self._block_items.observe(len(block.results))
         self._log_block(block)
+        self._on_block(block)
         self._measure_epoch_pause(block.header)
 
     def _measure_epoch_pause(self, header: BlockHeader) -> None:

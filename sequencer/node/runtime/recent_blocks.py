@@ -3,15 +3,20 @@
 from __future__ import annotations
 
 from collections import OrderedDict
+from collections.abc import Iterator
 from dataclasses import dataclass
 
 from sequencer.protocol.chain.commitment import CommitmentCertificate
-from sequencer.protocol.primitives import Height
+from sequencer.protocol.ethereum.block import EvmBlock
+from sequencer.protocol.items.outcome import ItemResult, Status
+from sequencer.protocol.primitives import Digest, Height, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
 
 MAX_BLOCKS = 32
 MAX_LEAVES = 32_768
 """Bounds the memory, because a block takes a few hundred bytes per Merkle leaf."""
+MAX_SEARCHED = 64
+"""A search gives up after this many items or EVM blocks, because the store's index is then faster."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,6 +52,26 @@ class RecentBlocks:
     def get_record(self, height: Height) -> BlockRecord:
         """Return a block that is in the cache."""
         return BlockRecord(self._blocks[height], self._certificates.get(height))
+
+    def walk_evm_chain(self, rollup: RollupId, head: Digest) -> Iterator[EvmBlock]:
+        """Yield the block with the hash `head` and some of its ancestors, and thus none that `evm_revert` discarded."""
+        searched = 0
+        for executed in reversed(self._blocks.values()):
+            for block in (each for each in reversed(executed.evm_blocks) if each.rollup == rollup):
+                if (searched := searched + 1 + len(block.transactions)) > MAX_SEARCHED:
+                    return
+                if block.hash == head:
+                    yield block
+                    head = block.header.parent_hash
+
+    def find_commit(self, item_id: Digest) -> tuple[Height, ItemResult] | None:
+        """Return an item that committed in the newest block. A test control may have undone an older result."""
+        newest = next(reversed(self._blocks.values()), None)
+        if newest is not None:
+            for result in newest.results[:MAX_SEARCHED]:
+                if result.item_id == item_id and result.status is Status.COMMIT:
+                    return newest.header.height, result
+        return None
 
     def get_certificate_covering(self, height: Height) -> CommitmentCertificate | None:
         """Return the lowest certificate at or above the height of a block in the cache, within its epoch."""

@@ -46,6 +46,11 @@ class Durability(enum.Enum):
     OS = "os"
     """Syncs are skipped, so data survives only a process crash."""
 
+    def sync(self, descriptor: int) -> None:
+        """Sync a file's data if this mode requires it, or raise `OSError`."""
+        if self is Durability.FSYNC:
+            sync_data(descriptor)
+
 
 @contextmanager
 def wrap_os_errors(action: str, path: Path) -> Iterator[None]:
@@ -59,16 +64,17 @@ def wrap_os_errors(action: str, path: Path) -> Iterator[None]:
 class Disk:
     """Syncs and replaces files with the configured durability."""
 
-    def __init__(self, durability: Durability = Durability.FSYNC, sync_file: SyncFile = sync_data) -> None:
+    def __init__(self, durability: Durability = Durability.FSYNC, sync_file: SyncFile | None = None) -> None:
+        """`sync_file` replaces `durability.sync`, so it can fail even where syncs are skipped."""
         self.durability = durability
         self.sync_count = 0
         """The number of successful file syncs, excluding directories."""
-        self._sync_file = sync_file
+        self._sync_file = sync_file or durability.sync
 
     def sync(self, descriptor: int) -> None:
         """Make the file's data durable, unless durability is `os`."""
+        self._sync_file(descriptor)
         if self.durability is Durability.FSYNC:
-            self._sync_file(descriptor)
             self.sync_count += 1
 
     def sync_directory(self, directory: Path) -> None:

@@ -84,6 +84,8 @@ class Devnet:
         for name, value in named.items():
             if value is not None:
                 self._arguments += [f"--{name}", str(value)]
+        if profile == "development":
+            self._arguments += ["--durability", "os"]  # The home is temporary, which the command cannot know.
         self.byzantine = dict(byzantine or {})
         for name, behaviour in self.byzantine.items():
             self._arguments += ["--misbehave", f"{name}={behaviour}"]

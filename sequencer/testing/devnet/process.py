@@ -3,7 +3,7 @@
 Children are forked so that libp2p, which takes seconds to import, is loaded only once. Each child has its own session,
 so Ctrl-C reaches only the parent. A child stops on SIGTERM or when its stdin pipe closes, which also happens if the
 parent is killed. It prints one JSON startup report to stdout, and its stderr goes to `node.log` in its home directory.
-The parent sends fault settings through the stdin pipe (see `faults.injector`).
+The parent sends fault settings through the stdin pipe (see `faults.injector`), and reads `supervision.reports`.
 """
 
 from __future__ import annotations
@@ -38,8 +38,8 @@ NODES_PER_TIMEOUT = 8
 STOP_TIMEOUT_SECONDS = 5
 """Grace period between SIGTERM and SIGKILL."""
 ACKNOWLEDGEMENT_SECONDS = 5
-POLL_SECONDS = 0.1
-MAX_REPORT_BYTES = 65_536
+POLL_SECONDS = 0.02
+READ_BYTES = 65_536
 MAX_DESCRIPTORS = 65_536
 """A child closes inherited file descriptors below this number."""
 LOG_FILE = "node.log"
@@ -63,6 +63,8 @@ class NodeProcess:
     faults: NodeFaults = field(default_factory=NodeFaults)
     """The latest settings that were sent to the child."""
     _unacknowledged: int = 0
+    _output: bytearray = field(default_factory=bytearray)
+    """What has been read from stdout, but not yet returned as a line."""
     _exit_code: int | None = None
 
     def __post_init__(self) -> None:
@@ -115,11 +117,8 @@ class NodeProcess:
     async def wait_for_acknowledgements(self) -> None:
         """Wait until the node has applied its settings or has exited. A node that is too slow applies them later."""
         with trio.move_on_after(ACKNOWLEDGEMENT_SECONDS):
-            while self._unacknowledged > 0:
-                await trio.lowlevel.wait_readable(self._stdout_reader)
-                if not (data := os.read(self._stdout_reader, MAX_REPORT_BYTES)):
-                    return
-                self._unacknowledged -= data.count(b"\n")
+            while self._unacknowledged > 0 and self.is_running:  # noqa: ASYNC110 # trio cannot await a raw fork.
+                await trio.sleep(POLL_SECONDS)
 
     async def wait(self, poll_seconds: float = POLL_SECONDS) -> None:
         """Wait for the process to exit."""
@@ -141,14 +140,28 @@ class NodeProcess:
 
     async def read_startup_report(self) -> dict[str, str]:
         """Read the child's first output line. Return an empty dict if it is missing or invalid."""
-        line = b""
-        while b"\n" not in line and len(line) < MAX_REPORT_BYTES:
-            await trio.lowlevel.wait_readable(self._stdout_reader)
-            chunk = os.read(self._stdout_reader, MAX_REPORT_BYTES)
-            if not chunk:
-                break
-            line += chunk
-        return parse_report(line)
+        return parse_report(await self._read_line() or b"")
+
+    async def read_reports(self, on_report: Callable[[bytes], None]) -> None:
+        """Pass on the lines after the startup report, and count the acknowledgements, until the child exits."""
+        while (line := await self._read_line()) is not None:
+            if line:
+                on_report(line)
+            else:
+                self._unacknowledged -= 1
+
+    async def _read_line(self) -> bytes | None:
+        """Return the next line without its newline, or None once the pipe is closed."""
+        while (end := self._output.find(b"\n")) < 0:
+            if self._stdout_reader >= 0:
+                with suppress(trio.ClosedResourceError):
+                    await trio.lowlevel.wait_readable(self._stdout_reader)
+            if self._stdout_reader < 0 or not (chunk := os.read(self._stdout_reader, READ_BYTES)):
+                return None
+            self._output += chunk
+        line = bytes(self._output[:end])
+        del self._output[: end + 1]
+        return line
 
     async def stop(self) -> None:
         """Send SIGTERM, escalate to SIGKILL after the grace period, and wait for the process to exit."""
@@ -161,6 +174,7 @@ class NodeProcess:
         await self.wait()
         for descriptor in (self._stdin_writer, self._stdout_reader):
             with suppress(OSError):
+                trio.lowlevel.notify_closing(descriptor)
                 os.close(descriptor)
         self._stdin_writer = self._stdout_reader = -1
 

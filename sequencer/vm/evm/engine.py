@@ -11,16 +11,13 @@ from sequencer.protocol import native
 from sequencer.protocol.errors import InvariantViolation, LocalError
 from sequencer.protocol.ethereum import state as layout
 from sequencer.protocol.ethereum.block import Log
+from sequencer.protocol.ethereum.console import CONSOLE_ADDRESS, MAX_CONSOLE_BYTES, MAX_CONSOLE_CALLS, ConsoleOutput
 from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS, FIRST_WRITE_GAS, SWITCH_ADDRESS, compute_alias
 from sequencer.protocol.ethereum.transaction import Fork, Transaction
 from sequencer.protocol.state.journal import Journal
 from sequencer.vm.evm.execution import (
-    CONSOLE_ADDRESS,
     GAS_PER_SLICE,
-    MAX_CONSOLE_BYTES,
-    MAX_CONSOLE_CALLS,
     REVERTED,
-    ConsoleOutput,
     Environment,
     Execution,
     Sliced,

@@ -6,17 +6,13 @@ from collections.abc import Generator, Mapping
 from typing import NamedTuple, TypeAlias, TypeVar
 
 from sequencer.protocol.ethereum.block import COINBASE, MIN_BASE_FEE, Header, Log
+from sequencer.protocol.ethereum.console import ConsoleOutput
 from sequencer.protocol.items.bundle import GAS_PER_WORK
 
 GAS_PER_SLICE = 100_000
 """A running transaction pauses whenever it has consumed this much gas, which takes under 10 ms for most code."""
 WORK_PER_SLICE = GAS_PER_SLICE // GAS_PER_WORK
 """The work of one slice of an item that can pause. Most Ethereum transactions end in their first slice."""
-CONSOLE_ADDRESS = b"console.log".rjust(20, b"\0")
-"""The account without code that the `console` libraries of Hardhat and forge-std call."""
-MAX_CONSOLE_CALLS = 1_000
-MAX_CONSOLE_BYTES = 256 * 1_024
-"""Limit on the recorded calldata of one transaction."""
 
 _T = TypeVar("_T")
 Sliced: TypeAlias = Generator[None, None, _T]
@@ -53,15 +49,6 @@ class Tracer(NamedTuple):
     """In JSON, a list of Parity's trace types or else geth's tracing options."""
     max_bytes: int
     """Limit on the estimated size of the trace."""
-
-
-class ConsoleOutput(NamedTuple):
-    """The calls that a transaction has made to `console.log`, including those in frames that reverted."""
-
-    calls: tuple[tuple[int, bytes], ...]
-    """The chain id and the calldata of each call, in order."""
-    omitted: int
-    """The number of later calls, which exceeded `MAX_CONSOLE_CALLS` or `MAX_CONSOLE_BYTES`."""
 
 
 class Execution(NamedTuple):

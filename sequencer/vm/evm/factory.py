@@ -18,7 +18,9 @@ def make_evm_factory(rollup: Rollup, genesis: Genesis, wait_seconds: float | Non
     `Engine` explains the wait.
     """
     require_engine(rollup.name)
-    engine = Engine(wait_seconds=wait_seconds, shares_code=not rollup.is_secured)
+    engine = Engine(
+        wait_seconds=wait_seconds, shares_code=not rollup.is_secured, records_console=genesis.is_development
+    )
     return partial(EvmVM, rollup, rollup.apply_gas_rate(genesis.parameters), engine)
 
 

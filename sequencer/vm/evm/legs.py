@@ -118,6 +118,8 @@ def _run_leg(
     environment, messages = vm.get_environment(block), mailbox.make_transient_storage()
     execution = yield from vm.execute_transaction(transaction, environment, messages, None, find_chain)
     executions.append(execution)
+    if execution.console:
+        vm.console.add(transaction.hash, execution.console)
     if execution.error == REVERTED:
         return "REVERT", describe_output(execution.output)
     return None if execution.error is None else ("HALT", execution.error)

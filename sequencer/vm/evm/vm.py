@@ -20,6 +20,7 @@ from sequencer.protocol.ethereum.block import (
     encode_receipt,
 )
 from sequencer.protocol.ethereum.block_inputs import BlockInputs
+from sequencer.protocol.ethereum.console import ConsoleRecorder
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.ethereum.trie import compute_list_root
@@ -66,6 +67,7 @@ class EvmVM(JournalVM):
     def __init__(self, rollup: Rollup, parameters: Parameters, engine: Engine, state: StateTree) -> None:
         super().__init__(state)
         self.rollup = rollup
+        self.console = ConsoleRecorder()
         self.state: layout.State = self._journal
         """The current state, including buffered writes."""
         self.sealed: list[EvmBlock] = []

@@ -33,7 +33,7 @@ class Node:
         self.engine: ExecutionEngine = self.chain.engine
         self.engine.begin(make_child(self.engine.header), [])
         stub = Mock()
-        self.publisher = Publisher(stub, stub, stub, stub, self.engine.commitment, CollectorRegistry())
+        self.publisher = Publisher(stub, stub, stub, stub, self.engine.commitment, CollectorRegistry(), stub)
         replica: Any = SimpleNamespace(engine=self.engine)
         settings: dict[str, Any] = {"health": stub, "durability": "os", "executes": None, "accounts": None}
         self.backend = NodeBackend("val0", replica, stub, self.publisher, stub, **settings)

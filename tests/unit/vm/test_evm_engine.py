@@ -31,6 +31,7 @@ from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum import rlp
 from sequencer.protocol.ethereum import state as layout
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE
+from sequencer.protocol.ethereum.console import CONSOLE_ADDRESS, MAX_CONSOLE_BYTES, MAX_CONSOLE_CALLS
 from sequencer.protocol.ethereum.hashing import compute_portable_keccak, keccak
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.ethereum.trie import compute_list_root, compute_trie_root
@@ -272,3 +273,11 @@ def test_p256_precompile_accepts_both_forms_of_a_signature_and_nothing_altered()
     for signature in ((r + 1, s), (0, s), (r, 0), (order, s), (r, order)):
         assert verify(*signature, point.x, point.y) == bytes(32)
     assert verify(r, s, point.x, point.y + 1) == verify(r, s, 0, 0) == bytes(32)
+
+
+@pytest.mark.parametrize(("size", "recorded"), [(0, MAX_CONSOLE_CALLS), (MAX_CONSOLE_BYTES // 2, 2)])
+def test_console_output_is_bounded_and_changes_no_result(size: int, recorded: int) -> None:
+    program = Program(call(int.from_bytes(CONSOLE_ADDRESS), size) * (recorded + 3))
+    execution = run_to_end(start(program, 1_000_000, Engine(records_console=True))[0])
+    assert execution.console == (((ENVIRONMENT.chain_id, bytes(size)),) * recorded, 3)
+    assert execution._replace(console=None) == run(program).execution

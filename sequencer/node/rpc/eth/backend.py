@@ -6,8 +6,10 @@ from collections.abc import Callable, Set
 from typing import Protocol
 
 from sequencer.execution.atomicity.evm_bundles import EvmRunner
+from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.ethereum.block import EvmBlock, Header
 from sequencer.protocol.ethereum.block_inputs import BlockInputs
+from sequencer.protocol.ethereum.console import ConsoleOutput
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.primitives import Address, Digest, Height, RollupId
 from sequencer.protocol.state.state_tree import StateTree
@@ -18,6 +20,9 @@ class EvmBackend(Protocol):
 
     def get_head(self, rollup: RollupId) -> Header:
         """Return the latest block that is on disk. The other queries can be ahead of it."""
+
+    def report_console(self, rollup: Rollup, method: str, output: ConsoleOutput) -> None:
+        """Pass a call's output to `console.log` to the devnet that runs this node, if there is one."""
 
     def get_recent_header(self, rollup: RollupId, number: int) -> Header | None:
         """Return the header of a block whose state is in memory, or else None."""

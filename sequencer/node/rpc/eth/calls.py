@@ -229,6 +229,8 @@ async def call(slots: ExecutionSlots, chain: Chain, params: api.CallParams) -> b
     async with slots.hold():
         state = await open_state(chain, params.block, params.overrides, params.block_overrides)
         execution = await state.run(state.read(params.transaction, chain.limits.max_call_gas))
+    if execution.console:
+        chain.backend.report_console(chain.rollup, "eth_call", execution.console)
     _raise_failure(execution)
     return execution.output
 
@@ -239,6 +241,8 @@ async def estimate_gas(slots: ExecutionSlots, chain: Chain, params: api.CallPara
         state = await open_next_block(chain, params.block, params.overrides, params.block_overrides)
         transaction = state.read(params.transaction, chain.max_gas)
         execution = await state.try_gas(transaction, transaction.gas)
+        if execution.console and execution.error:  # The client will not send it, so no block repeats this output.
+            chain.backend.report_console(chain.rollup, "eth_estimateGas", execution.console)
         if execution.error == "out of gas":
             raise make_error(f"gas required exceeds allowance ({transaction.gas})")
         _raise_failure(execution)

@@ -85,7 +85,8 @@ class Chain:
 
     def make_vm(self, state: StateTree) -> EvmVM:
         """Return a VM for a client, whose slices do not wait long for an expensive precompile."""
-        return EvmVM(self.rollup, self.parameters, Engine(wait_seconds=RESPONSIVE_WAIT_SECONDS), state)
+        engine = Engine(wait_seconds=RESPONSIVE_WAIT_SECONDS, records_console=self.genesis.is_development)
+        return EvmVM(self.rollup, self.parameters, engine, state)
 
     def resolve_number(self, block: BlockNumber | None) -> int:
         """Return the number of a tag. Blocks are final at once, so all tags but `earliest` mean the head."""

@@ -122,9 +122,7 @@ class FaultController:
     async def degrade(self, fault: Fault) -> None:
         """Replace one node's fault of the same kind. An amount of 0 removes it."""
         (node,) = fault.nodes
-        home = self._homes[self._find(node)]
-        if fault.kind == "disk_errors" and home.config.storage.durability != "fsync":
-            raise DevnetError(f"node: {node} never syncs its files; start the devnet with --durability fsync", "usage")
+        self._find(node)  # This rejects an unknown name.
         async with self._lock:
             self._add(fault)
             if 0 in (fault.milliseconds, fault.fraction, fault.bytes_per_second, fault.seconds):

@@ -1,7 +1,7 @@
 """Apply the supervisor's fault settings inside a node process.
 
 The settings arrive on standard input, one line at a time. The first line is read before the node opens its store or a
-port, so a restarted node never runs without its faults. Each later line is acknowledged with a newline on stdout.
+port, so a restarted node never runs without its faults. Each later line is acknowledged.
 """
 
 from __future__ import annotations
@@ -12,25 +12,26 @@ import os
 import signal
 import sys
 import time
-from contextlib import suppress
+from collections.abc import Callable
 from dataclasses import replace
 
 import msgspec
 
 from p2p.network import Network, NetworkConfig
 from sequencer.node.node import make_libp2p_network
-from sequencer.node.store.disk import sync_data
+from sequencer.node.store.disk import Durability
 from sequencer.testing.devnet.fault_types import NodeFaults
 from sequencer.testing.devnet.faults.links import Interface
 
-STDIN, STDOUT = 0, 1
+STDIN = 0
 PR_SET_PDEATHSIG = 1
 
 
 class FaultInjector:
     """Provides the network, disk and clock of a devnet's node. Construction blocks until the first settings arrive."""
 
-    def __init__(self) -> None:
+    def __init__(self, durability: Durability, acknowledge: Callable[[], None]) -> None:
+        self._durability, self._acknowledge = durability, acknowledge
         if sys.platform == "linux":
             # A paused node cannot see its stdin close, so the kernel must continue it when the supervisor dies.
             ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, ctypes.c_ulong(signal.SIGCONT))
@@ -42,8 +43,7 @@ class FaultInjector:
         *lines, self._partial_line = (self._partial_line + data).split(b"\n")
         for line in lines:
             self._interface.update(msgspec.json.decode(line, type=NodeFaults))
-            with suppress(BrokenPipeError):  # The supervisor has exited, so the node is about to stop.
-                os.write(STDOUT, b"\n")
+            self._acknowledge()
 
     def make_network(self, config: NetworkConfig) -> Network:
         return make_libp2p_network(replace(config, wrap_socket=self._interface.wrap_socket))
@@ -51,7 +51,7 @@ class FaultInjector:
     def sync_file(self, descriptor: int) -> None:
         if self._interface.faults.has_disk_errors:
             raise OSError(errno.EIO, os.strerror(errno.EIO))
-        sync_data(descriptor)
+        self._durability.sync(descriptor)
 
     def get_time_ns(self) -> int:
         return time.time_ns() + round(self._interface.faults.clock_skew_seconds * 1e9)

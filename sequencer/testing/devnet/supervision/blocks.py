@@ -1,38 +1,39 @@
 """Summarize blocks for the devnet's live output.
 
-`BlockSummarizer` reduces each block of the stream to a few counts. `BlockLog` formats the summaries and limits the
+Each node reduces the blocks that it stores to a few counts. `BlockLog` formats the summaries and limits the
 output rate, so that neither a busy nor an idle network floods the terminal.
 """
 
 from __future__ import annotations
 
-from collections import Counter, OrderedDict
-from collections.abc import Iterable, Iterator, Mapping
+from collections import Counter
 from dataclasses import dataclass
+from itertools import islice
+
+import msgspec
 
 from sequencer.api.errors import explain_abort
+from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.items.attestation import AttestationKind
 from sequencer.protocol.items.item import ItemKind
-from sequencer.protocol.items.leaves import decode_leg_leaf, get_envelope_kind
+from sequencer.protocol.items.leaves import get_envelope_kind
 from sequencer.protocol.items.outcome import Status
-from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, RollupId
-from sequencer.sdk.finality import FinalBlock
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE
+from sequencer.protocol.results.executed import Decision, ExecutedBlock
+from sequencer.testing.devnet.supervision.transactions import describe_transactions
 
 MAX_LINES_PER_SECOND = 4
 IDLE_SECONDS = 10.0
 """Interval between log lines while all blocks are empty."""
 MAX_BUNDLES_SHOWN = 1
 """Number of bundles described individually in a log line."""
-MAX_DESCRIBED_LEGS = 32
-"""Bundles are described only in blocks with at most this many legs, because that takes an extra request."""
+MAX_BUNDLES_DESCRIBED = 16
 MAX_REASON_LENGTH = 100
-MAX_PENDING_BUNDLES = 4_096
 CERTIFICATE_KINDS = frozenset((*AttestationKind, ItemKind.INBOX))
 """Item kinds that executors or validators certify. They are counted separately from transactions."""
 
 
-@dataclass(frozen=True, slots=True)
-class BlockSummary:
+class BlockSummary(msgspec.Struct, frozen=True, tag=True):
     """Counts of the items that one block ordered or decided."""
 
     height: int
@@ -47,14 +48,14 @@ class BlockSummary:
     certificates: int
     """Executor certificates (verdicts, roots and heartbeats) and segments of the L1 inbox that took effect."""
     bundles: tuple[str, ...]
-    """Short descriptions of multi-leg bundles decided in this block. Under load, most or all are omitted."""
+    """Short descriptions of the first bundles across several rollups that this block decided."""
     transactions: tuple[str, ...] = ()
-    """A line for each Ethereum transaction, if the reporter shows them."""
+    """On a development network, a line for each Ethereum transaction and for each of its calls of `console.log`."""
 
     @property
     def is_empty(self) -> bool:
         """Whether the block has no activity apart from executor certificates."""
-        return self.committed + self.aborted + self.inadmissible + self.pending == 0
+        return not self.transactions and self.committed + self.aborted + self.inadmissible + self.pending == 0
 
     def to_json(self) -> dict[str, object]:
         """Return the `block` event of `devnet --json`."""
@@ -71,63 +72,40 @@ class BlockSummary:
         }
 
 
-class BlockSummarizer:
-    """Summarizes consecutive blocks, tracking bundles that are ordered in one block and decided in a later one."""
-
-    def __init__(self, rollup_names: Mapping[RollupId, str]) -> None:
-        self._rollup_names = rollup_names
-        self._pending: OrderedDict[Digest, str] = OrderedDict()
-        """Rollup names (`alpha+beta`) of undecided multi-leg bundles, by bundle id, oldest first."""
-
-    def summarize(self, block: FinalBlock, legs: Mapping[RollupId, Iterable[bytes]]) -> BlockSummary:
-        """Count a block's outcomes. Its bundles are described only if `legs` has their Merkle leaves."""
-        self._track_bundles(legs)
-        certificates = _find_certificates(block)
-        statuses = Counter(tx.status for tx in block.transactions if tx.index not in certificates)
-        return BlockSummary(
-            block.height,
-            tuple((self._rollup_names[rollup], count) for rollup, count in _count_legs(block).items()),
-            statuses[Status.COMMIT],
-            statuses[Status.ABORT],
-            statuses[Status.INADMISSIBLE],
-            statuses[Status.PENDING],
-            sum(block.transactions[index].status is Status.COMMIT for index in certificates),
-            tuple(self._describe_bundles(block)),
-        )
-
-    def _track_bundles(self, legs: Mapping[RollupId, Iterable[bytes]]) -> None:
-        rollups: dict[Digest, list[str]] = {}
-        for rollup, leaves in legs.items():
-            for leg in map(decode_leg_leaf, leaves):
-                if leg.leg_count > 1:
-                    rollups.setdefault(leg.bundle_id, []).append(self._rollup_names[rollup])
-        for bundle, names in rollups.items():
-            self._pending.setdefault(bundle, "+".join(dict.fromkeys(names)))
-        while len(self._pending) > MAX_PENDING_BUNDLES:
-            self._pending.popitem(last=False)
-
-    def _describe_bundles(self, block: FinalBlock) -> Iterator[str]:
-        """Yield text such as `9a31c2… alpha+beta committed` for each decided multi-leg bundle."""
-        for tx in block.transactions:
-            if tx.item_id in self._pending and tx.status in (Status.COMMIT, Status.ABORT):
-                reason = explain_abort(tx.reason)[:MAX_REASON_LENGTH] if tx.status is Status.ABORT else None
-                outcome = "committed" if reason is None else f"aborted: {reason}"
-                yield f"{tx.item_id.hex()[:6]}… {self._pending.pop(tx.item_id)} {outcome}"
+def summarize_block(genesis: Genesis, block: ExecutedBlock) -> BlockSummary:
+    """Count a block's outcomes. On a development network, also describe its Ethereum transactions."""
+    leaves = {each.namespace: each.leaves for each in block.namespaces}
+    statuses = Counter(each.status for each in block.decisions)
+    decided, certificates = {each.item_id for each in block.decisions}, 0
+    envelopes = leaves.pop(SYSTEM_NAMESPACE, ())
+    for result in block.results:
+        if result.item_id in decided and result.status is not Status.INADMISSIBLE:
+            continue
+        if get_envelope_kind(envelopes[result.index]) in CERTIFICATE_KINDS:
+            certificates += result.status is Status.COMMIT
+        else:
+            statuses[result.status] += 1
+    bundles = islice((each for each in block.decisions if len(each.verdicts) > 1), MAX_BUNDLES_DESCRIBED)
+    return BlockSummary(
+        block.header.height,
+        tuple((genesis.get_rollup(rollup).name, len(legs)) for rollup, legs in leaves.items()),
+        statuses[Status.COMMIT],
+        statuses[Status.ABORT],
+        statuses[Status.INADMISSIBLE],
+        statuses[Status.PENDING],
+        certificates,
+        tuple(_describe_bundle(genesis, each) for each in bundles),
+        tuple(describe_transactions(genesis, block)) if genesis.is_development else (),
+    )
 
 
-def has_bundles_to_describe(block: FinalBlock) -> bool:
-    """Return whether a block is small and has more legs than transactions."""
-    legs = sum(_count_legs(block).values())
-    return legs <= MAX_DESCRIBED_LEGS and legs > len(block.leaves) - len(_find_certificates(block))
-
-
-def _count_legs(block: FinalBlock) -> dict[RollupId, int]:
-    return {entry.namespace: entry.leaf_count for entry in block.entries if entry.namespace != SYSTEM_NAMESPACE}
-
-
-def _find_certificates(block: FinalBlock) -> set[int]:
-    """Return the indices of the block's executor certificates."""
-    return {index for index, leaf in enumerate(block.leaves) if get_envelope_kind(leaf) in CERTIFICATE_KINDS}
+def _describe_bundle(genesis: Genesis, decision: Decision) -> str:
+    """Return text such as `9a31c2… alpha+beta committed`."""
+    rollups = (genesis.get_rollup(each.rollup).name for each in decision.verdicts if each.rollup != SYSTEM_NAMESPACE)
+    outcome = "committed"
+    if decision.status is Status.ABORT:
+        outcome = f"aborted: {explain_abort(decision.reason)[:MAX_REASON_LENGTH]}"
+    return f"{decision.item_id.hex()[:6]}… {'+'.join(rollups)} {outcome}"
 
 
 def format_block(timestamp: str, summary: BlockSummary) -> str:
@@ -145,7 +123,9 @@ def format_block(timestamp: str, summary: BlockSummary) -> str:
     )
     shown = "".join(f"   bundle {text}" for text in summary.bundles[:MAX_BUNDLES_SHOWN])
     more = len(summary.bundles) - MAX_BUNDLES_SHOWN
-    return f" {timestamp}  #{summary.height:<6} {items}   {counts}{shown}{f'   +{more} bundles' if more > 0 else ''}"
+    if more > 0:
+        shown += f"   +{more} bundles{' or more' if len(summary.bundles) == MAX_BUNDLES_DESCRIBED else ''}"
+    return f" {timestamp}  #{summary.height:<6} {items}   {counts}{shown}"
 
 
 @dataclass(slots=True)

@@ -8,17 +8,15 @@ can observe failures.
 from __future__ import annotations
 
 import time
-from collections import deque
 from collections.abc import Mapping, Sequence
-from contextlib import aclosing, suppress
-from dataclasses import dataclass, field, replace
+from contextlib import suppress
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from typing import Any, Protocol
 
 import trio
 
-from sequencer.api import methods
 from sequencer.node.home.home import Home, compute_peer_ids, read_home
 from sequencer.node.http.config import RpcConfig
 from sequencer.node.http.json_server import JsonRpcServer
@@ -26,10 +24,7 @@ from sequencer.node.http.jsonrpc import Invoke
 from sequencer.node.http.limits import RpcLimits
 from sequencer.node.process import stop_on_closed_stdin
 from sequencer.protocol.errors import SequencerError
-from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId
 from sequencer.sdk.client import Client
-from sequencer.sdk.errors import ResponseError
-from sequencer.sdk.finality import FinalBlock
 from sequencer.testing.devnet import ready
 from sequencer.testing.devnet.errors import DevnetError
 from sequencer.testing.devnet.fault_types import NodeFaults
@@ -46,16 +41,12 @@ from sequencer.testing.devnet.process import (
     wait_until_listening,
     wait_until_ready,
 )
-from sequencer.testing.devnet.supervision.blocks import BlockSummarizer, BlockSummary, has_bundles_to_describe
+from sequencer.testing.devnet.supervision.blocks import BlockSummary
 from sequencer.testing.devnet.supervision.dashboard import Dashboard
-from sequencer.testing.devnet.supervision.transactions import describe_transactions
+from sequencer.testing.devnet.supervision.reports import REPORT_DECODER, CallReport
 
-RETRY_SECONDS = 1.0
 EXIT_POLL_SECONDS = 0.5
-MAX_REQUESTS_PER_SECOND = 3
-"""Limit on requests for the legs of bundles. """
 REQUEST_TIMEOUT_SECONDS = 2.0
-RECEIPTS_TIMEOUT_SECONDS = 10.0
 CONTROL_CONFIG = RpcConfig(limits=RpcLimits(max_connections=64, max_request_seconds=2 * LISTEN_TIMEOUT_SECONDS))
 """The control server has a free loopback port, and enough time for a request to restart a node."""
 
@@ -79,14 +70,12 @@ class Totals:
 class Reporter(Protocol):
     """Presents devnet events to the user."""
 
-    @property
-    def shows_transactions(self) -> bool:
-        """Whether summaries should describe Ethereum transactions, which takes further requests."""
-
     def on_ready(self, ready: Mapping[str, Any], seconds: float) -> None:
         """Report the contents of the ready file and the startup time."""
 
     def on_block(self, summary: BlockSummary) -> None: ...
+
+    def on_call(self, report: CallReport) -> None: ...
 
     def on_node_exited(self, name: str, message: str, has_quorum: bool) -> None:
         """Report an unexpected exit, and whether enough validators (or executors of its rollup) remain."""
@@ -124,7 +113,6 @@ class Supervisor:
     _ready: dict[str, Any] = field(default_factory=dict)
     """Contents of the ready file, once it has been written."""
     _totals: Totals = field(default_factory=Totals)
-    _request_times: deque[float] = field(default_factory=lambda: deque(maxlen=MAX_REQUESTS_PER_SECOND))
     _height: int = 0
     """Height of the last reported block."""
 
@@ -164,7 +152,6 @@ class Supervisor:
                 self.reporter.on_ready(self._ready, time.monotonic() - self.started_at)
                 for home, child in zip(self.homes, self.children, strict=True):
                     nursery.start_soon(self._watch, home, child)
-                nursery.start_soon(self._follow)
                 if self.l1 is not None:
                     nursery.start_soon(relay, self.l1, genesis, urls, self.reporter.on_relay)
                 if is_stdin_watched:
@@ -215,7 +202,8 @@ class Supervisor:
         nursery.start_soon(self._watch, home, child)
 
     async def _watch(self, home: Home, child: NodeProcess) -> None:
-        """Report the node's exit, unless it has been restarted already. A normal shutdown cancels this task first."""
+        """Pass on the node's reports, and then its exit unless it has been restarted. A shutdown cancels this first."""
+        await child.read_reports(self._on_report)
         await child.wait(EXIT_POLL_SECONDS)
         if child not in self.children:
             return
@@ -245,50 +233,15 @@ class Supervisor:
         count = sum(child.is_running for home, child in nodes if home.config.executor.rollup == name)
         return f"{count} of {len(rollup.executors)} {name} executors", count >= rollup.executor_threshold
 
-    async def _follow(self) -> None:
-        """Report each certified block once. The SDK switches nodes when one fails."""
-        genesis = self.homes[0].genesis
-        names = {rollup.id: rollup.name for rollup in genesis.rollups}
-        summarizer = BlockSummarizer(names)
-        async with Client([child.rpc for child in self.children], genesis) as client:
-            while True:
-                try:
-                    async with aclosing(client.follow_final(self._height + 1)) as blocks:
-                        async for block in blocks:
-                            while {each.namespace for each in block.entries} - {SYSTEM_NAMESPACE, *names}:
-                                names |= {each.id: each.name for each in (await client.sync_rollups()).rollups}
-                                client.switch_endpoint()  # This node may not have executed the closing block yet.
-                            summary = summarizer.summarize(block, await self._fetch_legs(client, block))
-                            self._report_block(replace(summary, transactions=await self._describe(client, block)))
-                except SequencerError as error:
-                    oldest = error.data.get("oldest_height") if isinstance(error, ResponseError) else None
-                    if isinstance(oldest, int) and oldest > self._height + 1:
-                        self._height = oldest - 1  # The nodes have pruned the blocks in between.
-                    else:
-                        await trio.sleep(RETRY_SECONDS)
-
-    async def _fetch_legs(self, client: Client, block: FinalBlock) -> Mapping[RollupId, Sequence[bytes]]:
-        """Return the leaves that describe a block's bundles, or nothing if the network is busy."""
-        now, times = trio.current_time(), self._request_times
-        if has_bundles_to_describe(block) and (len(times) < MAX_REQUESTS_PER_SECOND or now - times[0] >= 1):
-            times.append(now)
-            with suppress(SequencerError), trio.move_on_after(REQUEST_TIMEOUT_SECONDS):
-                response = await client.request(methods.GET_BLOCK, methods.BlockParams(block.height))
-                return {entry.id: entry.leaves for entry in response.rollups if entry.id != SYSTEM_NAMESPACE}
-            client.switch_endpoint()
-        return {}
-
-    async def _describe(self, client: Client, block: FinalBlock) -> tuple[str, ...]:
-        """Return the log lines of a block's Ethereum transactions, or nothing if no node serves them in time."""
-        if self.reporter.shows_transactions:
-            with suppress(SequencerError), trio.move_on_after(RECEIPTS_TIMEOUT_SECONDS):
-                return tuple(await describe_transactions(client.call, self.homes[0].genesis, block))
-        return ()
-
-    def _report_block(self, summary: BlockSummary) -> None:
-        self._height = summary.height
-        self._totals.add(summary)
-        self.reporter.on_block(summary)
+    def _on_report(self, line: bytes) -> None:
+        """Pass on a node's report. All nodes report each block, and the first one counts."""
+        report = REPORT_DECODER.decode(line)
+        if isinstance(report, CallReport):
+            self.reporter.on_call(report)
+        elif report.height > self._height:
+            self._height = report.height
+            self._totals.add(report)
+            self.reporter.on_block(report)
 
     async def _stop(self) -> None:
         await stop_nodes(self.children)

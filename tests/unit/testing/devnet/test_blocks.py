@@ -2,50 +2,48 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from sequencer.protocol.items.item import ItemKind
-from sequencer.protocol.items.leaves import encode_envelope_leaf, encode_leg_leaf
-from sequencer.protocol.items.outcome import Status
-from sequencer.sdk.finality import FinalBlock, FinalTransaction, NamespaceEntry
-from sequencer.testing.devnet.supervision.blocks import (
-    BlockLog,
-    BlockSummarizer,
-    BlockSummary,
-    format_block,
-    has_bundles_to_describe,
-)
+from sequencer.protocol.items.leaves import encode_envelope_leaf
+from sequencer.protocol.items.outcome import ItemResult, Status
+from sequencer.protocol.results.executed import Decision, NamespaceList, RollupVerdict
+from sequencer.testing.devnet.network import DevnetConfig, generate_network
+from sequencer.testing.devnet.supervision.blocks import BlockLog, BlockSummary, format_block, summarize_block
+from tests.support.store import ChainBuilder, make_executed
 
 TIMESTAMP = "12:00:00"
-NAMES = {1: "alpha", 2: "beta", 3: "gamma"}
 
 
-def make_block(
-    height: int,
+def summarize(
     results: list[tuple[int, Status, str]],
-    legs: dict[str, list[tuple[int, int]]],
+    legs: dict[int, list[int]],
     late: tuple[tuple[int, Status, str], ...] = (),
     certificates: int = 0,
-) -> tuple[FinalBlock, dict[int, list[bytes]]]:
-    """Build a block and the leaves of its legs.
+) -> BlockSummary:
+    """Summarize a block on the rollups alpha, beta and gamma.
 
     `results` has (bundle number, status, reason) for the bundles ordered in this block, and `late` has the same for
-    earlier bundles that it decides. `legs` has (bundle number, leg count) pairs per rollup.
+    earlier bundles that it decides. `legs` has the rollup ids of each bundle.
     """
-    results = results + [(100 + number, Status.COMMIT, "") for number in range(certificates)]
-    kinds = [ItemKind.BUNDLE] * (len(results) - certificates) + [ItemKind.VERDICTS] * certificates
-    envelopes = [
-        encode_envelope_leaf(kind, bytes([result[0]] * 32)) for kind, result in zip(kinds, results, strict=True)
-    ]
-    transactions = tuple(
-        FinalTransaction(bytes([number] * 32), index if index < len(results) else None, status, reason)
-        for index, (number, status, reason) in enumerate((*results, *late))
+    decisions = tuple(
+        Decision(bytes([key] * 32), 1, 0, status, reason, 0, tuple(RollupVerdict(r, None, "", None) for r in legs[key]))
+        for key, status, reason in (*results, *late)
+        if status in (Status.COMMIT, Status.ABORT)
     )
-    leaves = {
-        rollup: [encode_leg_leaf(bytes([number] * 32), 0, count, bytes(32)) for number, count in legs[name]]
-        for rollup, name in NAMES.items()
-        if legs.get(name)
-    }
-    entries = tuple(NamespaceEntry(key, len(value), bytes(32)) for key, value in ({0: envelopes} | leaves).items())
-    return FinalBlock(height, 0, bytes(32), height, transactions, tuple(envelopes), entries), leaves
+    kinds = [ItemKind.BUNDLE] * len(results) + [ItemKind.VERDICTS] * certificates
+    leaves = {0: tuple(encode_envelope_leaf(kind, bytes(32)) for kind in kinds)}
+    leaves |= {rollup: tuple(b"" for key, _, _ in results if rollup in legs[key]) for rollup in (1, 2, 3)}
+    items = enumerate(results + [(100, Status.COMMIT, "")] * certificates)
+    block = replace(
+        make_executed(ChainBuilder().grow(7)[-1]),
+        results=tuple(
+            ItemResult(index, bytes([key] * 32), status, reason, 0) for index, (key, status, reason) in items
+        ),
+        namespaces=tuple(NamespaceList(*each) for each in leaves.items() if each[1]),
+        decisions=decisions,
+    )
+    return summarize_block(generate_network(DevnetConfig(1, "alpha,beta,gamma", 0)).genesis, block)
 
 
 def make_summary(height: int, committed: int = 1) -> BlockSummary:
@@ -53,41 +51,27 @@ def make_summary(height: int, committed: int = 1) -> BlockSummary:
 
 
 def test_aborted_bundle_is_shown_with_its_rollups_and_reason() -> None:
-    block = make_block(
-        7,
+    summary = summarize(
         [(1, Status.COMMIT, ""), (2, Status.ABORT, "NO:beta:CONDITION@$"), (1, Status.INADMISSIBLE, "SEQUENCE_USED")],
-        {"alpha": [(1, 1), (2, 2), (1, 1)], "beta": [(2, 2)], "gamma": []},
+        {1: [1], 2: [1, 2]},
     )
-    line = format_block(TIMESTAMP, BlockSummarizer(NAMES).summarize(*block))
+    line = format_block(TIMESTAMP, summary)
     assert "#7" in line
     assert "alpha:3  beta:1   1 committed, 1 aborted, 1 inadmissible" in line
     assert line.endswith("bundle 020202… alpha+beta aborted: beta refused the bundle: the condition is false.")
 
 
 def test_bundle_decided_in_a_later_block_is_shown_with_its_rollups() -> None:
-    summarizer = BlockSummarizer(NAMES)
-    first = summarizer.summarize(*make_block(7, [(2, Status.PENDING, "")], {"alpha": [(2, 2)], "gamma": [(2, 2)]}))
-    second = summarizer.summarize(*make_block(9, [], {}, ((2, Status.ABORT, "TIMEOUT:gamma"),), certificates=3))
+    first = summarize([(2, Status.PENDING, "")], {2: [1, 3]})
+    second = summarize([], {2: [1, 3]}, ((2, Status.ABORT, "TIMEOUT:gamma"),), certificates=3)
     assert format_block(TIMESTAMP, first).endswith("alpha:1  gamma:1   1 pending")
     assert format_block(TIMESTAMP, second).endswith("alpha+gamma aborted: gamma gave no valid verdict by the deadline.")
 
 
 def test_block_with_only_certificates_counts_as_empty() -> None:
-    summary = BlockSummarizer(NAMES).summarize(*make_block(7, [], {}, certificates=3))
+    summary = summarize([], {}, certificates=3)
     assert summary.is_empty
     assert (summary.committed, summary.certificates, summary.to_json()["certificates"]) == (0, 3, 3)
-
-
-def test_legs_are_requested_only_for_small_blocks_with_bundles() -> None:
-    def is_requested(count: int, *rollups: str) -> bool:
-        legs = {name: [(number, len(rollups)) for number in range(count)] for name in rollups}
-        block, _ = make_block(7, [(number, Status.COMMIT, "") for number in range(count)], legs, certificates=2)
-        return has_bundles_to_describe(block)
-
-    assert is_requested(1, "alpha", "beta")
-    assert not is_requested(0)
-    assert not is_requested(5, "alpha")
-    assert not is_requested(50, "alpha", "beta")
 
 
 def test_blocks_beyond_the_rate_limit_are_reported_as_a_count() -> None:

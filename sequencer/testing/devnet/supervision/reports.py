@@ -1,0 +1,84 @@
+"""What a devnet's node tells its supervisor after the startup report, as lines of JSON on its standard output."""
+
+from __future__ import annotations
+
+import os
+from typing import TypeAlias
+
+import msgspec
+import trio
+
+from sequencer.protocol.chain.genesis import Genesis, Rollup
+from sequencer.protocol.ethereum.console import ConsoleOutput
+from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.testing.devnet.supervision.blocks import BlockSummary, summarize_block
+from sequencer.testing.devnet.supervision.console import format_console
+
+MAX_BACKLOG_BYTES = 16 << 20
+"""A node drops reports rather than wait for a supervisor whose own output is blocked."""
+STDOUT, STDERR = 1, 2
+
+
+class CallReport(msgspec.Struct, frozen=True, tag=True):
+    """The output to `console.log` of a call that is in no block."""
+
+    rollup: str
+    method: str
+    lines: tuple[str, ...]
+
+
+Report: TypeAlias = BlockSummary | CallReport
+REPORT_DECODER: msgspec.json.Decoder[Report] = msgspec.json.Decoder(Report)
+
+
+class ReportWriter:
+    """The node's end of the pipe. It never blocks, and holds reports back until it has a descriptor."""
+
+    def __init__(self) -> None:
+        self._backlog = bytearray()
+        self._descriptor: int | None = None
+        self._is_waiting = False
+
+    def take_stdout(self) -> None:
+        """Start writing to standard output. Whatever else prints there, such as a plug-in, goes to the log instead."""
+        self.open(os.dup(STDOUT))
+        os.dup2(STDERR, STDOUT)
+
+    def open(self, descriptor: int) -> None:
+        os.set_blocking(descriptor, False)
+        self._descriptor = descriptor
+        self._flush()
+
+    def acknowledge(self) -> None:
+        """Confirm new fault settings with an empty line."""
+        self._backlog += b"\n"
+        self._flush()
+
+    def on_block(self, genesis: Genesis, block: ExecutedBlock) -> None:
+        self.send(summarize_block(genesis, block))
+
+    def on_console(self, genesis: Genesis, rollup: Rollup, method: str, output: ConsoleOutput) -> None:
+        self.send(CallReport(rollup.name, method, tuple(format_console(genesis, rollup.chain_id, output))))
+
+    def send(self, report: Report) -> None:
+        line = msgspec.json.encode(report) + b"\n"
+        if len(self._backlog) + len(line) <= MAX_BACKLOG_BYTES:
+            self._backlog += line
+            self._flush()
+
+    def _flush(self) -> None:
+        if self._descriptor is None or self._is_waiting:
+            return
+        try:
+            while self._backlog:
+                del self._backlog[: os.write(self._descriptor, self._backlog)]
+        except BlockingIOError:
+            self._is_waiting = True
+            trio.lowlevel.spawn_system_task(self._flush_when_writable, self._descriptor)
+        except BrokenPipeError:  # The supervisor has exited, so the node is about to stop.
+            self._backlog.clear()
+
+    async def _flush_when_writable(self, descriptor: int) -> None:
+        await trio.lowlevel.wait_writable(descriptor)
+        self._is_waiting = False
+        self._flush()

@@ -1,0 +1,24 @@
+"""Searches of the newest blocks in memory."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from sequencer.node.runtime.recent_blocks import RecentBlocks
+from sequencer.protocol.ethereum.block import EvmBlock, Header
+from tests.support.store import ChainBuilder, make_executed
+
+
+def seal(parent: bytes, number: int, timestamp: int = 0) -> EvmBlock:
+    return EvmBlock(1, Header(parent, number=number, timestamp=timestamp).to_bytes(), ())
+
+
+def test_walk_omits_the_blocks_that_a_revert_discarded() -> None:
+    recent, base = RecentBlocks(), seal(bytes(32), 1)
+    discarded, replacement = seal(base.hash, 2), seal(base.hash, 2, timestamp=1)
+    history = base, discarded, seal(discarded.hash, 3), replacement
+    for block, sealed in zip(ChainBuilder().grow(4), history, strict=True):
+        recent.add_block(replace(make_executed(block), evm_blocks=(sealed,)))
+    assert list(recent.walk_evm_chain(1, base.hash)) == [base]
+    assert list(recent.walk_evm_chain(1, replacement.hash)) == [replacement, base]
+    assert not list(recent.walk_evm_chain(2, base.hash))
