@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from sequencer_spec.consensus import voting
+from sequencer_spec.consensus.headers import list_advances
 from sequencer_spec.consensus.host import EPOCH
 from sequencer_spec.consensus.validator.certificates import persist_certificates
 from sequencer_spec.consensus.validator.forwarding import request_certificates
@@ -69,7 +70,7 @@ def compute_proposal_time(state: ValidatorState, parent: BlockHeader, cut: Cut) 
         times.append(state.view.entered_ms)
     if cut != parent.cut:
         pace_ms = voting.compute_pace(parent, grandparent, state.parameters.pace_ms)
-        has_one_batch = grandparent is not None and sum(voting.list_advances(parent, grandparent)) == 1
+        has_one_batch = grandparent is not None and sum(list_advances(parent, grandparent)) == 1
         if is_interactive and has_one_batch and parent.view <= state.finalized_view:
             pace_ms = 0
         times.append(state.proposal_ms[parent.view] + pace_ms if parent.view in state.proposal_ms else 0)
