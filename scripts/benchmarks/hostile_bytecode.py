@@ -29,6 +29,7 @@ from sequencer.protocol.ethereum.transaction import Transaction, sign_transactio
 from sequencer.protocol.items.evm_bundle import encode_evm_item
 from sequencer.protocol.items.item import check_item
 from sequencer.protocol.parameters import Parameters
+from sequencer.testing.bench.interpreter import describe_interpreter
 from sequencer.testing.devnet.genesis.evm_genesis import make_evm_state
 
 CHAIN_ID = 901
@@ -50,6 +51,7 @@ def main() -> None:
     if unknown := set(options.programs) - {*PROGRAMS, "full_block"}:
         parser.error(f"unknown program {min(unknown)}; choose from {', '.join(PROGRAMS)} and full_block")
     gc.set_threshold(*GC_THRESHOLDS)
+    print(describe_interpreter())
     print(f"{'program':30} {'gas':>9} {'Mgas/CPU s':>10} {'slices':>6} {'longest ms':>10}")
     for name in options.programs:
         if name in PROGRAMS:

@@ -22,11 +22,13 @@ from pathlib import Path
 
 from scripts.benchmarks import scale
 from scripts.benchmarks.anvil_baseline import measure_anvil
+from scripts.benchmarks.inner_loop import compare_with_anvil
 from scripts.benchmarks.overload import measure_overload
 from scripts.benchmarks.tables import Row, format_table
 from sequencer.cli.output import print_diagnostic
 from sequencer.protocol.errors import LocalError, SequencerError
 from sequencer.testing.bench.chart import draw_chart, draw_series
+from sequencer.testing.bench.interpreter import describe_interpreter
 from sequencer.testing.bench.network import DEFAULT_ACCOUNTS, BenchNetwork, BenchReport, bench_network
 from sequencer.testing.bench.sweep import find_peak, run_sweep
 from sequencer.testing.devnet.l1.anvil import find_anvil
@@ -52,7 +54,6 @@ LOAD = {
 PER_TRANSACTION = {"CPU each in V": "cpu_v_per_tx", "Blocks/s": "blocks_per_s"}
 PER_BLOCK = {
     "Blocks/s": "blocks_per_s",
-    "CPU per block in V": "cpu_v_per_block",
     "Messages per block": "messages_per_block",
     "Syncs per block": "syncs_per_block",
 }
@@ -111,7 +112,15 @@ def describe_saturation(runs: Sequence[BenchReport]) -> str:
 def measure_light_load(session: Session) -> str:
     """Transfers at low rates on four validators."""
     with bench_network() as network:
-        return format_table([describe(session.run(network, rate, 12), PER_BLOCK) for rate in (5, 50)])
+        lone, paced = (session.run(network, rate, 12) for rate in (5, 50))
+    # The pace keeps the CPU time per second about constant, so a block's cost is comparable only with one transfer.
+    costs = PER_BLOCK | {"CPU per block in V": "cpu_v_per_block"}
+    return format_table([describe(lone, costs), describe(paced, PER_BLOCK)])
+
+
+def measure_inner_loop(session: Session) -> str:
+    """A developer's inner loop on a devnet and on anvil."""
+    return format_table(compare_with_anvil((1, 4), 2 * session.time_scale))
 
 
 def measure_data(session: Session) -> str:
@@ -183,6 +192,7 @@ def measure_simulation(session: Session) -> str:
 
 
 SECTIONS: dict[str, Callable[[Session], str]] = {
+    "loop": measure_inner_loop,
     "light": measure_light_load,
     "data": measure_data,
     "saturation": measure_saturation,
@@ -207,6 +217,7 @@ def run_sections(session: Session, names: Sequence[str]) -> None:
             session.problems.append(f"the section {name} failed: {traceback.format_exc()}")
             print_diagnostic(session.problems[-1], "red")
             continue
+        text += f"\nThe interpreter was {describe_interpreter()}.\n"
         (session.output / f"{name}.md").write_text(text)
         saved = (session.output / f"{each}.md" for each in SECTIONS)
         (session.output / "report.md").write_text("\n".join(path.read_text() for path in saved if path.exists()))

@@ -173,6 +173,7 @@ def bench(
     """
     from sequencer.testing.bench.chart import draw_chart
     from sequencer.testing.bench.encryption import LOW_RATE, compare_latency
+    from sequencer.testing.bench.interpreter import describe_interpreter
     from sequencer.testing.bench.network import bench_network
     from sequencer.testing.bench.sweep import find_peak, run_sweep
     from sequencer.testing.bench.workloads import WORKLOADS
@@ -180,7 +181,12 @@ def bench(
 
     default_rate = LOW_RATE if workload == "encrypted" else WORKLOADS[workload].default_rate
     phase = Phase(default_rate if rate is None else rate, seconds)
-    settings = {"workload": workload, "validators": validators, "accounts": accounts}
+    settings = {
+        "workload": workload,
+        "validators": validators,
+        "accounts": accounts,
+        "interpreter": describe_interpreter(),
+    }
     if workload == "encrypted":
         reject_options("cannot be used with --workload encrypted", sweep=sweep or None, chart=chart)
         with bench_network("transfer", accounts, validators) as network:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import platform
 import subprocess
 import sys
 from pathlib import Path
@@ -30,6 +31,7 @@ def test_bench_accounts_for_every_transaction_and_removes_its_data(workload: str
     assert (result["unknown"], result["duplicates_pct"]) == (0, 0)
     assert result["final_per_s"] <= result["final"]
     assert all(result[name] > 0 for name in ("final", "p50_ms", "p99_ms", "cpu_us_per_tx", "verify_us", "rss_mb"))
+    assert platform.python_version() in result["interpreter"]
     assert all(result[name] > 0 for name in ("cpu_v_per_block", "syncs_per_block"))
     assert (result.get("bare_vm_ratio", 0) > 0) == (workload == "erc20")
     assert list(tmp_path.iterdir()) == []
