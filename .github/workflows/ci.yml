@@ -1,4 +1,4 @@
-# Runs .ci/run, which installs the remaining tools and then runs lint, types and all tests.
+# Runs .ci/run, which installs the remaining tools and all dependency groups, and then runs lint, types and all tests.
 name: CI
 
 on:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shutil
+from importlib.util import find_spec
 
 import pytest
 
@@ -27,7 +28,10 @@ needs_foundry = pytest.mark.skipif(
     reason="needs Foundry; run `npm install`",
 )
 needs_engine = pytest.mark.skipif(native.LOAD_ERROR is not None, reason=str(native.LOAD_ERROR))
-needs_chromium = pytest.mark.skipif(shutil.which("chromium") is None, reason="needs Chromium on PATH as `chromium`")
+needs_chromium = pytest.mark.skipif(
+    shutil.which("chromium") is None or find_spec("playwright") is None,
+    reason="needs Chromium on PATH as `chromium`, and `uv sync --group browser`",
+)
 SHARED_IS_MISSING = "needs the Ethereum test data in ../shared/evm"
 needs_shared = pytest.mark.skipif(not (SHARED / "evm").exists(), reason=SHARED_IS_MISSING)
 needs_prover = pytest.mark.skipif(

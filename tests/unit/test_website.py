@@ -6,6 +6,8 @@ from pathlib import Path
 
 import pytest
 
+pytest.importorskip("mkdocs", reason="needs `uv sync --group docs`")
+
 from scripts.website.hooks import ROOT, expand_patterns, rewrite_links
 
 

@@ -7,7 +7,6 @@ from typing import Any
 
 import httpx
 import pytest
-from playwright.sync_api import expect, sync_playwright
 
 from sequencer.api.contracts import load_contract
 from sequencer.api.encoding import to_hex
@@ -41,6 +40,8 @@ def test_flash_swap_earns_a_profit_without_capital_and_passes_its_own_checks(dev
 
 @needs_chromium
 def test_page_with_only_a_provider_sends_one_transaction_and_shows_both_chains(devnet: DevnetProcess) -> None:
+    from playwright.sync_api import expect, sync_playwright
+
     key, url, methods = derive_key(5), devnet.ready["rpc"], list[str]()
     owner = get_address(key)
     arguments = encode_call("(string,string,address,uint256,uint256[])", "Wallet", "WLT", owner, 1_000, [901, 902])

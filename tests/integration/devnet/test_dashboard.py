@@ -9,6 +9,9 @@ from pathlib import Path
 import pytest
 import trio
 from eth_abi.abi import encode
+
+pytest.importorskip("playwright", reason="needs `uv sync --group browser`")
+
 from playwright.sync_api import Browser, Page, expect, sync_playwright
 
 from sequencer.api.contracts import CREATE2_DEPLOYER, load_contract

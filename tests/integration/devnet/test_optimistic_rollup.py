@@ -7,7 +7,6 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import trio
-from playwright.sync_api import expect, sync_playwright
 
 from examples import fraud
 from sequencer.protocol.security.records import StepStatus
@@ -38,6 +37,8 @@ async def escape(url: str, amount: int) -> str:
 
 @needs_chromium
 def test_dashboard_shows_an_open_window_and_a_provisional_receipt() -> None:
+    from playwright.sync_api import expect, sync_playwright
+
     options = ["--param", "challenge_ms=3600000"]
     with Devnet(1, "alpha,vault:executors=1:security=optimistic", options=options) as devnet, sync_playwright() as tool:
         expect.set_options(timeout=60_000)
