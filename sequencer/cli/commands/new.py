@@ -24,7 +24,7 @@ def new(
 ) -> None:
     """Create a cross-chain project for forge and viem.
 
-    It has a bridged token, a library for testing cross-chain calls and bundles in Solidity, a test, and a script that
+    It has a bridged token, a library for testing cross-chain calls and bundles in Solidity, tests, and a script that
     deploys to a devnet's two EVM chains and sends both.
     """
     if directory.exists() and (not directory.is_dir() or any(directory.iterdir())):
@@ -40,12 +40,13 @@ def new(
         return
     print_line(f"Created {directory}. It needs Foundry and Node.js.", "bold")
     print_line("\nStart the chains in another terminal, and leave them running", "bold cyan")
-    print_line("  sequencer devnet")
+    print_line("  sequencer devnet --validators 1")
     print_line("\nThen run", "bold cyan")
     steps = {
         f"cd {shlex.quote(str(directory))}": "Enter the project",
         "forge test": "Run cross-chain calls and bundles on forks of both chains",
         "npm install": "Install viem",
+        "npm test": "Check on the devnet that a revert undoes both chains",
         "npm run deploy": "Deploy to both chains, send a cross-chain call, and send a bundle that aborts",
         "sequencer bundle trace ID": "Show why it aborted; the script prints this command with the id",
     }

@@ -100,7 +100,7 @@ contract MailboxRulesTest is CrossChainTest {
         expectAbort("MESSAGE_LIMIT", 0);
     }
 
-    function test_sendOutsideABundleReverts() public {
+    function test_refused_sendOutsideABundle() public {
         (bool success,) = address(peer).call(abi.encodeCall(peer.send, (a, 1, 1)));
         require(!success, "the message was sent");
     }

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import shutil
 import subprocess
@@ -24,7 +25,9 @@ def test_directory_with_files_is_left_unchanged(tmp_path: Path) -> None:
 @pytest.mark.slow
 @needs_node
 @needs_foundry
-def test_tests_pass_and_the_script_leads_to_the_trace_of_an_abort(tmp_path: Path, devnet: DevnetProcess) -> None:
+def test_library_agrees_with_the_node_or_fails_and_the_script_leads_to_the_trace_of_an_abort(
+    tmp_path: Path, devnet: DevnetProcess
+) -> None:
     project = tmp_path / "project"
     assert main(["new", str(project)]) == 0
     (project / "node_modules").symlink_to(NODE_MODULES)
@@ -33,15 +36,28 @@ def test_tests_pass_and_the_script_leads_to_the_trace_of_an_abort(tmp_path: Path
     environment = os.environ | {"PATH": TOOL_PATH, "HOME": str(tmp_path), "FOUNDRY_SOLC": str(SOLC)}
     environment |= {"SEQUENCER_RPC": devnet.ready["rpc"], "PRIVATE_KEY": "0x" + derive_key(3).hex()}
 
-    def run(*command: str) -> str:
+    def run(*command: str, status: int = 0) -> str:
         result = subprocess.run(
             command, cwd=project, env=environment, capture_output=True, text=True, timeout=COMMAND_TIMEOUT_SECONDS
         )
-        assert result.returncode == 0, result.stdout + result.stderr
+        assert result.returncode == status, result.stdout + result.stderr
         return result.stdout
 
-    assert "18 tests passed, 0 failed" in run("forge", "test")
+    suites = json.loads(run("forge", "test", "--json", "--threads", "1", status=1))
+    results = [each for suite in suites.values() for each in suite["test_results"].items()]
+    assert len(results) == 39
+    for name, result in results:
+        is_explained = any(line.startswith("CrossChainTest: ") for line in result["decoded_logs"])
+        expected = ("Failure", True) if name.startswith("test_refused") else ("Success", False)
+        assert (result["status"], is_explained) == expected, (name, result["reason"])
+    script = "test/CallRules.t.sol:CrossingScript", "--rpc-url", f"{devnet.ready['rpc']}/evm/evm-a"
+    assert "as in forge script" in run("forge", "script", *script, status=1)
+
+    assert "pass 1" in run("node", "--test", "test/devnet.test.mjs")
     output = run("node", "script/deploy.mjs")
     assert "still 930 and 70" in output
     _, *arguments = output.splitlines()[-1].split()
     assert "Token: insufficient balance" in devnet.run(*arguments).stdout
+
+    environment["SEQUENCER_RPC"] = "http://127.0.0.1:0"
+    assert "start `sequencer devnet" in run("forge", "test", "--match-contract", "BridgeTest", status=1)

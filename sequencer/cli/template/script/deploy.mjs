@@ -1,35 +1,10 @@
 // Deploys BridgedToken to both chains, sends a cross-chain call, and sends a bundle that aborts. Run `forge build` first.
-import { randomBytes } from "node:crypto";
-import { readFileSync } from "node:fs";
-import { concat, createPublicClient, encodeDeployData, encodeFunctionData, getCreate2Address, http, toHex } from "viem";
+import { encodeFunctionData } from "viem";
 import { writeContract } from "viem/actions";
-import { mnemonicToAccount, privateKeyToAccount } from "viem/accounts";
-import { sendBundle } from "./bundle.mjs";
+import { a, account, b, chainA, chainB, deployOnAllChains, send, SEQUENCER_RPC } from "./chains.mjs";
 
-const CREATE2_DEPLOYER = "0x4e59b44847b379578588920cA78FbF26c0B4956C";
-const DEVNET_MNEMONIC = "test test test test test test test test test test test junk";
-const { SEQUENCER_RPC = "http://127.0.0.1:8600", PRIVATE_KEY } = process.env;
-
-const account = PRIVATE_KEY ? privateKeyToAccount(PRIVATE_KEY) : mnemonicToAccount(DEVNET_MNEMONIC);
-const [a, b] = ["evm-a", "evm-b"].map((name) => createPublicClient({ transport: http(`${SEQUENCER_RPC}/evm/${name}`) }));
-const [chainA, chainB] = await Promise.all([a.getChainId(), b.getChainId()]).catch((error) => {
-  console.error(`${SEQUENCER_RPC}: ${error.shortMessage} Start \`sequencer devnet\`, or set SEQUENCER_RPC.`);
-  process.exit(1);
-});
-const { abi, bytecode } = JSON.parse(readFileSync(new URL("../out/BridgedToken.sol/BridgedToken.json", import.meta.url)));
-
-async function send(legs, expected) {
-  const report = await sendBundle(legs);
-  if (report.status !== expected) throw new Error(`bundle ${report.bundleHash} is ${report.status}: ${report.reason}`);
-  return report.bundleHash;
-}
-
-// The same salt and code give the same address on both chains. Each run has a new salt, and so a new token.
-const salt = toHex(randomBytes(32));
 const args = ["Silver", "SLV", account.address, 1000n, [chainA, chainB]];
-const initcode = encodeDeployData({ abi, bytecode: bytecode.object, args });
-const token = getCreate2Address({ from: CREATE2_DEPLOYER, salt, bytecode: initcode });
-await send([a, b].map((client) => ({ client, account, to: CREATE2_DEPLOYER, data: concat([salt, initcode]) })), "committed");
+const { address: token, abi } = await deployOnAllChains("BridgedToken", args);
 console.log(`Deployed ${token} on chains ${chainA} and ${chainB}.`);
 
 // A cross-chain call is an ordinary transaction. Its receipt exists only once both chains have changed.

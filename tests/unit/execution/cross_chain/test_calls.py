@@ -55,7 +55,9 @@ CONTRACTS = {
     SWITCH_DELEGATOR: bytes.fromhex("365f5f37" "5f5f365f61b0d45af4" + _RETHROW),
     SWITCH_CALLER: bytes.fromhex("365f5f37" "5f5f365f5f61b0d45af1" "601857" "3d5f5f3e3d5ffd" "5b00"),
 }  # fmt: skip
-UNREACHABLE = "Calls: not another chain of this call group"
+UNREACHABLE = (
+    "Calls: unreachable chain; a fork, as in forge script, reaches none, and a node only the others of its call group"
+)
 COMMITTED = "committed"
 FORGED_CROSSING = CHAIN_B.to_bytes(32) + BOB + WRITER
 

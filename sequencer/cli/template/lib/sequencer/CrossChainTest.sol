@@ -7,8 +7,8 @@ import {TestSwitch} from "./TestSwitch.sol";
 
 /// @notice A base for tests that run cross-chain calls and bundles on forks of a node's EVM chains. Nothing is sent to
 /// the node.
-/// @dev Unlike on a node, legs use no nonces, pay for no gas, and may see the transient storage of earlier legs.
-/// TestSwitch.sol lists the differences of cross-chain calls.
+/// @dev Gas differs from a node's, and legs do not pay for it. Forge runs a test as one transaction, so transient storage
+/// lasts until the test ends. TestSwitch.sol describes the reverts that forge cannot undo.
 abstract contract CrossChainTest {
     struct Leg {
         uint256 chainId;
@@ -34,46 +34,45 @@ abstract contract CrossChainTest {
     uint256 private constant MAX_LEGS = 16;
 
     uint256[] private chainIds;
-    mapping(uint256 => uint256) private forksPlusOne;
     Leg[] private queuedLegs;
 
     /// @notice Forks and selects a rollup, such as "evm-a", of the node at $SEQUENCER_RPC or of the default devnet.
     function addChain(string memory rollup) internal returns (uint256 chainId) {
         string memory node = CHEATS.envOr("SEQUENCER_RPC", string("http://127.0.0.1:8600"));
-        uint256 fork = CHEATS.createSelectFork(string.concat(node, "/evm/", rollup));
+        string memory url = string.concat(node, "/evm/", rollup);
+        uint256 timestamp = CHEATS.getBlockTimestamp();
+        try CHEATS.createSelectFork(url) {}
+        catch {
+            string memory remedy = "; start `sequencer devnet --validators 1`, or check SEQUENCER_RPC and the rollup's name";
+            revert(string.concat("CrossChainTest: cannot fork ", url, remedy));
+        }
+        if (timestamp > CHEATS.getBlockTimestamp()) CHEATS.warp(timestamp);
         chainId = CHEATS.getChainId();
-        require(forksPlusOne[chainId] == 0, "CrossChainTest: chain added twice");
-        forksPlusOne[chainId] = fork + 1;
         chainIds.push(chainId);
         CHEATS.etch(address(TEST_MAILBOX), type(TestMailbox).runtimeCode);
+        CHEATS.allowCheatcodes(address(TEST_MAILBOX));
         CHEATS.makePersistent(address(TEST_MAILBOX));
         CHEATS.etch(address(TEST_SWITCH), type(TestSwitch).runtimeCode);
         CHEATS.allowCheatcodes(address(TEST_SWITCH));
         CHEATS.makePersistent(address(TEST_SWITCH));
-        TEST_SWITCH.connect(chainId, fork);
+        TEST_SWITCH.connect();
     }
 
     /// @notice Makes the test's own calls go to this chain.
     function selectChain(uint256 chainId) internal {
-        TEST_SWITCH.requireCompleteCalls(chainIds);
-        _select(chainId);
-    }
-
-    function _select(uint256 chainId) private {
-        require(forksPlusOne[chainId] != 0, "CrossChainTest: unknown chain; call addChain");
-        CHEATS.selectFork(forksPlusOne[chainId] - 1);
+        TEST_SWITCH.selectChecked(chainId);
     }
 
     /// @notice Creates a contract at the same address on every chain, through the CREATE2 deployer.
     function deployOnAllChains(bytes32 salt, bytes memory initcode) internal returns (address created) {
-        uint256 selected = CHEATS.activeFork();
+        uint256 selected = CHEATS.getChainId();
         for (uint256 i = 0; i < chainIds.length; i++) {
-            _select(chainIds[i]);
+            selectChain(chainIds[i]);
             (bool success, bytes memory output) = DEPLOYER.call(bytes.concat(salt, initcode));
             require(success, "CrossChainTest: the constructor reverted, or the salt is in use");
             created = address(bytes20(output));
         }
-        CHEATS.selectFork(selected);
+        selectChain(selected);
     }
 
     /// @notice Appends a call to the next bundle.
@@ -91,26 +90,30 @@ abstract contract CrossChainTest {
         Leg[] memory legs = queuedLegs;
         require(legs.length != 0, "CrossChainTest: no legs; call addLeg");
         delete queuedLegs;
-        uint256 selected = CHEATS.activeFork();
+        uint256 selected = CHEATS.getChainId();
         // A snapshot covers only the selected fork.
         uint256[] memory snapshots = new uint256[](chainIds.length);
         for (uint256 i = 0; i < snapshots.length; i++) {
-            _select(chainIds[i]);
+            selectChain(chainIds[i]);
             snapshots[i] = CHEATS.snapshotState();
         }
         outcome = _runLegs(legs);
         for (uint256 i = 0; !outcome.isCommitted && i < snapshots.length; i++) {
-            _select(chainIds[i]);
+            TEST_SWITCH.select(chainIds[i]);
             require(CHEATS.revertToState(snapshots[i]), "CrossChainTest: a snapshot was deleted");
         }
-        CHEATS.selectFork(selected);
-        TEST_SWITCH.requireCompleteCalls(chainIds);
+        // Every leg uses a nonce, even if the bundle aborts.
+        for (uint256 i = 0; i < legs.length; i++) {
+            selectChain(legs[i].chainId);
+            CHEATS.setNonce(legs[i].from, CHEATS.getNonce(legs[i].from) + 1);
+        }
+        selectChain(selected);
     }
 
     function _runLegs(Leg[] memory legs) private returns (Outcome memory outcome) {
         outcome.outputs = new bytes[](legs.length);
         for (uint256 i = 0; i < legs.length && bytes(outcome.reason).length == 0; i++) {
-            _select(legs[i].chainId);
+            selectChain(legs[i].chainId);
             TEST_MAILBOX.startLeg(i);
             CHEATS.prank(legs[i].from, legs[i].from);
             bool success;

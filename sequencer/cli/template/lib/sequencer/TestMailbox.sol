@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 pragma solidity ^0.8.24;
 
+import {failTest} from "./Cheatcodes.sol";
+
 /// @notice Replaces the mailbox in tests, and applies the rules by which a node aborts a bundle.
 /// @dev All forks share this contract's storage. A call that reverts takes its messages and its failure with it.
 contract TestMailbox {
@@ -25,7 +27,7 @@ contract TestMailbox {
 
     function send(uint256 chainId, address receiver, bytes32 topic, bytes calldata payload) external {
         // A node fails a transaction that sends a message alone, because no later leg can take it.
-        require(isInBundle, "Mailbox: untaken message; use addLeg and sendBundle");
+        if (!isInBundle) failTest("a message outside a bundle stays untaken; use addLeg and sendBundle");
         bytes32 key = keccak256(abi.encode(block.chainid, msg.sender, chainId, receiver, topic));
         keys.push(key);
         if (bytes(failure).length == 0) {

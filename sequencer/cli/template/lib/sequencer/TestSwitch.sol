@@ -1,60 +1,111 @@
 // SPDX-License-Identifier: Apache-2.0
 pragma solidity ^0.8.24;
 
-import {CHEATS} from "./Cheatcodes.sol";
+import {CHEATS, failTest} from "./Cheatcodes.sol";
 
 /// @notice Replaces the part of a node that runs a call on another chain. The forks' own `Calls` contract calls it, so
 /// aliases and proxies are genuine.
 /// @dev Forge keeps a journal for each fork. A target that reverts is undone, but a caller that reverts afterwards undoes
-/// only its own fork. `sendBundle` undoes all forks if a leg reverts, so send a transaction that should fail as a leg. In
-/// every other case the two forks disagree on their number of calls, and the next `selectChain` fails the test.
-///
-/// Gas differs from a node's. `tx.origin` is the signer's alias only in the first of several nested cross-chain calls.
+/// only its own fork. The two forks then disagree on their number of calls, which fails the test before it can reach the
+/// other fork. `sendBundle` undoes all forks, so send a transaction that should fail as a leg.
 contract TestSwitch {
     address private constant CALLS = address(0xb0d3);
+    bytes32 private constant TOTAL_SLOT = keccak256("TestSwitch.total");
 
+    uint256[] private chainIds;
     mapping(uint256 => uint256) private forksPlusOne;
+    mapping(uint256 => mapping(uint256 => bool)) private areLinked;
     /// @dev The successful calls between two chains. All forks share this storage, but each counts under its own chain id,
     /// and a revert undoes only what was counted on its own fork.
     mapping(uint256 => mapping(uint256 => uint256)) private counts;
+    /// @dev The sum of each chain's counts. Each fork has its own copy in `Calls`, which another fork's snapshot misses.
+    mapping(uint256 => uint256) private totals;
 
     fallback(bytes calldata input) external returns (bytes memory) {
         (uint256 source, uint256 chainId) = (CHEATS.getChainId(), uint256(bytes32(input)));
+        if (forksPlusOne[chainId] == 0 && _isReachableOnNode(chainId)) {
+            failTest("a contract calls a chain that the test has not forked; call addChain");
+        }
         require(
-            msg.sender == CALLS && chainId != source && forksPlusOne[chainId] != 0,
-            "Calls: not another chain of this call group"
+            msg.sender == CALLS && areLinked[source][chainId],
+            "Calls: unreachable chain; a fork, as in forge script, reaches none, and a node only the others of its call group"
         );
-        (, bytes memory origin) = CALLS.staticcall(abi.encodeWithSignature("aliasOf(uint256,address)", source, tx.origin));
-        CHEATS.selectFork(forksPlusOne[chainId] - 1);
-        (bool success, bytes memory output) = _call(abi.decode(origin, (address)), input[32:]);
+        address origin = _findOrigin(source, chainId);
+        selectChecked(chainId);
+        (bool success, bytes memory output) = _call(origin, input[32:]);
         if (success) _tryCount(chainId, source);
-        CHEATS.selectFork(forksPlusOne[source] - 1);
+        select(source);
         if (!success) {
             assembly ("memory-safe") {
                 revert(add(output, 32), mload(output))
             }
         }
         _tryCount(source, chainId);
+        requireCompleteCalls(); // The target may have caught a revert that followed a call back to this chain.
         return output;
     }
 
-    function connect(uint256 chainId, uint256 fork) external {
-        forksPlusOne[chainId] = fork + 1;
+    /// @notice Registers the selected fork.
+    function connect() external {
+        uint256 chainId = CHEATS.getChainId();
+        require(forksPlusOne[chainId] == 0, "CrossChainTest: chain added twice");
+        forksPlusOne[chainId] = CHEATS.activeFork() + 1;
+        for (uint256 i = 0; i < chainIds.length; i++) {
+            areLinked[chainId][chainIds[i]] = areLinked[chainIds[i]][chainId] = _isReachableOnNode(chainIds[i]);
+        }
+        chainIds.push(chainId);
+    }
+
+    /// @notice Selects a chain's fork and keeps the time, because the chains of a node share one clock.
+    function select(uint256 chainId) public {
+        require(forksPlusOne[chainId] != 0, "CrossChainTest: unknown chain; call addChain");
+        uint256 timestamp = CHEATS.getBlockTimestamp();
+        CHEATS.selectFork(forksPlusOne[chainId] - 1);
+        CHEATS.warp(timestamp);
+    }
+
+    /// @notice Selects a chain's fork, and fails the test if that has a state which a node could not have.
+    function selectChecked(uint256 chainId) public {
+        requireCompleteCalls();
+        select(chainId);
+        if (uint256(CHEATS.load(CALLS, TOTAL_SLOT)) != totals[chainId]) {
+            failTest("forge cannot undo a cross-chain call with a snapshot of one fork; use separate tests");
+        }
     }
 
     function count(uint256 chainId, uint256 other) external {
         counts[chainId][other]++;
+        CHEATS.store(CALLS, TOTAL_SLOT, bytes32(++totals[chainId]));
     }
 
-    /// @notice Reverts if a cross-chain call was undone on only one of its two forks.
-    function requireCompleteCalls(uint256[] calldata chainIds) external view {
+    /// @notice Fails the test if a cross-chain call was undone on only one of its two forks.
+    function requireCompleteCalls() public {
         for (uint256 i = 0; i < chainIds.length; i++) {
             for (uint256 j = 0; j < i; j++) {
-                require(
-                    counts[chainIds[i]][chainIds[j]] == counts[chainIds[j]][chainIds[i]],
-                    "CrossChainTest: forge cannot undo a cross-chain call that has returned; revert a whole leg instead"
-                );
+                if (counts[chainIds[i]][chainIds[j]] != counts[chainIds[j]][chainIds[i]]) {
+                    failTest("forge cannot undo a cross-chain call that has returned; use addLeg and sendBundle, or a devnet");
+                }
             }
+        }
+    }
+
+    /// @dev Returns the signer on the transaction's own chain, and its alias on all others. The signer and chain behind an
+    /// alias are stored with a cheatcode, which also works below a static call.
+    function _findOrigin(uint256 source, uint256 destination) private returns (address origin) {
+        uint256 known = uint256(CHEATS.load(address(this), keccak256(abi.encodePacked(tx.origin))));
+        if (known != 0) return known >> 160 == destination ? address(uint160(known)) : tx.origin;
+        (, bytes memory output) = CALLS.staticcall(abi.encodeWithSignature("aliasOf(uint256,address)", source, tx.origin));
+        origin = abi.decode(output, (address));
+        CHEATS.store(address(this), keccak256(abi.encodePacked(origin)), bytes32(source << 160 | uint160(tx.origin)));
+    }
+
+    function _isReachableOnNode(uint256 chainId) private returns (bool) {
+        bytes memory data = abi.encodeWithSignature("staticcall(uint256,address,bytes)", chainId, address(0), "");
+        string memory call = string.concat('{"to":"', CHEATS.toString(CALLS), '","data":"', CHEATS.toString(data), '"}');
+        try CHEATS.rpc("eth_call", string.concat("[", call, "]")) {
+            return true;
+        } catch {
+            return false;
         }
     }
 
@@ -74,6 +125,6 @@ contract TestSwitch {
 
     /// @dev This fails below a static call, which leaves nothing to undo.
     function _tryCount(uint256 chainId, uint256 other) private {
-        try this.count{gas: 30_000}(chainId, other) {} catch {}
+        try this.count{gas: 70_000}(chainId, other) {} catch {}
     }
 }
