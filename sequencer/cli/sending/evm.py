@@ -290,26 +290,32 @@ def _run_and_print(
     trusted: Client | None = None,
 ) -> None:
     """Print the outcome of sending or simulating the calls, and exit with 1 if it is an abort."""
+    from sequencer.api.errors import explain_abort
+    from sequencer.cli.tracing.remote_revert import explain_remote_revert
     from sequencer.sdk.evm import RevertedError
 
-    async def run(client: EvmClient) -> tuple[Outcome, list[str]]:
+    async def run(client: EvmClient) -> tuple[Outcome, list[str], str | None]:
         names = [client.get_rollup(call.rollup).name for call in calls]
         try:
-            return await action(client), names
+            outcome = await action(client)
         except RevertedError as error:
             if error.outcome is None:
                 raise
-            return error.outcome, names
+            outcome = error.outcome
+        if as_json or not outcome.reason:
+            return outcome, names, None
+        return outcome, names, await explain_remote_revert(client, calls, outcome) or explain_abort(outcome.reason)
 
-    outcome, names = _run_with_client(url, run, trusted)
-    _print_outcome(outcome, names, calls, as_json)
+    outcome, names, reason = _run_with_client(url, run, trusted)
+    _print_outcome(outcome, reason, names, calls, as_json)
     if not outcome.is_committed:
         raise typer.Exit(ExitCode.CHECK_FAILED)
 
 
-def _print_outcome(outcome: Outcome, rollups: Sequence[str], calls: Sequence[Call], as_json: bool) -> None:
+def _print_outcome(
+    outcome: Outcome, reason: str | None, rollups: Sequence[str], calls: Sequence[Call], as_json: bool
+) -> None:
     from sequencer.api.contracts import CREATE2_DEPLOYER, compute_create2_address
-    from sequencer.api.errors import explain_abort
 
     item, status = outcome.item, "committed" if outcome.is_committed else "aborted"
     bundle_hash = item and "0x" + item.id.hex()
@@ -341,7 +347,6 @@ def _print_outcome(outcome: Outcome, rollups: Sequence[str], calls: Sequence[Cal
     fields: dict[str, object] = {
         "status": f"{status} at height {outcome.height}" if item else f"{status} in a simulation; nothing was sent"
     }
-    reason = outcome.reason and explain_abort(outcome.reason)
     fields |= {name: text for name, text in (("reason", reason), ("id", bundle_hash)) if text} | carrier
     for index, (leg, call) in enumerate(zip(legs, calls, strict=False)):
         if not outcome.is_committed:

@@ -14,7 +14,7 @@ from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS, SENT_TOPIC, TAK
 from sequencer.sdk.errors import ResponseError
 from sequencer.sdk.transport import Endpoint
 
-_TRACER = {"tracer": "callTracer", "tracerConfig": {"withLog": True}}
+TRACER = {"tracer": "callTracer", "tracerConfig": {"withLog": True, "allChains": True}}
 _NAMES = {to_hex(MAILBOX_ADDRESS): "Mailbox", to_hex(CALLS_ADDRESS): "Calls"}
 _Frame: TypeAlias = Mapping[str, Any]
 """A call in the format of geth's `callTracer`."""
@@ -42,7 +42,7 @@ async def fetch_legs(node: Endpoint, receipt: Mapping[str, Any]) -> list[TracedL
         calls, problem = None, ""
         if outcome["status"] != "skipped":
             try:
-                calls = await node.call("debug_traceTransaction", [leg["leg_hash"], _TRACER], f"evm/{leg['rollup']}")
+                calls = await node.call("debug_traceTransaction", [leg["leg_hash"], TRACER], f"evm/{leg['rollup']}")
             except ResponseError as error:
                 problem = error.message
         traced.append(TracedLeg(leg["rollup"], leg["signer"], outcome["status"], calls, problem))

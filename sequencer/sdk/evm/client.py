@@ -166,7 +166,7 @@ class EvmClient(AsyncResource):
 
     async def call(self, call: Call) -> bytes:
         """Run a call on the latest state without sending it, and return its output."""
-        return read_data(await self.request(call.rollup, "eth_call", self._make_call_object(call), "latest"), "$")
+        return read_data(await self.request(call.rollup, "eth_call", self.make_call_object(call), "latest"), "$")
 
     async def read(self, rollup: str | int, to: bytes, signature: str, *arguments: object) -> Any:
         """Call a function by a signature such as `balanceOf(address)(uint256)`, and decode its result."""
@@ -179,7 +179,7 @@ class EvmClient(AsyncResource):
     async def _simulate(self, calls: Sequence[Call], conditions: Conditions = ()) -> BundleReport:
         if not calls:
             raise LocalError("a bundle needs at least one call")
-        bundle = {"txs": [self._make_call_object(call) for call in calls], "conditions": conditions}
+        bundle = {"txs": [self.make_call_object(call) for call in calls], "conditions": conditions}
         report = from_json(await self.request(calls[0].rollup, "seq_simulateRawBundle", bundle), BundleReport)
         if len(report.legs) != len(calls):
             raise DecodeError("$.legs", f"must have {len(calls)} elements, not {len(report.legs)}")
@@ -194,7 +194,7 @@ class EvmClient(AsyncResource):
         if call.gas is not None:
             return call.gas
         return extra + read_quantity(
-            await self.request(call.rollup, "eth_estimateGas", self._make_call_object(call)), "$"
+            await self.request(call.rollup, "eth_estimateGas", self.make_call_object(call)), "$"
         )
 
     async def sign_bundle(
@@ -598,7 +598,8 @@ class EvmClient(AsyncResource):
         check_covers(await self.client.verify(verify_receipt, proof), item.hashes)
         return proof
 
-    def _make_call_object(self, call: Call) -> Mapping[str, object]:
+    def make_call_object(self, call: Call) -> Mapping[str, object]:
+        """Return a call as the parameter of `eth_call` and similar methods."""
         numbers = {"chainId": self.get_rollup(call.rollup).chain_id, "value": call.value, "gas": call.gas}
         quantities = {name: hex(number) for name, number in numbers.items() if number is not None}
         fields: dict[str, object] = {"from": call.sender, "input": call.data, **quantities}
