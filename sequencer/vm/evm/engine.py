@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable
 from typing import NamedTuple, TypeAlias
 
@@ -18,6 +19,7 @@ from sequencer.protocol.state.journal import Journal
 from sequencer.vm.evm.execution import (
     GAS_PER_SLICE,
     REVERTED,
+    AccessedAccount,
     Environment,
     Execution,
     Sliced,
@@ -109,6 +111,37 @@ class _StateReader:
         return _encode((environment, compute_alias(*self._signer)))
 
 
+class _RecordingReader(_StateReader):
+    """Also remembers the reads, because the engine's tracers report only those on the transaction's own chain."""
+
+    def __init__(self, chain_id: int, sender: bytes, journal: Journal, find_journal: JournalFinder | None) -> None:
+        super().__init__(chain_id, sender, journal, find_journal)
+        self._slots = defaultdict[int, dict[bytes, set[bytes]]](dict)
+
+    def read_account(self, chain_id: int, address: bytes) -> bytes:
+        self._slots[chain_id].setdefault(address, set())
+        return super().read_account(chain_id, address)
+
+    def read_storage(self, chain_id: int, address: bytes, slot: bytes) -> bytes:
+        self._slots[chain_id].setdefault(address, set()).add(slot)
+        return super().read_storage(chain_id, address, slot)
+
+    def list_accounts(self, chain: _CalledChain) -> list[AccessedAccount]:
+        """Return what was accessed on a chain whose changes have not been applied yet."""
+        journal, changes, accounts = self.journals[chain.chain_id], {each.address: each for each in chain.changes}, []
+        for address, read in sorted(self._slots[chain.chain_id].items()):
+            change = changes.get(address, _AccountChange(address, None, b"", []))
+            before = after = layout.read_account(journal, address)
+            if change.account is not None:
+                nonce, balance, code_hash = change.account
+                after = layout.Account(nonce, int.from_bytes(balance), code_hash)
+            new = {int.from_bytes(slot): int.from_bytes(value) for slot, value in change.storage}
+            old = {slot: layout.read_storage(journal, address, slot) for slot in {*map(int.from_bytes, read), *new}}
+            slots = {slot: (value, new.get(slot, value)) for slot, value in sorted(old.items())}
+            accounts.append(AccessedAccount(address, before, after, slots))
+        return accounts
+
+
 class Engine(NamedTuple):
     """The EVM and its settings, none of which but the fork affects a result."""
 
@@ -144,9 +177,10 @@ class Engine(NamedTuple):
         """
         slots = [(address, slot.to_bytes(32), value) for (address, slot), value in transient.items()]
         request = self.fork, environment, _list_fields(transaction), _CROSSING_RULES, slots
-        reader = _StateReader(environment.chain_id, transaction.sender, journal, find_journal)
         console = _CONSOLE_OPTIONS if self.records_console else None
         run = native.extension.Run(_encode((*request, GAS_PER_SLICE, self.shares_code, tracer, console)))
+        make_reader = _StateReader if tracer is None else _RecordingReader
+        reader = make_reader(environment.chain_id, transaction.sender, journal, find_journal)
         try:
             while (encoded := run.step(reader, self.wait_seconds)) is None:
                 yield
@@ -169,6 +203,9 @@ class Engine(NamedTuple):
             execution = execution._replace(console=response.console)
         if not response.called:
             return execution
+        if isinstance(reader, _RecordingReader):
+            accounts = {chain.chain_id: reader.list_accounts(chain) for chain in response.called}
+            execution = execution._replace(remote_accounts=accounts)
         for chain in response.called:
             for change in chain.changes:
                 _apply_change(reader.journals[chain.chain_id], change)

@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Generator, Mapping
+from types import MappingProxyType
 from typing import NamedTuple, TypeAlias, TypeVar
 
 from sequencer.protocol.ethereum.block import COINBASE, MIN_BASE_FEE, Header, Log
 from sequencer.protocol.ethereum.console import ConsoleOutput
+from sequencer.protocol.ethereum.state import Account
+from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES
 from sequencer.protocol.items.bundle import GAS_PER_WORK
 
 GAS_PER_SLICE = 100_000
 """A running transaction pauses whenever it has consumed this much gas, which takes under 10 ms for most code."""
 WORK_PER_SLICE = GAS_PER_SLICE // GAS_PER_WORK
 """The work of one slice of an item that can pause. Most Ethereum transactions end in their first slice."""
+PRECOMPILES = frozenset(number.to_bytes(ADDRESS_BYTES) for number in (*range(1, 0x12), 0x100))
 
 _T = TypeVar("_T")
 Sliced: TypeAlias = Generator[None, None, _T]
@@ -51,6 +55,20 @@ class Tracer(NamedTuple):
     """Limit on the estimated size of the trace."""
 
 
+class AccessedAccount(NamedTuple):
+    """An account before and after a transaction that read or changed it."""
+
+    address: bytes
+    before: Account
+    after: Account
+    slots: Mapping[int, tuple[int, int]]
+    """The old and the new value of each storage slot that was accessed."""
+
+    @property
+    def changed_slots(self) -> dict[int, tuple[int, int]]:
+        return {slot: (old, new) for slot, (old, new) in self.slots.items() if old != new}
+
+
 class Execution(NamedTuple):
     """The result of a transaction."""
 
@@ -70,6 +88,8 @@ class Execution(NamedTuple):
     """The id and the logs of each of those on which a write or a log has survived (A46)."""
     console: ConsoleOutput | None = None
     """None unless the engine records the console and the transaction has called it."""
+    remote_accounts: Mapping[int, list[AccessedAccount]] = MappingProxyType({})
+    """What a traced transaction has accessed on each chain that it called."""
 
 
 REVERTED = "execution reverted"

@@ -70,14 +70,13 @@ class Replay:
         """
         leg = self._steps.popleft()
         assert isinstance(leg, Leg)
-        (vm, environment, _, inputs), included = leg
+        (vm, _, _, inputs), included = leg
         transaction, execution = decode_transaction(included.raw, included.sender), None
         is_aborted = transaction.hash in inputs.aborted
         if is_aborted and not self._charges:
             self._checkpoints = {chain.vm: chain.vm.checkpoint() for chain in self._chains.values()}
         if not is_aborted or inputs.aborted[transaction.hash]:
-            transient = Mailbox(inputs.messages.get(transaction.hash)).make_transient_storage()
-            execution = yield from vm.execute_transaction(transaction, environment, transient, tracer, self._find_chain)
+            execution = yield from self._execute(leg, transaction, tracer)
             if (gas := execution.gas_spent if is_aborted else execution.gas_used) != included.gas_used:
                 raise InvariantViolation(f"0x{transaction.hash.hex()} replays with {gas} gas, not {included.gas_used}")
         if is_aborted:
@@ -86,6 +85,23 @@ class Replay:
                 self._abort()
         self._apply_deposits()
         return execution
+
+    def preview_next(self, tracer: Tracer) -> Sliced[Execution | None]:
+        """Return what `run_next` would return, and change nothing."""
+        leg = self.next_leg
+        assert leg is not None
+        if not leg.chain.inputs.aborted.get(leg.included.hash, True):
+            return None
+        checkpoints = {chain.vm: chain.vm.checkpoint() for chain in self._chains.values()}
+        execution = yield from self._execute(leg, decode_transaction(leg.included.raw, leg.included.sender), tracer)
+        for vm, checkpoint in checkpoints.items():
+            vm.revert(checkpoint)
+        return execution
+
+    def _execute(self, leg: Leg, transaction: Transaction, tracer: Tracer | None) -> Sliced[Execution]:
+        vm, environment, _, inputs = leg.chain
+        transient = Mailbox(inputs.messages.get(transaction.hash)).make_transient_storage()
+        return vm.execute_transaction(transaction, environment, transient, tracer, self._find_chain)
 
     def _find_chain(self, chain_id: int) -> tuple[EvmVM, Environment] | None:
         chain = self._chains.get(chain_id)

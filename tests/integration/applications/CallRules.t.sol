@@ -123,12 +123,6 @@ contract CallRulesTest is CrossChainTest {
     }
 }
 
-contract CrossingScript {
-    function run() external {
-        CALLS.call(902, address(0), "");
-    }
-}
-
 contract MissingChainTest is CrossChainTest {
     function test_refused_callToAChainThatWasNotAdded() public {
         addChain("evm-a");

@@ -13,9 +13,11 @@ import pytest
 
 from sequencer.api.contracts import CREATE2_DEPLOYER
 from sequencer.api.mnemonic import derive_key
-from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS, compute_alias
+from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.transaction import get_address
+from sequencer.sdk.abi import encode_call
+from sequencer.sdk.evm import Call, SyncEvmClient
 from tests.support.devnet import COMMAND_TIMEOUT_SECONDS, DevnetProcess
 from tests.support.tools import SOLC, TOOL_PATH, needs_foundry, needs_node
 
@@ -136,14 +138,24 @@ def test_viem_ethers_web3py_and_cast_read_a_system_transaction(project: Project,
     )
     digest, remote_url = source["remoteTransactions"][0]["hash"], url.replace("evm-a", "evm-b")
     link = {"chainId": hex(901), "hash": source["transactionHash"]}
-    alias = "0x" + compute_alias(901, get_address(derive_key(7))).hex()
+    sender = "0x" + "00" * 20
 
     output = json.loads(project.run("node", HERE / "system_transaction.mjs", remote_url, digest))
-    assert output == {"source": link, "senders": [alias, alias], "logs": [1, 1]}
+    assert output == {"source": link, "senders": [sender, sender], "logs": [1, 1]}
     receipt = json.loads(project.run("cast", "receipt", digest, "--rpc-url", remote_url, "--json"))
     assert receipt["sourceTransaction"] == link
-    assert alias in project.run("cast", "tx", digest, "--rpc-url", remote_url).lower()
+    assert project.run("cast", "tx", digest, "from", "--rpc-url", remote_url) == sender
     assert digest in project.run("cast", "block", receipt["blockHash"], "--full", "--rpc-url", remote_url)
     eth = Web3(Web3.HTTPProvider(remote_url)).eth
     assert dict(eth.get_transaction_receipt(digest))["sourceTransaction"] == link
     assert eth.get_transaction(digest) in eth.get_block(receipt["blockHash"], True)["transactions"]
+
+
+def test_cast_replays_a_transaction_that_follows_a_system_transaction(project: Project, url: str) -> None:
+    key, remote_url = derive_key(7), url.replace("evm-a", "evm-b")
+    data = encode_call("call(uint256,address,bytes)", 902, CREATE2_DEPLOYER, keccak(b"a new salt"))
+    with SyncEvmClient(url.removesuffix("/evm/evm-a")) as client:
+        outcome = client.send_bundle([Call(901, CALLS_ADDRESS, data, key=key), Call(902, get_address(key), key=key)])
+    digest = "0x" + outcome.item.hashes[1].hex()
+    assert project.run("cast", "tx", digest, "transactionIndex", "--rpc-url", remote_url) == "1"
+    assert "successfully executed" in project.run("cast", "run", digest, "--rpc-url", remote_url)

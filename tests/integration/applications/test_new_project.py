@@ -15,6 +15,11 @@ from sequencer.cli.main import main
 from tests.support.devnet import COMMAND_TIMEOUT_SECONDS, DevnetProcess
 from tests.support.tools import NODE_MODULES, SOLC, TOOL_PATH, needs_foundry, needs_node
 
+CROSSING_SCRIPT = """
+import {CALLS} from "../src/ICalls.sol";
+contract Cross { function run() external { CALLS.call(902, address(0), ""); } }
+"""
+
 
 def test_directory_with_files_is_left_unchanged(tmp_path: Path) -> None:
     (tmp_path / "foundry.toml").write_text("mine")
@@ -50,7 +55,8 @@ def test_library_agrees_with_the_node_or_fails_and_the_script_leads_to_the_trace
         is_explained = any(line.startswith("CrossChainTest: ") for line in result["decoded_logs"])
         expected = ("Failure", True) if name.startswith("test_refused") else ("Success", False)
         assert (result["status"], is_explained) == expected, (name, result["reason"])
-    script = "test/CallRules.t.sol:CrossingScript", "--rpc-url", f"{devnet.ready['rpc']}/evm/evm-a"
+    (project / "script/Cross.sol").write_text(CROSSING_SCRIPT)
+    script = "script/Cross.sol", "--rpc-url", f"{devnet.ready['rpc']}/evm/evm-a"
     assert "as in forge script" in run("forge", "script", *script, status=1)
 
     assert "pass 1" in run("node", "--test", "test/devnet.test.mjs")

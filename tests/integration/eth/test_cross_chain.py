@@ -13,10 +13,14 @@ import pytest
 import trio
 
 from sequencer.api.encoding import to_hex
+from sequencer.api.mnemonic import derive_key
 from sequencer.cli.commands import bundle, proof
 from sequencer.cli.common import CommandError
+from sequencer.cli.main import main
 from sequencer.node.home.home import change_setting
-from sequencer.node.rpc.eth.tracing.recorder import ONE_STATE, UNDONE
+from sequencer.node.rpc.eth.tracing.crossings import UNDONE_REMOTELY
+from sequencer.node.rpc.eth.tracing.parity_traces import NO_VM_TRACE
+from sequencer.node.rpc.eth.tracing.recorder import UNDONE
 from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS, SWITCH_ADDRESS, compute_alias
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS
@@ -32,6 +36,9 @@ RELAY = bytes.fromhex("365f5f375f5f365f5f61b0d35af100")
 """Passes its input on to `Calls`."""
 DELEGATOR = bytes.fromhex("365f5f375f5f365f61b0d35af400")
 """Runs the code of `Calls` on its input."""
+WORKER = bytes.fromhex("5f546001015f555f5fa05f5f5f5f60015f54611000015af1506460016001555f526005601b5ff05000")
+"""Counts in slot 0, logs, pays 1 wei to the address 0x1000 + count, and creates a contract that writes a slot."""
+WHOLE_TREE = {"tracer": "callTracer", "tracerConfig": {"allChains": True}}
 
 
 def remote(target: bytes, data: bytes = b"", chain_id: int = CHAIN_B) -> dict[str, Any]:
@@ -118,11 +125,11 @@ async def test_system_transaction_is_in_every_read_and_links_to_its_source(node:
     source = await node.transact(node.wallet.make(**remote(logger, bytes(32))))
     (link,) = source["remoteTransactions"]
     digest, receipt = link["hash"], await on_b("eth_getTransactionReceipt", link["hash"])
-    number, alias = receipt["blockNumber"], to_hex(compute_alias(CHAIN_A, ALICE))
+    number, nobody = receipt["blockNumber"], to_hex(bytes(20))
 
     assert link["chainId"] == hex(CHAIN_B)
     assert receipt["sourceTransaction"] == {"chainId": hex(CHAIN_A), "hash": source["transactionHash"]}
-    assert (receipt["from"], receipt["status"], receipt["gasUsed"], len(receipt["logs"])) == (alias, "0x1", "0x0", 1)
+    assert (receipt["from"], receipt["status"], receipt["gasUsed"], len(receipt["logs"])) == (nobody, "0x1", "0x0", 1)
     assert await node.call("eth_getBlockReceipts", source["blockNumber"]) == [source]
     assert await on_b("eth_getBlockReceipts", number) == [receipt]
     assert await node.call("eth_getTransactionReceipt", digest) is None
@@ -138,39 +145,42 @@ async def test_system_transaction_is_in_every_read_and_links_to_its_source(node:
     assert (await node.call("seq_getRawBundle", digest))["bundleHash"] == source["transactionHash"]
 
 
-async def test_trace_is_one_tree_whose_frames_name_their_chains(
+async def test_trace_omits_other_chains_unless_the_whole_tree_is_requested(
     node: EthNode, capsys: pytest.CaptureFixture[str]
 ) -> None:
     counter, relay = await node.deploy(COUNTER), await node.deploy(RELAY, CHAIN_B)
     call = remote(relay, remote(counter, chain_id=CHAIN_A)["data"])
-    simulated = await node.call("debug_traceCall", call, "latest", CALLS)
+    simulated = await node.call("debug_traceCall", call, "latest", WHOLE_TREE)
     receipt = await node.transact(node.wallet.make(gas=300_000, **call))
     digest, a, b = receipt["transactionHash"], hex(CHAIN_A), hex(CHAIN_B)
     expected = [(a, to_hex(CALLS_ADDRESS)), (b, to_hex(relay)), (b, to_hex(CALLS_ADDRESS)), (a, to_hex(counter))]
 
     assert "remoteTransactions" not in receipt  # Nothing has changed on evm-b.
-    for tree in simulated, await node.call("debug_traceTransaction", digest, CALLS):
+    for tree in simulated, await node.call("debug_traceTransaction", digest, WHOLE_TREE):
         assert [(frame["chainId"], frame["to"]) for frame in walk(tree)] == expected
+    local = list(map(to_hex, (CALLS_ADDRESS, SWITCH_ADDRESS, counter)))
+    assert [frame["to"] for frame in walk(await node.call("debug_traceTransaction", digest, CALLS))] == local
     for calls in (
+        await node.call("trace_filter", {"fromBlock": receipt["blockNumber"]}),
         await node.call("trace_transaction", digest),
         await node.call("debug_traceTransaction", digest, {"tracer": "flatCallTracer"}),
         (await node.call("trace_call", call, ["trace"]))["trace"],
     ):
-        assert [(each["chainId"], each["action"]["to"]) for each in calls] == expected
-    assert [(each["chainId"], each["to"]) for each in await node.call("ots_traceTransaction", digest)] == expected
-    bounds = {"fromBlock": receipt["blockNumber"], "toBlock": receipt["blockNumber"]}
-    assert [each["chainId"] for each in await node.call("trace_filter", bounds)] == [a, a]
-
-    prestate = {"tracer": "prestateTracer"}
-    for query in (
-        ("debug_traceTransaction", digest, prestate),
-        ("debug_traceCall", call, "latest", prestate),
-        ("trace_replayTransaction", digest, ["stateDiff"]),
-        ("trace_call", call, ["vmTrace"]),
-    ):
-        assert await node.fail(*query) == (-32000, ONE_STATE)
-    block = await node.call("debug_traceBlockByNumber", receipt["blockNumber"], prestate)
-    assert block == [{"txHash": digest, "error": ONE_STATE}]
+        assert [each["action"]["to"] for each in calls] == local
+        assert [(each["traceAddress"], each["subtraces"]) for each in calls] == [([], 1), ([0], 1), ([0, 0], 0)]
+    assert [each["to"] for each in await node.call("ots_traceTransaction", digest)] == local
+    for query in ("debug_traceTransaction", digest), ("debug_traceCall", call, "latest"):
+        prestate = await node.call(*query, {"tracer": "prestateTracer"})
+        assert prestate[to_hex(counter)]["code"] == to_hex(COUNTER)
+        assert to_hex(RELAY) not in json.dumps(prestate)
+        assert sum((await node.call(*query, {"tracer": "4byteTracer"})).values()) == 2
+        steps = (await node.call(*query))["structLogs"]
+        assert [(each["op"], each["depth"]) for each in steps if each["op"] in ("CALL", "SSTORE")] == [
+            ("CALL", 1),
+            ("SSTORE", 2),
+        ]
+        assert (await node.fail(*query, WHOLE_TREE | {"tracer": "flatCallTracer"}))[0] == -32602
+    assert await node.fail("trace_call", call, ["vmTrace"]) == (-32000, NO_VM_TRACE)
 
     capsys.readouterr()
     await trio.to_thread.run_sync(partial(bundle.trace, digest, url=node.url))
@@ -179,14 +189,79 @@ async def test_trace_is_one_tree_whose_frames_name_their_chains(
     assert text.count("on chain") == 2
 
 
+async def test_system_transaction_is_traced_like_the_same_call_made_on_its_chain(node: EthNode) -> None:
+    on_b = partial(node.call, path=B)
+    # The same address on evm-a receives ether, writes another slot and logs before it calls evm-b.
+    codes = {CHAIN_A: bytes.fromhex("60076007555f5fa0") + RELAY, CHAIN_B: WORKER}
+    source_contract, contract = [await node.deploy(code, chain_id) for chain_id, code in codes.items()]
+    assert source_contract == contract
+    before = (await node.transact(node.wallet.make(CHAIN_B, to=contract, value=9, gas=500_000)))["blockNumber"]
+    source = await node.transact(node.wallet.make(to=contract, data=remote(contract)["data"], value=1_000, gas=500_000))
+    digest, alias = source["remoteTransactions"][0]["hash"], to_hex(compute_alias(CHAIN_A, contract))
+    direct = {"from": alias, "to": contract}
+    # Only a real transaction touches its sender and the coinbase.
+    ignored = {"gas", "gasUsed", "gasCost", alias, await on_b("eth_coinbase")}
+
+    def strip(value: Any) -> Any:
+        if isinstance(value, dict):
+            return {key: strip(each) for key, each in value.items() if key not in ignored}
+        return list(map(strip, value)) if isinstance(value, list) else value
+
+    async def trace_both(**options: object) -> Any:
+        system = await on_b("debug_traceTransaction", digest, options)
+        return strip([system, await on_b("debug_traceCall", direct, before, options)])
+
+    root, expected = await trace_both(tracer="callTracer", tracerConfig={"withLog": True})
+    transaction = await on_b("eth_getTransactionByHash", digest)
+    assert root == {name: transaction[name] for name in ("from", "to", "value", "input")} | {
+        "type": "CALL",
+        "calls": [expected],
+    }
+    for config in {}, {"disableCode": True, "disableStorage": True}, {"diffMode": True}:
+        actual, expected = await trace_both(tracer="prestateTracer", tracerConfig=config)
+        assert actual == expected
+    for options in {"disableStack": True}, {"disableStack": True, "disableStorage": True}, {"limit": 8}:
+        actual, expected = await trace_both(**options)
+        assert actual == expected
+    replayed = await on_b("trace_replayTransaction", digest, ["stateDiff"])
+    assert replayed["stateDiff"] == strip((await on_b("trace_call", direct, ["stateDiff"], before))["stateDiff"])
+    assert [int(each["action"]["value"], 16) for each in await on_b("trace_block", "latest")] == [0, 0, 1, 0]
+    assert [
+        int(each["action"]["value"], 16) for each in await node.call("trace_transaction", source["transactionHash"])
+    ] == [1_000, 0, 0]
+
+
+async def test_call_that_an_omitted_frame_undoes_has_an_error(node: EthNode) -> None:
+    worker = await node.deploy(WORKER, CHAIN_B)
+    quitter = await node.deploy(RELAY[:-1] + bytes.fromhex("5f5ffd"))
+    catcher = await node.deploy(bytes.fromhex(f"365f5f375f5f365f5f73{quitter.hex()}5af1") + RELAY)
+    source = await node.transact(node.wallet.make(to=catcher, data=remote(worker)["data"], gas=900_000))
+    digest = source["remoteTransactions"][0]["hash"]
+    root = await node.call("debug_traceTransaction", digest, CALLS, path=B)
+    assert [each.get("error") for each in root["calls"]] == [UNDONE_REMOTELY, None]
+    assert len(await node.call("ots_getInternalOperations", digest, path=B)) == 1
+
+
+async def test_cli_names_the_other_chain_only_if_the_revert_began_there(
+    node: EthNode, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    reverter, quitter = await node.deploy(REVERTER, CHAIN_B), await node.deploy(RELAY[:-1] + bytes.fromhex("5f5ffd"))
+    monkeypatch.setenv("ETH_PRIVATE_KEY", to_hex(derive_key(0)))
+    for target in CALLS_ADDRESS, quitter:
+        leg = "--leg", "evm-a", to_hex(target), to_hex(remote(reverter, NO_WAY)["data"])
+        for options in (), ("--gas-limit", "200000"):
+            assert await trio.to_thread.run_sync(main, ["bundle", "send", "--rpc", node.url, *options, *leg]) == 1
+            assert ("evm-b (chain 902)" in capsys.readouterr().out) == (target == CALLS_ADDRESS)
+
+
 async def test_delegating_to_calls_is_not_shown_as_a_crossing(node: EthNode) -> None:
     delegator, counter = await node.deploy(DELEGATOR, CHAIN_B), await node.deploy(COUNTER)
     call = remote(delegator, remote(counter, chain_id=CHAIN_A)["data"])
-    *_, last = walk(await node.call("debug_traceCall", call, "latest", CALLS))
+    *_, last = walk(await node.call("debug_traceCall", call, "latest", WHOLE_TREE))
     assert (last["to"], last["chainId"]) == (to_hex(SWITCH_ADDRESS), hex(CHAIN_B))
 
 
-async def test_replay_follows_the_log_across_chains_and_traces_a_system_transaction_as_its_source(
+async def test_replay_follows_the_log_across_chains_and_the_whole_tree_of_a_system_transaction_is_its_source(
     node: EthNode,
 ) -> None:
     counter, reverter = await node.deploy(COUNTER, CHAIN_B), await node.deploy(REVERTER)
@@ -198,10 +273,10 @@ async def test_replay_follows_the_log_across_chains_and_traces_a_system_transact
     legs = make(CHAIN_B, to=counter), make(**remote(counter)), make(CHAIN_B, to=counter)
     _, source, last = (await decide(node, node.wallet.bind(*legs)))["legs"]
     traces = [
-        each["result"] for each in await node.call("debug_traceBlockByNumber", last["blockNumber"], CALLS, path=B)
+        each["result"] for each in await node.call("debug_traceBlockByNumber", last["blockNumber"], WHOLE_TREE, path=B)
     ]
     assert [int(each["output"][-64:], 16) for each in traces] == [1, 2, 3]
-    assert traces[1] == await node.call("debug_traceTransaction", source["hash"], CALLS)
+    assert traces[1] == await node.call("debug_traceTransaction", source["hash"], WHOLE_TREE)
     prestate = await node.call("debug_traceTransaction", last["hash"], {"tracer": "prestateTracer"}, path=B)
     assert prestate[to_hex(counter)]["storage"] == {word(0): word(2)}
 

@@ -16,6 +16,7 @@ from sequencer.protocol.ethereum import rlp
 from sequencer.protocol.ethereum.block import BLOOM_BYTES, EvmBlock, Header, IncludedTransaction, Log, compute_bloom
 from sequencer.protocol.ethereum.cross_chain import SystemTransaction
 from sequencer.protocol.ethereum.transaction import (
+    ADDRESS_BYTES,
     DYNAMIC_FEE,
     LEGACY,
     SET_CODE,
@@ -26,6 +27,8 @@ from sequencer.protocol.ethereum.transaction import (
 
 MAX_INLINE_OBJECTS = 128
 """The number of a block's transactions and logs that can be formatted in a few milliseconds."""
+SYSTEM_SENDER = bytes(ADDRESS_BYTES)
+"""The `from` of a system transaction. Foundry skips this sender when it replays a block."""
 
 Json: TypeAlias = dict[str, object]
 _T = TypeVar("_T")
@@ -108,6 +111,12 @@ def format_log(log: Log) -> LogFields:
     return {"address": log.address, "topics": log.topics, "data": log.data}
 
 
+def decode_included(included: IncludedTransaction) -> Transaction:
+    """Return a block's transaction with the sender that clients see, but without the signers of its authorizations."""
+    sender = included.sender if SystemTransaction.parse(included.raw) is None else SYSTEM_SENDER
+    return structs.replace(parse_transaction(included.raw), sender=sender)
+
+
 def _format_links(included: IncludedTransaction) -> Json:
     """Return the fields that link the receipts of a cross-chain call's source and of its system transactions."""
     if (system := SystemTransaction.parse(included.raw)) is not None:
@@ -146,8 +155,7 @@ class BlockFormatter:
 
     def decode(self, index: int) -> Transaction:
         """Return a transaction with its sender, but without the signers of its authorizations."""
-        included = self.block.transactions[index]
-        return structs.replace(parse_transaction(included.raw), sender=included.sender)
+        return decode_included(self.block.transactions[index])
 
     def format_transaction(self, index: int) -> Json:
         position = {**self._position, "blockTimestamp": self._timestamp, "transactionIndex": hex(index)}

@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 import json
-import re
 
 from sequencer.api.encoding import to_hex
-from sequencer.node.rpc.eth.tracing.crossings import label_nested_calls
+from sequencer.node.rpc.eth.tracing.crossings import read_nested, select_chain, write_nested
 from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS
 
 CALLS, USER, ALIAS = to_hex(CALLS_ADDRESS), "0x" + "11" * 20, "0x" + "22" * 20
@@ -19,13 +18,17 @@ def make_request(chain_id: int) -> dict[str, object]:
 def test_revert_reason_that_imitates_a_frame_is_left_alone() -> None:
     reason = '\\"}]},{"from":"0x33","to":"0x44\\'
     trace = make_request(902) | {"revertReason": reason, "calls": [{"from": CALLS}, {"from": ALIAS}]}
-    labelled = json.loads(label_nested_calls(json.dumps(trace, separators=(",", ":")).encode(), 901))
-    assert labelled["revertReason"] == reason
-    assert [each["chainId"] for each in labelled["calls"]] == [hex(901), hex(902)]
+    frames = read_nested(json.dumps(trace, separators=(",", ":")).encode(), 901)
+    assert json.loads(write_nested(frames)) == trace
+    assert [each.chain_id for each in frames] == [901, 901, 902]
 
 
-def test_frames_are_labelled_at_the_depth_limit_of_the_evm() -> None:
-    frames = [each for hop in range(512) for each in (make_request(902 - hop % 2), {"from": ALIAS, "to": USER})]
+def test_frames_are_selected_at_the_depth_limit_of_the_evm() -> None:
+    frames = [
+        each for hop in range(512) for each in (make_request(902 - hop % 2), {"from": ALIAS, "to": USER, "input": "0x"})
+    ]
     trace = "".join(json.dumps(each, separators=(",", ":"))[:-1] + ',"calls":[' for each in frames) + "]}" * 1_024
-    labels = re.findall(rb'"chainId":"(\w+)"', label_nested_calls(trace.encode(), 901))
-    assert [int(each, 16) for each in labels] == [901, 902, 902, 901] * 256
+    parsed = read_nested(trace.encode(), 901)
+    assert [each.chain_id for each in parsed] == [901, 902, 902, 901] * 256
+    assert write_nested(parsed).decode() == trace.replace(',"calls":[]', "")
+    assert [each.depth for each in select_chain(parsed, 901, None)] == list(range(768))

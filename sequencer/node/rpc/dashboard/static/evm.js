@@ -99,7 +99,7 @@ export async function describeEvmTransaction(chains, name, hash) {
       : `at most ${formatQuantity(transaction.gas)}`,
   });
   if (!receipt) return fields;
-  const calls = await callChain(name, "debug_traceTransaction", hash, { tracer: "callTracer" }).then(
+  const calls = await callChain(name, "debug_traceTransaction", hash, { tracer: "callTracer", tracerConfig: { allChains: true } }).then(
     (root) => drawCallTree(root, nameOf),
     (error) => note(`There is no trace: ${error.message}.`),
   );

@@ -11,12 +11,11 @@ from sequencer.node.rpc.eth.chain import Chain, make_error
 from sequencer.node.rpc.eth.objects import Json, format_access_list
 from sequencer.node.rpc.eth.scheduling import ExecutionSlots
 from sequencer.node.rpc.eth.tracing.recorder import Recorder
-from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES, AccessList, Transaction
-from sequencer.vm.evm.execution import Tracer
+from sequencer.protocol.ethereum.transaction import AccessList, Transaction
+from sequencer.vm.evm.execution import PRECOMPILES, Tracer
 
 MAX_ROUNDS = 8
 """A list changes the remaining gas, which can change what the code accesses, so the call runs until it is stable."""
-_PRECOMPILES = frozenset(number.to_bytes(ADDRESS_BYTES) for number in (*range(1, 0x12), 0x100))
 
 
 class _Account(msgspec.Struct):
@@ -44,7 +43,7 @@ async def create_access_list(slots: ExecutionSlots, chain: Chain, params: api.Ca
 
 def _extend_list(transaction: Transaction, prestate: bytes, coinbase: bytes) -> AccessList:
     """Add what the transaction accessed to its list. An account that is warm anyway is added only for its slots."""
-    warm = {transaction.sender, transaction.to or transaction.created_address, coinbase, *_PRECOMPILES}
+    warm = {transaction.sender, transaction.to or transaction.created_address, coinbase, *PRECOMPILES}
     warm.update(each.authority for each in transaction.authorizations)
     entries: dict[bytes, dict[bytes, None]] = {}
     for address, keys in transaction.access_list:

@@ -175,7 +175,7 @@ class _Simulation:
         )
         for index, (_, execution) in enumerate(calls):
             if execution.trace and execution.error is None:
-                logs = _merge_logs(_read_frame(execution.trace), iter(execution.logs), hex(environment.chain_id))
+                logs = _merge_logs(_read_frame(execution.trace), iter(execution.logs))
                 included[index] = structs.replace(included[index], logs=tuple(logs))
         formatter = BlockFormatter(EvmBlock(self._chain.rollup.id, header.to_bytes(), tuple(included)))
         results = [_format_call(formatter, index, execution) for index, (_, execution) in enumerate(calls)]
@@ -218,7 +218,6 @@ class _Frame(msgspec.Struct):
     to: str = "0x"
     value: str = "0x0"
     error: str | None = None
-    chain_id: str | None = msgspec.field(default=None, name="chainId")
     logs: list[_FrameLog] = []
     calls: list[_Frame] = []
 
@@ -231,19 +230,16 @@ def _read_frame(trace: bytes) -> _Frame:
         raise RpcError(SimulationCode.CLIENT_LIMIT, message) from None
 
 
-def _merge_logs(root: _Frame, emitted: Iterator[Log], chain_id: str) -> Iterator[Log]:
-    """Yield one chain's emitted logs and one for each of its transfers of ether, in the order of execution."""
+def _merge_logs(root: _Frame, emitted: Iterator[Log]) -> Iterator[Log]:
+    """Yield the emitted logs and one for each transfer of ether, in the order of execution."""
     stack: list[_Frame | _FrameLog] = [root]
     while stack:
         if isinstance(step := stack.pop(), _FrameLog):
             yield next(emitted)
         elif step.error is None:
-            is_local = step.chain_id in (None, chain_id)
-            if is_local and (value := int(step.value, 16)) and step.type not in ("DELEGATECALL", "CALLCODE"):
+            if (value := int(step.value, 16)) and step.type not in ("DELEGATECALL", "CALLCODE"):
                 parties = (bytes.fromhex(each[2:]).rjust(32, b"\0") for each in (step.sender, step.to))
                 yield Log(ETHER_ADDRESS, (TRANSFER_TOPIC, *parties), value.to_bytes(32))
-            inner: list[tuple[int, _Frame | _FrameLog]] = [
-                (int(log.position, 16), log) for log in step.logs if is_local
-            ]
+            inner: list[tuple[int, _Frame | _FrameLog]] = [(int(log.position, 16), log) for log in step.logs]
             inner += enumerate(step.calls)
             stack += reversed([each for _, each in sorted(inner, key=lambda pair: pair[0])])

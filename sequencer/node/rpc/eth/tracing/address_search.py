@@ -46,10 +46,11 @@ async def search_after(slots: ExecutionSlots, chain: Chain, params: api.SearchPa
 
 async def find_by_nonce(chain: Chain, params: api.NonceParams) -> bytes | None:
     """Return the hash of the included transaction that has this sender and nonce."""
+    wanted = params.address, params.nonce
 
     def find(formatter: BlockFormatter) -> bytes | None:
         own = (i for i in formatter.indices if formatter.block.transactions[i].sender == params.address)
-        return next((each.hash for each in map(formatter.decode, own) if each.nonce == params.nonce), None)
+        return next((each.hash for each in map(formatter.decode, own) if (each.sender, each.nonce) == wanted), None)
 
     block = await _find_change(chain, params.address, lambda account: account.nonce > params.nonce)
     return None if block is None else await run_on_block(block, find)
@@ -163,9 +164,7 @@ async def _match_block(slots: ExecutionSlots, chain: Chain, block: EvmBlock, add
 async def _replay(slots: ExecutionSlots, chain: Chain, block: EvmBlock) -> list[list[Frame]]:
     async with slots.hold():
         traces = await Recorder(chain).trace_block(block, make_frame_tracer(chain))
-        return await run_metered_thread(
-            lambda: [[each for each in list_frames(trace) if each.runs_on(chain)] for trace in traces]
-        )
+        return await run_metered_thread(lambda: list(map(list_frames, traces)))
 
 
 def _join(blocks: list[list[_Match]], is_newest: bool, is_oldest: bool) -> Raw:

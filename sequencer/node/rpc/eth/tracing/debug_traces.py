@@ -10,10 +10,10 @@ from sequencer.node.http.cpu_budget import run_metered_thread
 from sequencer.node.rpc.eth.calls import UNTAKEN_MESSAGE, open_state
 from sequencer.node.rpc.eth.chain import Chain, make_error
 from sequencer.node.rpc.eth.scheduling import ExecutionSlots
+from sequencer.node.rpc.eth.tracing.chain_view import ALL_CHAINS
 from sequencer.node.rpc.eth.tracing.parity_traces import locate_calls, mark_undone
 from sequencer.node.rpc.eth.tracing.recorder import (
     NOT_RUN,
-    ONE_STATE,
     UNDONE,
     Recorder,
     TransactionTrace,
@@ -35,8 +35,8 @@ async def trace_transaction(slots: ExecutionSlots, chain: Chain, params: api.Deb
         trace = await Recorder(chain).trace_transaction(params.hash, _make_tracer(chain, options))
         if trace is None:
             raise make_error(f"transaction {to_hex(params.hash)} not found")
-        if problem := _find_problem(trace, options):
-            raise make_error(problem)
+        if trace.json is None:
+            raise make_error(NOT_RUN)
         return await run_metered_thread(lambda: _format(trace, options))
 
 
@@ -45,8 +45,8 @@ async def trace_block(slots: ExecutionSlots, chain: Chain, params: api.DebugBloc
     options = params.options or api.TraceOptions()
 
     def describe(trace: TransactionTrace) -> object:
-        problem = _find_problem(trace, options)
-        return {"txHash": trace.hash, **({"error": problem} if problem else {"result": _format(trace, options)})}
+        outcome = {"error": NOT_RUN} if trace.json is None else {"result": _format(trace, options)}
+        return {"txHash": trace.hash, **outcome}
 
     async with slots.hold():
         tracer = _make_tracer(chain, options)
@@ -63,8 +63,6 @@ async def trace_call(slots: ExecutionSlots, chain: Chain, params: api.DebugCallP
         state = await open_state(chain, params.block, options.state_overrides, options.block_overrides)
         transaction = state.read(params.transaction, chain.limits.max_call_gas)
         execution = await Recorder(chain).trace_call(state, transaction, _make_tracer(chain, options))
-        if execution.called_chains and options.tracer == "prestateTracer":
-            raise make_error(ONE_STATE)
         if execution.error != UNTAKEN_MESSAGE:
             return Raw(execution.trace)
         return await run_metered_thread(lambda: _mark_undone(execution.trace, options))
@@ -73,15 +71,11 @@ async def trace_call(slots: ExecutionSlots, chain: Chain, params: api.DebugCallP
 def _make_tracer(chain: Chain, options: api.TraceOptions) -> Tracer:
     if options.tracer and options.tracer not in TRACERS:
         raise DecodeError("$.options.tracer", f"must be one of {', '.join(TRACERS)}, or be omitted to list opcodes")
+    all_chains = (options.tracer_config or {}).get(ALL_CHAINS, False)
+    if all_chains is not False and (all_chains is not True or options.tracer != "callTracer"):
+        raise DecodeError(f"$.options.tracerConfig.{ALL_CHAINS}", "must be a boolean, and needs the callTracer")
     common = api.TraceOptions(*(getattr(options, name) for name in api.TraceOptions.__struct_fields__))
     return Tracer(False, encode_json(common), chain.limits.max_trace_bytes)
-
-
-def _find_problem(trace: TransactionTrace, options: api.TraceOptions) -> str | None:
-    """Return why a transaction has no trace, if it has none."""
-    if trace.json is None:
-        return NOT_RUN
-    return ONE_STATE if trace.has_crossed and options.tracer == "prestateTracer" else None
 
 
 def _format(trace: TransactionTrace, options: api.TraceOptions) -> Raw:

@@ -40,12 +40,6 @@ class Frame(NamedTuple):
     output: str
     is_undone: bool
     """Whether it failed, one of its callers did, or its bundle aborted."""
-    chain_id: str | None
-    """None if the whole transaction ran on one chain."""
-
-    def runs_on(self, chain: Chain) -> bool:
-        """Return whether the frame's addresses are those of the chain that was asked."""
-        return self.chain_id in (None, hex(chain.rollup.chain_id))
 
 
 class _Action(Struct, rename="camel"):
@@ -72,7 +66,6 @@ class _ParityCall(Struct, rename="camel"):
     trace_address: Raw
     result: _Result | None = None
     error: str | None = None
-    chain_id: str | None = None
 
 
 class _ParityTrace(Struct):
@@ -100,7 +93,6 @@ def list_frames(trace: TransactionTrace) -> list[Frame]:
             input=action.init or action.input,
             output=result.code or result.output,
             is_undone=undone_by_depth[-1],
-            chain_id=call.chain_id,
         )
         frames.append(frame)
     return frames
@@ -111,7 +103,6 @@ async def trace_transaction(slots: ExecutionSlots, chain: Chain, params: HashPar
 
     def describe(frame: Frame) -> Json:
         ends = {"from": frame.sender, "to": frame.recipient, "value": frame.value}
-        ends |= {"chainId": frame.chain_id} if frame.chain_id else {}
         return {"type": frame.opcode, "depth": frame.depth, **ends, "input": frame.input, "output": frame.output}
 
     frames = await _replay(slots, chain, params.hash)
@@ -119,12 +110,11 @@ async def trace_transaction(slots: ExecutionSlots, chain: Chain, params: HashPar
 
 
 async def list_operations(slots: ExecutionSlots, chain: Chain, params: HashParams) -> list[Json]:
-    """Return the transfers of ether, creations and self-destructs of a transaction that took effect on this chain."""
+    """Return the transfers of ether, creations and self-destructs of a transaction that took effect."""
     return [
         {"type": _OPERATION_TYPES[frame.opcode], "from": frame.sender, "to": frame.recipient, "value": frame.value}
         for frame in await _replay(slots, chain, params.hash)
         if frame.opcode in _OPERATION_TYPES and not frame.is_undone and (frame.opcode, frame.value) != ("CALL", "0x0")
-        if frame.runs_on(chain)
     ]
 
 

@@ -16,7 +16,6 @@ from sequencer.node.rpc.eth.calls import UNTAKEN_MESSAGE, open_state
 from sequencer.node.rpc.eth.chain import Chain, make_error
 from sequencer.node.rpc.eth.scheduling import ExecutionSlots
 from sequencer.node.rpc.eth.tracing.recorder import (
-    ONE_STATE,
     UNDONE,
     Recorder,
     TransactionTrace,
@@ -38,6 +37,7 @@ from sequencer.protocol.parameters import MAX_ITEM_BYTES
 from sequencer.vm.evm.execution import Execution, Tracer
 
 MAX_FILTER_BLOCKS = 256
+NO_VM_TRACE = "a vmTrace cannot represent a cross-chain call; list the opcodes with a debug_trace method instead"
 _CALLS: api.TraceTypes = frozenset(["trace"])
 _NO_TRACE: dict[str, object] = {"output": "0x", "stateDiff": None, "trace": [], "vmTrace": None}
 
@@ -58,7 +58,6 @@ class _Call(Struct, rename="camel"):
     action: _Addresses
     trace_address: tuple[int, ...]
     result: _Addresses | None = None
-    chain_id: str | None = None
 
     @property
     def sender(self) -> bytes:
@@ -116,7 +115,7 @@ async def filter_calls(slots: ExecutionSlots, chain: Chain, params: api.TraceFil
             if len(found) == criteria.count:
                 break
             if traces := await Recorder(chain).trace_block(await require_block(chain, number), tracer):
-                matches = await run_metered_thread(partial(_select_calls, traces, criteria, chain.rollup.chain_id))
+                matches = await run_metered_thread(partial(_select_calls, traces, criteria))
                 page = matches[skip:][: None if criteria.count is None else criteria.count - len(found)]
                 result.count(sum(map(len, page)))
                 found, skip = found + page, max(0, skip - len(matches))
@@ -210,8 +209,8 @@ def _split_calls(trace: TransactionTrace, calls: bytes | Raw) -> list[Raw]:
 
 
 def _check_types(types: api.TraceTypes, has_crossed: bool) -> None:
-    if has_crossed and types - _CALLS:
-        raise make_error(ONE_STATE)
+    if has_crossed and "vmTrace" in types:
+        raise make_error(NO_VM_TRACE)
 
 
 async def _format_call(execution: Execution, types: api.TraceTypes) -> Raw:
@@ -226,10 +225,8 @@ def _list_calls(traces: list[TransactionTrace]) -> list[Raw]:
     return [call for each in traces if each.json for call in locate_calls(each, split_object(each.json)["trace"])]
 
 
-def _select_calls(traces: list[TransactionTrace], criteria: api.TraceCriteria, chain_id: int) -> list[Raw]:
+def _select_calls(traces: list[TransactionTrace], criteria: api.TraceCriteria) -> list[Raw]:
     def is_match(call: _Call) -> bool:
-        if call.chain_id not in (None, hex(chain_id)):
-            return False
         pairs = (call.sender, criteria.from_address), (call.recipient, criteria.to_address)
         results = [address in wanted for address, wanted in pairs if wanted]
         return any(results) if results and criteria.mode == "union" else all(results)

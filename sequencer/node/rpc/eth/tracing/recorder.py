@@ -1,6 +1,7 @@
 """Record the traces of one request within its size limit. `debug_traces` and `parity_traces` give them their form.
 
-The engine returns a trace as JSON, which can have megabytes. It is passed on as `Raw` and never parsed as a whole.
+The engine returns a trace as JSON, which can have megabytes. It is passed on as `Raw`, and is parsed only if the
+transaction ran on several chains.
 """
 
 from __future__ import annotations
@@ -18,13 +19,14 @@ from sequencer.api.ethereum import BlockId
 from sequencer.node.http.cpu_budget import run_metered_thread
 from sequencer.node.rpc.eth.calls import CallState
 from sequencer.node.rpc.eth.chain import Chain, make_error, make_missing_peer_error, make_missing_state_error
+from sequencer.node.rpc.eth.objects import decode_included
 from sequencer.node.rpc.eth.scheduling import run_sliced
-from sequencer.node.rpc.eth.tracing.crossings import label_flat_calls, label_nested_calls
+from sequencer.node.rpc.eth.tracing.chain_view import ChainView, list_further_tracers
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.block import EvmBlock, IncludedTransaction
 from sequencer.protocol.ethereum.block_inputs import BlockInputs, Linkage
 from sequencer.protocol.ethereum.cross_chain import SystemTransaction
-from sequencer.protocol.ethereum.state import read_head
+from sequencer.protocol.ethereum.state import State, read_head
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.vm.evm.execution import Environment, Execution, Tracer
 from sequencer.vm.evm.replay import Replay, ReplayedChain
@@ -33,10 +35,6 @@ from sequencer.vm.interface import BlockContext
 UNDONE = "bundle aborted"
 """The error of a transaction's outermost call if that call succeeded and was then undone."""
 NOT_RUN = "transaction did not run, because its bundle had already aborted"
-ONE_STATE = (
-    "the transaction makes a cross-chain call, and the prestateTracer, stateDiff and vmTrace know the state of only "
-    "one chain; use the callTracer, the trace type `trace` or the list of opcodes"
-)
 
 
 class TransactionTrace(NamedTuple):
@@ -71,20 +69,26 @@ class Recorder:
 
     async def trace_call(self, state: CallState, transaction: Transaction, tracer: Tracer) -> Execution:
         """Apply a checked transaction to the state, and return its result with the trace."""
+        checkpoint, further = state.checkpoint(), []
         with _report_size():
             execution = await state.run(transaction, self._limit(tracer))
-        return execution._replace(trace=await self._finish(execution, tracer, self._chain.rollup.chain_id))
+            for each in list_further_tracers(tracer) if execution.called_chains else ():
+                state.revert(checkpoint)
+                further.append((await state.run(transaction, self._limit(each))).trace)
+        view = self._make_view(state.vm.state, self._chain.rollup.chain_id)
+        return execution._replace(trace=await self._finish(view, tracer, execution, further))
 
     async def trace_block(self, block: EvmBlock, tracer: Tracer, only: int | None = None) -> list[TransactionTrace]:
         """Return the traces of a block's transactions, or `only` that of the one at this index.
 
-        A system transaction has the trace of its source.
+        A system transaction has the trace of what its source did on this chain.
         """
         if not block.transactions:
             return []
         indices = range(len(block.transactions)) if only is None else (only,)
         wanted = {self._find_source(block.transactions[index]): index for index in indices}
-        replay, traces = await self._open_replay(block), []
+        parts = await self._open_chains(block)
+        replay, traces = Replay(parts), []
         while wanted:
             leg = replay.next_leg
             assert leg is not None
@@ -93,13 +97,26 @@ class Recorder:
                 await run_sliced(replay.run_next())
                 continue
             with _report_size():
+                further = await self._trace_further(replay, tracer) if len(parts) > 1 else []
                 execution = await run_sliced(replay.run_next(self._limit(tracer)))
             if execution is None:
                 traces.append(TransactionTrace(block, index, None))
             else:
                 is_undone = execution.error is None and not leg.included.is_success
-                json = await self._finish(execution, tracer, chain_id)
+                system = None if leg.chain is parts[0] else decode_included(block.transactions[index])
+                view = self._make_view(parts[0].vm.state, chain_id, system)
+                json = await self._finish(view, tracer, execution, further)
                 traces.append(TransactionTrace(block, index, json, is_undone, bool(execution.called_chains)))
+        return traces
+
+    async def _trace_further(self, replay: Replay, tracer: Tracer) -> list[bytes]:
+        """Return the results of `list_further_tracers` if the next transaction calls another chain."""
+        traces = []
+        for each in list_further_tracers(tracer):
+            execution = await run_sliced(replay.preview_next(self._limit(each)))
+            if execution is None or not execution.called_chains:
+                break
+            traces.append(execution.trace)
         return traces
 
     def _find_source(self, included: IncludedTransaction) -> tuple[int, bytes]:
@@ -108,7 +125,8 @@ class Recorder:
             return system.source_chain_id, system.source_hash
         return self._chain.rollup.chain_id, included.hash
 
-    async def _open_replay(self, block: EvmBlock) -> Replay:
+    async def _open_chains(self, block: EvmBlock) -> list[ReplayedChain]:
+        """Return this chain's part of the block's height, and then those of the chains that calls linked to it."""
         chain, number = self._chain, block.header.number
         if (inputs := await chain.backend.read_inputs(chain.rollup.id, number)) is None:
             raise make_missing_state_error(number - 1, chain.genesis)
@@ -118,14 +136,17 @@ class Recorder:
         ]
         if (linkage := inputs.linkage) is not None:
             parts += [await _open_peer(peer, linkage) for key, peer in chain.peers.items() if key in linkage.chain_ids]
-        return Replay(parts)
+        return parts
 
-    async def _finish(self, execution: Execution, tracer: Tracer, chain_id: int) -> bytes:
-        """Return the trace, with the chain of each frame if there are several, and count its size."""
+    def _make_view(self, state: State, source_chain_id: int, system: Transaction | None = None) -> ChainView:
+        return ChainView(self._chain.rollup.chain_id, source_chain_id, system, state, Recorder(self._chain).count)
+
+    async def _finish(self, view: ChainView, tracer: Tracer, execution: Execution, further: list[bytes]) -> bytes:
+        """Return this chain's part of the trace. The other parts count towards the limit too."""
         json = execution.trace
         if execution.called_chains:
-            json = await run_metered_thread(lambda: _label_chains(execution.trace, tracer, chain_id))
-        self.count(len(json))
+            json = await run_metered_thread(lambda: view.format(tracer, execution, further))
+        self.count(max(map(len, (json, execution.trace, *further))))
         return json
 
     async def trace_transaction(self, digest: bytes, tracer: Tracer) -> TransactionTrace | None:
@@ -153,18 +174,6 @@ async def _open_peer(peer: Chain, linkage: Linkage) -> ReplayedChain:
     if (inputs := await peer.backend.read_inputs(peer.rollup.id, environment.number)) is None:
         raise make_missing_peer_error(peer)
     return ReplayedChain(vm, environment, (await require_block(peer, environment.number)).transactions, inputs)
-
-
-def _label_chains(json: bytes, tracer: Tracer, chain_id: int) -> bytes:
-    if tracer.is_parity:
-        parts = split_object(json)
-        return msgspec.json.encode(parts | {"trace": Raw(label_flat_calls(parts["trace"], chain_id))})
-    match msgspec.json.decode(tracer.options).get("tracer"):
-        case "callTracer":
-            return label_nested_calls(json, chain_id)
-        case "flatCallTracer":
-            return label_flat_calls(json, chain_id)
-    return json
 
 
 async def require_block(chain: Chain, block: BlockId) -> EvmBlock:
