@@ -12,6 +12,7 @@ import statistics
 import time
 from collections.abc import Callable, Sequence
 from contextlib import closing
+from itertools import count
 from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
@@ -29,7 +30,6 @@ from sequencer.testing.devnet.l1.anvil import run_anvil
 TOKEN, RECIPIENT = f"0x{erc20.TOKEN_ADDRESS.hex()}", b"\xbb" * 20
 TRANSFER = {
     "to": TOKEN,
-    "gas": hex(100_000),
     "data": f"0x{encode_call('transfer(address,uint256)', RECIPIENT, 1).hex()}",
 }
 BALANCE_OF = {"to": TOKEN, "data": f"0x{encode_call('balanceOf(address)', RECIPIENT).hex()}"}
@@ -49,6 +49,7 @@ class TokenTests:
 
     def __init__(self, connection: http.client.HTTPConnection, path: str) -> None:
         self._connection, self._path, self._balance = connection, path, 0
+        self._gas = count(100_000)  # anvil can lose a transaction that has the hash of one that was just reverted.
         self._sender = self._call("eth_accounts")[0]
         slot = erc20.get_balance_slot(bytes.fromhex(self._sender[2:]))
         self._call("anvil_setCode", TOKEN, f"0x{load_contract('Token').deployed_bytecode.hex()}")
@@ -63,7 +64,7 @@ class TokenTests:
         return response["result"]
 
     def transfer(self) -> None:
-        digest = self._call("eth_sendTransaction", TRANSFER | {"from": self._sender})
+        digest = self._call("eth_sendTransaction", TRANSFER | {"from": self._sender, "gas": hex(next(self._gas))})
         deadline = time.monotonic() + TIMEOUT_SECONDS
         while not (receipt := self._call("eth_getTransactionReceipt", digest)) and time.monotonic() < deadline:
             time.sleep(POLL_SECONDS)
