@@ -71,7 +71,7 @@ DEVNET_PARAMETERS: dict[str, Any] = {
 DEVNET_GAS_PER_SECOND = 100_000_000
 """The gas rate and burst of each EVM rollup on a devnet with the public profile."""
 TOTAL_GAS_PER_SECOND = 10_000_000
-"""The rate that all gas budgets of any other network share. One thread runs the slowest code at about 14 million."""
+"""The rate that all gas budgets of any other network share. One thread runs the slowest code at about 35 million."""
 DEFAULT_TIMING_VALIDATORS = 4
 """The number of validators that can share a small machine with the default timing."""
 
