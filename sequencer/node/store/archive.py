@@ -116,6 +116,8 @@ class Archive:
         """The states at the last archived height, once the node has reached them in this run."""
         self._added_bytes = self._flushed_bytes = 0
         self._added: ExecutedStates | None = None
+        self._rewritten_height = -1
+        """The last height that edited or discarded an EVM block. Rows of `evm_blocks` are stale until it is written."""
         with _wrap_errors("open"), ExitStack() as opened:
             self._db = sqlite3.connect(self._path, isolation_level=None, check_same_thread=False)
             opened.callback(self._db.close)
@@ -153,6 +155,8 @@ class Archive:
             return
         self._added_bytes += 0 if earlier is None else _sum_replaced_bytes(states) - _sum_replaced_bytes(earlier)
         self._backlog.append(states)
+        if earlier is not None and _rewrites_evm_block(earlier, states):
+            self._rewritten_height = commitment.height
         if len(self._backlog) > MAX_BACKLOG_HEIGHTS or self._added_bytes - self._flushed_bytes > MAX_BACKLOG_BYTES:
             self.flush()
 
@@ -266,7 +270,7 @@ class Archive:
 
     def _find_evm_block(self, rollup: RollupId, number: int) -> tuple[Any, ...] | None:
         query = "SELECT height, inputs FROM evm_blocks WHERE rollup = ? AND number = ?"
-        if not (rows := self.query(query, rollup, number)):
+        if self._rewritten_height >= self.heights.stop or not (rows := self.query(query, rollup, number)):
             self.flush()
             rows = self.query(query, rollup, number)
         return rows[0] if rows else None
@@ -284,6 +288,12 @@ class Archive:
         """Close the database. The next start replays the backlog."""
         with self._write_lock, self._read_lock:
             self._opened.close()
+
+
+def _rewrites_evm_block(before: ExecutedStates, after: ExecutedStates) -> bool:
+    """Return whether an EVM rollup has changed without a new block, as after a revert or an edit (A44)."""
+    pairs = ((before.states[rollup], after.states[rollup]) for rollup in after.evm_inputs)
+    return any(old.root != new.root and read_head(new).number <= read_head(old).number for old, new in pairs)
 
 
 def _sum_replaced_bytes(states: ExecutedStates) -> int:

@@ -12,6 +12,7 @@ from eth_account import Account
 from eth_account.messages import encode_defunct, encode_typed_data
 from msgspec.structs import replace
 
+from sequencer.node.home.home import change_setting
 from sequencer.protocol.ethereum.transaction import LEGACY
 from tests.integration.eth.conftest import LOGGER, REVERTER, ROLLUPS, EthNode
 from tests.support.core.evm import ALICE, BOB, sign
@@ -38,6 +39,21 @@ async def send(node: EthNode, path: str = "/evm/evm-a", /, **fields: object) -> 
 
 async def get_head(node: EthNode, path: str = "/evm/evm-a") -> Any:
     return await node.call("eth_getBlockByNumber", "latest", False, path=path)
+
+
+async def test_archive_never_serves_the_state_of_a_reverted_block(
+    nursery: trio.Nursery, tmp_path: Path, http: httpx.AsyncClient
+) -> None:
+    cluster = NodeCluster(tmp_path, nursery, ("val0",), rollups=ROLLUPS, is_development=True)
+    change_setting(cluster.get_home("val0"), "storage.archive", "true")
+    await cluster.start()
+    node = EthNode(cluster, http)
+    for value in map(hex, range(1, 5)):
+        snapshot = await node.call("evm_snapshot")
+        receipt = await send(node, to=STRANGER, value=value)
+        await node.call("anvil_mine", "0x2")
+        assert await node.call("eth_getBalance", STRANGER, receipt["blockNumber"]) == value
+        await node.call("evm_revert", snapshot)
 
 
 async def test_other_networks_refuse_controls_and_name_the_remedy(node: EthNode) -> None:
