@@ -46,6 +46,7 @@ def test_ready_file_has_stable_fields(devnet: DevnetProcess) -> None:
         "validators",
         "executors",
         "full_nodes",
+        "ethereum",
         "accounts",
     ]
     assert list(ready["validators"][0]) == ["name", "peer_ids", "p2p", "rpc", "pid", "home"]
