@@ -297,9 +297,18 @@ class Endpoint(RpcCaller):
         except (ValueError, httpx.InvalidURL, DisconnectedError, anyio.EndOfStream, *STREAM_ERRORS) as error:
             raise UnreachableError(f"{self.url}: {_describe(error)}", check="connect") from None
 
+    async def _trace(self, event: str, details: Mapping[str, Any]) -> None:
+        """Close a connection that was still being opened during `aclose`, which httpx's pool forgets."""
+        if self._http.is_closed and event in ("connection.connect_tcp.complete", "connection.start_tls.complete"):
+            with anyio.CancelScope(shield=True):
+                await details["return_value"].aclose()
+            raise httpx.ConnectError("the endpoint has been closed")
+
     async def _post(self, body: bytes, path: str) -> tuple[int, bytearray]:
         """Return the status and the body, which is never decompressed because that would bypass the size limit."""
-        request = self._http.build_request("POST", self._make_url(path), content=body)
+        request = self._http.build_request(
+            "POST", self._make_url(path), content=body, extensions={"trace": self._trace}
+        )
         request.url, request.stream = _SecretUrl(request.url), _Body(body)
         data = bytearray()
         async with aclosing(await self._http.send(request, stream=True)) as response:
