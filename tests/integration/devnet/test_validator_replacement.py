@@ -35,13 +35,15 @@ class Load:
     def __init__(self, devnet: Devnet) -> None:
         self.targets = devnet.validators
         self.counts: Counter[str] = Counter()
-        self.accepted: list[str] = []
+        self.accepted: list[tuple[str, str]] = []
+        """The node and the id of each accepted transaction."""
         self._devnet = devnet
         self._genesis = read_genesis(Path(devnet.ready["genesis"]))
         directory = devnet.get_home("val0").parent / "accounts"
         self._accounts = [Account(read_key(directory / f"load{number}.pem")) for number in range(SENDERS)]
         self._used: set[tuple[bytes, int, int]] = set()
         self._stop = threading.Event()
+        self._sending = threading.Lock()
 
     @contextmanager
     def run(self) -> Iterator[None]:
@@ -53,12 +55,17 @@ class Load:
                 self._stop.set()
                 sending.result()
 
+    def list_accepted(self, node: str | None = None) -> list[str]:
+        """Return the ids that one node or any node has accepted, including those of a request in progress."""
+        with self._sending:
+            return [item_id for name, item_id in self.accepted if node in (name, None)]
+
     def _send_all(self) -> None:
         for turn, channel in enumerate(cycle(range(MAX_CHANNEL + 1))):
             if self._stop.wait(SEND_INTERVAL_SECONDS):
                 return
-            targets = self.targets
-            with suppress(OSError, RuntimeError):  # The node has just been killed, or has rejected a duplicate.
+            with self._sending, suppress(OSError, RuntimeError):  # The node is busy, or has rejected a duplicate.
+                targets = self.targets
                 self._send(targets[turn % len(targets)], channel)
 
     def _send(self, node: str, channel: int) -> None:
@@ -78,7 +85,7 @@ class Load:
         for result in self._devnet.call_many(node, "seq_sendTransaction", items) if items else ():
             self.counts[result["status"]] += 1
             if result["status"] == "accepted":
-                self.accepted.append(result["id"])
+                self.accepted.append((node, result["id"]))
 
 
 def send_encrypted(devnet: Devnet, client: SyncClient) -> None:
@@ -97,12 +104,19 @@ def send_encrypted(devnet: Devnet, client: SyncClient) -> None:
             return
 
 
-def list_unfinished(devnet: Devnet, node: str, ids: list[str]) -> list[str]:
+def list_unfinished(devnet: Devnet, node: str, ids: list[str]) -> list[object]:
     chunks = [[{"id": each} for each in ids[start : start + 20]] for start in range(0, len(ids), 20)]
     receipts = [
         receipt for chunk in chunks for receipt in devnet.call_many(node, "seq_getTransactionReceipt", chunk, 30)
     ]
-    return [receipt["id"] for receipt in receipts if receipt["status"] != "committed"]
+    return [receipt for receipt in receipts if receipt["status"] != "committed"]
+
+
+def wait_until_committed(devnet: Devnet, ids: list[str]) -> None:
+    with suppress(TimeoutError):  # The assertion shows what became of the others.
+        wait_until(lambda: not list_unfinished(devnet, "full0", ids), 60, "every accepted transaction")
+        return
+    assert list_unfinished(devnet, "full0", ids) == []
 
 
 def read_pauses_ms(devnet: Devnet, node: str, committees: list[set[str]]) -> list[int]:
@@ -129,13 +143,15 @@ def test_E1_all_validators_are_replaced_under_load_and_no_accepted_transaction_i
                 for name in [name for name in remaining if name not in devnet.get_committee(name)]:
                     remaining.remove(name)
                     load.targets = [each for each in devnet.get_committee(name) if each in (*remaining, *NEWCOMERS)]
+                    # A leaver may have the only copy of what it accepted last, until its gossip arrives (E5).
+                    wait_until_committed(devnet, load.list_accepted(name))
                     devnet.kill(name)
                 send_encrypted(devnet, client)
             devnet.wait_for_committee(NEWCOMERS, MAX_SECONDS)
             count = len(load.accepted)
             wait_until(lambda: len(load.accepted) > count + 20, MAX_SECONDS, "the newcomers to accept transactions")
 
-        wait_until(lambda: not list_unfinished(devnet, "full0", load.accepted), 60, "every accepted transaction")
+        wait_until_committed(devnet, load.list_accepted())
         last_epoch = devnet.call("full0", "seq_validators")["epoch"]
         committees = [devnet.call("new0", "seq_validators", epoch=epoch) for epoch in range(last_epoch)]
         names = [{each["name"] for each in committee["validators"]} for committee in committees]
