@@ -29,7 +29,13 @@ from sequencer.protocol.ethereum import rlp
 from sequencer.protocol.ethereum import state as layout
 from sequencer.protocol.ethereum.block import Log
 from sequencer.protocol.ethereum.hashing import keccak
-from sequencer.protocol.ethereum.transaction import Fork, InvalidTransactionError, Transaction, decode_transaction
+from sequencer.protocol.ethereum.transaction import (
+    Fork,
+    InvalidTransactionError,
+    Transaction,
+    check_initcode,
+    decode_transaction,
+)
 from sequencer.protocol.ethereum.trie import compute_trie_root
 from sequencer.protocol.items.evm_bundle import EvmBundle, EvmTerms
 from sequencer.protocol.parameters import MAX_STATE_BYTES, Parameters
@@ -100,6 +106,7 @@ def run_test(test: Json) -> Iterator[str | None]:
 
 def _admit(raw: bytes, vm: EvmVM, environment: Environment) -> Transaction:
     transaction = decode_transaction(raw, fork=Fork.CANCUN)
+    check_initcode(transaction)
     # The node's stateless checks compare these three fields with its own chain ids and constants.
     if transaction.chain_id not in (None, environment.chain_id):
         raise InvalidTransactionError("invalid chain id")

@@ -16,10 +16,11 @@ from sequencer.api.results.submissions import BundleStatus
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum.authorization import Authorization
+from sequencer.protocol.ethereum.chain_settings import MAX_CODE_LIMIT
 from sequencer.protocol.ethereum.mailbox import MAX_MESSAGE_BYTES, MAX_MESSAGES
-from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES, MAX_INITCODE_BYTES
+from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES
 from sequencer.protocol.items.evm_bundle import MAX_CONDITIONS
-from sequencer.protocol.parameters import MAX_ITEM_BYTES, MAX_LEGS
+from sequencer.protocol.parameters import MAX_LEGS
 from sequencer.protocol.security.records import StepStatus
 
 WORD_MAX = 2**256 - 1
@@ -98,8 +99,8 @@ else:
     Quantity = make_scalar("Quantity", read_quantity)
     Quantity64 = make_scalar("Quantity64", read_quantity, maximum=U64_MAX)
     Data = make_scalar("Data", read_data)
-    CallData = make_scalar("CallData", read_data, max_bytes=4 * MAX_ITEM_BYTES)
-    Code = make_scalar("Code", read_data, max_bytes=MAX_INITCODE_BYTES)
+    CallData = make_scalar("CallData", read_data, max_bytes=2 * MAX_CODE_LIMIT)
+    Code = make_scalar("Code", read_data, max_bytes=MAX_CODE_LIMIT)
     Payload = make_scalar("Payload", read_data, max_bytes=MAX_MESSAGE_BYTES)
     Address = make_scalar("Address", read_address)
     Hash = make_scalar("Hash", read_data, min_bytes=32, max_bytes=32)

@@ -22,7 +22,7 @@ from sequencer.protocol.ethereum.block import IncludedTransaction
 from sequencer.protocol.ethereum.block_inputs import Linkage
 from sequencer.protocol.ethereum.cross_chain import SystemTransaction, compute_alias
 from sequencer.protocol.ethereum.state import EMPTY_CODE_HASH, is_delegated, read_account, read_storage
-from sequencer.protocol.ethereum.transaction import get_impersonated_sender
+from sequencer.protocol.ethereum.transaction import InvalidTransactionError, check_initcode, get_impersonated_sender
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.evm_bundle import ENCRYPTED_BUDGET, EvmBundle, EvmCondition, EvmConditionKind
 from sequencer.protocol.items.inbox import FORCED_ONLY_ADDRESS
@@ -69,14 +69,14 @@ class EvmRunner:
         self._steps = count()
         self._linked: set[EvmVM] = set()
         self.is_suspended = False
-        """Whether the block has a test control, and so admits no Ethereum transaction (A44)."""
+        """Whether the block has a test control that excludes Ethereum transactions (A44)."""
 
     @property
     def evm_block(self) -> BlockContext:
         """The block with the time that the EVM sees, which test controls can move (A43)."""
         if not self.config.is_development:
             return self.block
-        return self.block._replace(time_ms=read_settings(self.system.get).clock.read(self.block.time_ms))
+        return self.block._replace(time_ms=read_settings(self.system.get).compute_block_time(self.block.time_ms))
 
     def check(self, bundle: EvmBundle, reserved: Mapping[bytes, int] | None = None) -> Rejection | None:
         """Return why the bundle is inadmissible, apart from `check_capacity`. A rejection costs nothing (A31).
@@ -88,6 +88,8 @@ class EvmRunner:
         if not bundle.is_plain and timestamp > valid_until:
             detail = f"bundle expired: validUntil {valid_until}, block timestamp {timestamp}"
             return Rejection(Reason.EXPIRED, "item.body.valid_until", detail)
+        if self.config.is_development and (rejection := self._check_size(bundle)):
+            return rejection
         costs: dict[bytes, int] = {}
         for index, (rollup, transaction) in enumerate(zip(bundle.rollups, bundle.transactions, strict=True)):
             path, (payer, _) = f"item.transactions[{index}]", bundle.nonces[index][0]
@@ -113,6 +115,18 @@ class EvmRunner:
             return Rejection(Reason.CONDITION_FAILED, f"item.body.{failure.path}", detail)
         return None
 
+    def _check_size(self, bundle: EvmBundle) -> Rejection | None:
+        """Apply the limits that are part of a development network's state (A43)."""
+        for index, (rollup, transaction) in enumerate(zip(bundle.rollups, bundle.transactions, strict=True)):
+            path, vm = f"item.transactions[{index}]", self.vms[rollup]
+            try:
+                check_initcode(transaction, vm.settings.max_code_bytes)
+            except InvalidTransactionError as error:
+                return Rejection(Reason.OVERSIZE, path, f"{error}; start the devnet with --disable-code-size-limit")
+            if (gas := bundle.get_gas(rollup)) > vm.gas_limit and not self.config.is_forced:
+                return Rejection(Reason.OVERSIZE, path, f"exceeds block gas limit: gas {gas}, limit {vm.gas_limit}")
+        return None
+
     def check_capacity(self, bundle: EvmBundle, is_decrypted: bool = False) -> Rejection | None:
         """Return why the bundle must wait for a lower base fee or for gas. Neither stops a forced item (A31, A34)."""
         if self.config.is_forced:
@@ -129,6 +143,8 @@ class EvmRunner:
         for rollup in () if is_decrypted else bundle.rollups:  # A block has set aside the gas of a plaintext (H6).
             # mutant: evm_gas_budget_ignored
             if gas_budget.get_available_gas(read, rollup, time_ms, self.config.parameters) <= 0:
+                return Rejection(Reason.GAS_FULL, "item")
+            if self.config.is_development and bundle.get_gas(rollup) > self.vms[rollup].gas_left:
                 return Rejection(Reason.GAS_FULL, "item")
         return None
 

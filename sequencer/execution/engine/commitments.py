@@ -154,6 +154,7 @@ def matches_commitment(block: ExecutedBlock) -> bool:
         and _results_match_decisions(block)
         and _evm_blocks_match_entries(block)
         and _plaintexts_match_results(block)
+        and len(block.plaintexts) + len(block.mined) <= len(block.results)
     )
 
 

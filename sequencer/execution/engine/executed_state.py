@@ -13,7 +13,6 @@ from itertools import islice
 from sequencer.execution.atomicity import gas_budget
 from sequencer.execution.atomicity.audit import Auditor, AuditRecord
 from sequencer.execution.atomicity.decisions import MAX_REPORTED_WAITS, DecidedHeight, DecidedItem, OutcomeWindow
-from sequencer.execution.atomicity.development.settings import read_settings
 from sequencer.execution.atomicity.evm_bundles import EvmRunner
 from sequencer.execution.atomicity.outcome import ExecutionConfig
 from sequencer.execution.atomicity.pending_record import PendingRecord
@@ -33,8 +32,8 @@ from sequencer.execution.security.context import RollupContext
 from sequencer.execution.security.step_log import StepLog
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.commitment import Commitment
-from sequencer.protocol.ethereum.base_fee import compute_next_base_fee
 from sequencer.protocol.ethereum.block_inputs import BlockInputs
+from sequencer.protocol.ethereum.chain_settings import read_chain_settings
 from sequencer.protocol.ethereum.state import is_delegated, read_account, read_head
 from sequencer.protocol.host.executed_states import ExecutedStates
 from sequencer.protocol.items import fees
@@ -316,11 +315,7 @@ class ExecutedState:
         return self._admission_runner.check(bundle, reserved)
 
     def get_available_gas(self, budget: BudgetId) -> int:
-        """Return the gas that a mempool may pass on after the latest block. It is 0 while mining is off (A34, A44)."""
-        if self._config.is_development and budget in self._config.evm_rollups:
-            settings = read_settings(self.get_system_value)
-            if not settings.is_automatic and settings.release_height != self.height:
-                return 0
+        """Return the gas that a mempool may pass on after the latest block (A34)."""
         parameters = self._config.get_gas_parameters(budget)
         return gas_budget.get_available_gas(self._system.get_amount, budget, self.time_ms, parameters)
 
@@ -328,7 +323,8 @@ class ExecutedState:
         """Return the base fee of a rollup's next block in wei. It is 0 for the budgets of wrappers and plaintexts."""
         if budget not in self._config.evm_rollups:
             return 0
-        return compute_next_base_fee(read_head(self._latest.states[budget]), self._config.parameters)
+        state, config = self._latest.states[budget], self._config
+        return read_chain_settings(state, config.is_development).compute_base_fee(read_head(state), config.parameters)
 
     def is_delegated(self, account: bytes) -> bool:
         """Return whether an account from `make_evm_account` delegates to a contract (EIP-7702)."""

@@ -33,9 +33,9 @@ class ExplanationTable:
         self._waits = _RecentRecords[AncestorWait]()
 
     def add(self, decided: DecidedItem) -> None:
-        """Store an item's failures and waits, if it has any."""
-        if decided.failures or decided.waits:
-            item_id = decided.decision.item_id
+        """Store an item's failures and waits. After `evm_revert`, they replace those of its earlier decision."""
+        item_id = decided.decision.item_id
+        if decided.failures or decided.waits or item_id in self._failures.by_id:
             self._failures.add(item_id, decided.failures)
             self._waits.add(item_id, tuple([AncestorWait(*wait) for wait in decided.waits]))
 
@@ -56,6 +56,7 @@ class _RecentRecords(Generic[_T]):
         self._count = 0
 
     def add(self, item_id: Digest, records: tuple[_T, ...]) -> None:
+        self._count -= len(self.by_id.pop(item_id, ()))
         if records:
             self.by_id[item_id] = records
             self._count += len(records)

@@ -93,7 +93,7 @@ EPOCH_DIRECTORY = "epochs"
 EVIDENCE_FILE = "evidence.log"
 LOCK_FILE = "lock"
 FORMAT_FILE = "store_format"
-STORE_FORMAT = 4
+STORE_FORMAT = 5
 """The version of the frames in the block segments. Version 1 had no `FORMAT_FILE`."""
 ALARM_FILE = "alarm.txt"
 

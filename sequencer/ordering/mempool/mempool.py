@@ -133,12 +133,8 @@ class Mempool:
         accounts: AccountState,
         add_to_lane: AddToLane | None,
         is_gossip_enabled: bool,
-        is_development: bool = False,
     ) -> None:
-        """Create an empty mempool. `add_to_lane` is None on a node without a lane.
-
-        On a development network, transactions that wait for a predecessor may fill a payer's whole share.
-        """
+        """Create an empty mempool. `add_to_lane` is None on a node without a lane."""
         self._parameters = parameters
         self._committee_size = committee_size
         self._own_index = own_index
@@ -164,7 +160,7 @@ class Mempool:
         """Channels waiting for lane capacity, in service order."""
         self._certified_height = 0
         self._pacer = GasPacer(committee_size, accounts)
-        self._queues = TransactionQueues(self._pacer, is_development)
+        self._queues = TransactionQueues(self._pacer)
         self._entries, self._channels = self._queues.entries, self._queues.channels
         self._reservations = FeeReservations(parameters)
         self._by_time = TimerQueue()

@@ -116,8 +116,7 @@ def _get_max_successors(entry: MempoolEntry) -> int:
 class TransactionQueues:
     """The queues of all channels. The `find_*` methods select transactions for the caller to remove."""
 
-    def __init__(self, pacer: GasPacer, is_development: bool = False) -> None:
-        self._max_bytes_to_park = MAX_BYTES_PER_PAYER if is_development else MAX_BYTES_TO_PARK
+    def __init__(self, pacer: GasPacer) -> None:
         self._pacer = pacer
         self.entries: dict[Digest, MempoolEntry] = {}
         """In order of admission."""
@@ -128,7 +127,7 @@ class TransactionQueues:
         """Channels whose next parked transaction is or follows an encrypted bundle and must wait, in service order."""
         self._parked: OrderedDict[ChannelKey, None] = OrderedDict()
         """Channels that may have parked transactions, oldest first. No other channel has any."""
-        self.unpaid = UnpaidQuotas(MAX_BYTES_PER_PAYER) if is_development else UnpaidQuotas()
+        self.unpaid = UnpaidQuotas()
         self.filled: list[MempoolEntry] = []
         """The transactions that have stopped being gapped. The caller empties this list."""
         self._bytes = PayerTotals()
@@ -161,7 +160,7 @@ class TransactionQueues:
                 detail = "is already in use, and too many transactions compete with others; retry later"
                 return Rejection(Reason.QUEUE_FULL, "item.body.sequence", detail)
             if entry.channels[key] > queue.first_unready:
-                limit = self._max_bytes_to_park
+                limit = MAX_BYTES_TO_PARK
         if self._bytes.by_payer.get(entry.payer, 0) + entry.size > limit:
             awaited = queues[entry.nonces[0][0]].first_unready
             detail = f"has reached {limit >> 20} MiB of pending transactions; wait, then send number {awaited}"
@@ -377,7 +376,7 @@ class TransactionQueues:
         """Move a channel's cursors up to the executed state, and return the transactions that they have passed."""
         queue = self.channels[key]
         passed: Sequence[int] = range(queue.next_sequence, expected)
-        if len(passed) > len(queue.slots):
+        if expected - queue.next_sequence > len(queue.slots):  # The length of a range must fit in 63 bits.
             passed = [sequence for sequence in queue.slots if sequence < expected]
         queue.next_sequence = expected
         queue.first_held = max(queue.first_held, expected)

@@ -21,10 +21,15 @@ def check_replacement(entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQu
     for index, (nonce, transaction) in enumerate(zip(entry.nonces, entry.signed.transactions, strict=True)):
         for pending in queues[nonce[0]].slots.get(nonce[1], ()):
             assert isinstance(pending.signed, EvmBundle)
-            if not _outbids(transaction, pending.signed.get_transaction(nonce)):
-                detail = f"replacement transaction underpriced: raise both fees by {PRICE_BUMP_PERCENT}%"
-                return Rejection(Reason.UNDERPRICED, f"item.transactions[{index}]", detail)
+            if rejection := check_price_bump(transaction, pending.signed.get_transaction(nonce), index):
+                return rejection
     return None
+
+
+def check_price_bump(new: Transaction, old: Transaction, index: int) -> Rejection | None:
+    """Return a rejection unless `new`, which has this index in its item, may replace `old`."""
+    detail = f"replacement transaction underpriced: raise both fees by {PRICE_BUMP_PERCENT}%"
+    return None if _outbids(new, old) else Rejection(Reason.UNDERPRICED, f"item.transactions[{index}]", detail)
 
 
 def _outbids(new: Transaction, old: Transaction) -> bool:

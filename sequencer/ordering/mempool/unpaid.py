@@ -20,8 +20,7 @@ MAX_DUPLICATE_BYTES = 2 << 20
 class UnpaidQuotas:
     """Counts gapped and duplicate transactions. One that is both counts as gapped."""
 
-    def __init__(self, max_gapped_bytes: int = MAX_GAPPED_BYTES) -> None:
-        self._max_gapped_bytes = max_gapped_bytes
+    def __init__(self) -> None:
         self._gapped: dict[Address, dict[Digest, MempoolEntry]] = {}
         self._gapped_entries, self._gapped_bytes = PayerTotals(), PayerTotals()
         self._duplicate_entries = self._duplicate_bytes = 0
@@ -39,7 +38,7 @@ class UnpaidQuotas:
         """Return the size and bound of every table (I11)."""
         return {
             "gapped_entries": (self._gapped_entries.total, MAX_GAPPED_ENTRIES),
-            "gapped_bytes": (self._gapped_bytes.total, self._max_gapped_bytes),
+            "gapped_bytes": (self._gapped_bytes.total, MAX_GAPPED_BYTES),
         }
 
     def count(self, entry: MempoolEntry, sign: int) -> None:
@@ -85,7 +84,7 @@ class UnpaidQuotas:
         """Return the usage of a limit that is exceeded, and what `new` adds to it."""
         for usage, added, limit in (
             (self._gapped_entries, int(new is not None), MAX_GAPPED_ENTRIES),
-            (self._gapped_bytes, 0 if new is None else new.size, self._max_gapped_bytes),
+            (self._gapped_bytes, 0 if new is None else new.size, MAX_GAPPED_BYTES),
         ):
             if usage.total + added > limit:
                 return usage, added

@@ -440,6 +440,10 @@ class Genesis(WireStruct, frozen=True, dict=True):
         """Return the height of the first block that can order a registered rollup's items, and 0 for the others."""
         return 0
 
+    def has_controls(self, rollup: Rollup) -> bool:
+        """Return whether test controls apply to a rollup (A43)."""
+        return self.is_development and rollup.is_embedded_evm
+
     @cached_property
     def committee(self) -> Committee:
         """The validators of epoch 0."""

@@ -22,7 +22,8 @@ from sequencer.protocol.ethereum.signatures import (
 
 LEGACY, ACCESS_LIST, DYNAMIC_FEE, SET_CODE = 0, 1, 2, 4
 ADDRESS_BYTES = 20
-MAX_INITCODE_BYTES = 49_152
+MAX_CODE_BYTES = 24_576
+"""The limit of EIP-170. Init code may have twice this size (EIP-3860)."""
 MAX_NONCE = 2**64 - 2
 MAX_FEE_BITS = 96
 """With this limit, any gas limit times any fee fits in the 128 bits that revm has for it."""
@@ -155,9 +156,6 @@ def parse_transaction(raw: bytes, fork: Fork = Fork.OSAKA) -> Transaction:
 
 def check_transaction(transaction: Transaction, fork: Fork = Fork.OSAKA) -> None:
     """Raise `InvalidTransactionError` if the fields contradict each other or exceed a limit of the fork."""
-    if not transaction.to and len(transaction.data) > MAX_INITCODE_BYTES:
-        size = len(transaction.data)
-        raise InvalidTransactionError(f"max initcode size exceeded: code size {size}, limit {MAX_INITCODE_BYTES}")
     if transaction.max_priority_fee_per_gas > transaction.max_fee_per_gas:
         raise InvalidTransactionError("max priority fee per gas higher than max fee per gas")
     if transaction.nonce > MAX_NONCE:
@@ -175,6 +173,12 @@ def check_transaction(transaction: Transaction, fork: Fork = Fork.OSAKA) -> None
         raise InvalidTransactionError("EIP-7702 transaction cannot be used to create contract")
     if transaction.type == SET_CODE and not transaction.authorizations:
         raise InvalidTransactionError("EIP-7702 transaction with empty auth list")
+
+
+def check_initcode(transaction: Transaction, max_code_bytes: int = MAX_CODE_BYTES) -> None:
+    """Raise `InvalidTransactionError` if a creation exceeds the limit of EIP-3860, which depends on the chain."""
+    if not transaction.to and (size := len(transaction.data)) > (limit := 2 * max_code_bytes):
+        raise InvalidTransactionError(f"max initcode size exceeded: code size {size}, limit {limit}")
 
 
 def sign_transaction(transaction: Transaction, private_key: bytes) -> Transaction:

@@ -1,19 +1,21 @@
 """Test controls, with which anyone can edit the state and the time of a development network's EVM rollups (A44).
 
-A control is a system item. Its operation is `control()`, and its only entry is the encoding of a `Control`.
+A control is a system item. Its operation is `control()`, and its only entry is the encoding of a `Control`. A
+control that does not fit is sent in several items, whose entries are each a `Part`.
 """
 
 from __future__ import annotations
 
+import enum
 from typing import Annotated, TypeAlias
 
 from msgspec import Meta
 
 from sequencer.protocol.chain.genesis import ItemRules
-from sequencer.protocol.codec import U32, U64, WireStruct, decode, encode
+from sequencer.protocol.codec import MAX_ARRAY_LENGTH, U32, U64, WireStruct, decode, encode
 from sequencer.protocol.crypto.signatures import Ed25519Signer
 from sequencer.protocol.errors import DecodeError
-from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES, MAX_INITCODE_BYTES
+from sequencer.protocol.ethereum.chain_settings import MAX_CODE_LIMIT, BaseFee, EvmAddress, GasLimit
 from sequencer.protocol.items.bundle import CONTROL, Bundle, Leg, Operation
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address
@@ -22,6 +24,10 @@ CONTROLLER = Ed25519Signer(bytes(32))
 """The account through which nodes submit controls. Its key is public, and it has no privilege."""
 MAX_MINED_BLOCKS = 256
 """The blocks that one control seals on each rollup."""
+MAX_MINED_ITEMS = 16_384
+MAX_MINED_ITEM_BYTES = 1 << 20
+MAX_PARTS = 512
+PART_BYTES = 60 << 10
 MAX_SECONDS = 2**40
 """The limit on timestamps and durations, about 35,000 years."""
 BALANCE_BYTES = 30
@@ -44,17 +50,23 @@ class RevertToSnapshot(WireStruct, frozen=True, tag=2, tag_field="kind"):
     id: U64
 
 
-class EditAccount(WireStruct, frozen=True, tag=3, tag_field="kind"):
-    """Change an account in the state of a rollup's latest block. None keeps a field."""
+class AccountEdit(WireStruct, frozen=True):
+    """The new values of an account. None keeps a field."""
 
-    rollup: U32
-    address: Annotated[bytes, Meta(min_length=ADDRESS_BYTES, max_length=ADDRESS_BYTES)]
+    address: EvmAddress
     balance: Annotated[bytes, Meta(min_length=BALANCE_BYTES, max_length=BALANCE_BYTES)] | None = None
     """In wei, big-endian."""
     nonce: U64 | None = None
-    code: Annotated[bytes, Meta(max_length=MAX_INITCODE_BYTES)] | None = None
-    storage: tuple[_Word, _Word] | None = None
-    """A slot and its value."""
+    code: Annotated[bytes, Meta(max_length=MAX_CODE_LIMIT)] | None = None
+    storage: Annotated[tuple[tuple[_Word, _Word], ...], Meta(max_length=MAX_ARRAY_LENGTH)] = ()
+    """Slots and their values. The other slots stay."""
+
+
+class EditAccounts(WireStruct, frozen=True, tag=3, tag_field="kind"):
+    """Change accounts in the state of a rollup's latest block."""
+
+    rollup: U32
+    edits: Annotated[tuple[AccountEdit, ...], Meta(max_length=MAX_ARRAY_LENGTH)]
 
 
 class IncreaseTime(WireStruct, frozen=True, tag=4, tag_field="kind"):
@@ -71,39 +83,101 @@ class SetTime(WireStruct, frozen=True, tag=5, tag_field="kind"):
 
 
 class Mine(WireStruct, frozen=True, tag=6, tag_field="kind"):
-    """Seal empty blocks on all EVM rollups, whose timestamps are `interval` seconds apart."""
+    """Seal empty blocks on all EVM rollups. A running clock advances by `interval` seconds before each."""
 
     count: Annotated[int, Meta(ge=1, le=MAX_MINED_BLOCKS)]
     interval: _Seconds = 0
 
 
 class SetMining(WireStruct, frozen=True, tag=7, tag_field="kind"):
-    """Say whether mempools pass on transactions at once, and after how many seconds a block is due. 0 is never."""
+    """Say whether endpoints mine transactions at once, and after how many seconds a block is due. 0 is never."""
 
     is_automatic: bool
     interval: _Seconds = 0
 
 
-class ReleaseTransactions(WireStruct, frozen=True, tag=8, tag_field="kind"):
-    """Let the mempools pass on the transactions that they hold, although mining is not automatic."""
+class Trigger(enum.IntEnum):
+    """The reason for mining, which determines the rollups that seal a block."""
+
+    AUTOMATIC = 0
+    """Only the rollups with new transactions seal one."""
+    MANUAL = 1
+    """All rollups seal one."""
+    INTERVAL = 2
+    """All rollups seal one, in place of the one that is due next."""
+
+
+class MineItems(WireStruct, frozen=True, tag=8, tag_field="kind"):
+    """Run items of Ethereum transactions in this order, as the last items of the block."""
+
+    items: Annotated[
+        tuple[Annotated[bytes, Meta(max_length=MAX_MINED_ITEM_BYTES)], ...], Meta(max_length=MAX_MINED_ITEMS)
+    ]
+    trigger: Trigger
+
+
+class SetTimestampInterval(WireStruct, frozen=True, tag=9, tag_field="kind"):
+    """Make the clock advance by a fixed step for each block instead of running. None lets it run again."""
+
+    seconds: _Seconds | None
+
+
+class EditChain(WireStruct, frozen=True, tag=10, tag_field="kind"):
+    """Change a rollup's `ChainSettings` from its next block onwards. None keeps a field."""
+
+    rollup: U32
+    coinbase: EvmAddress | None = None
+    gas_limit: GasLimit | None = None
+    base_fee: BaseFee | None = None
+
+
+class Reset(WireStruct, frozen=True, tag=11, tag_field="kind"):
+    """Return all EVM rollups to block 0 and the clock to the sequencer's time, and discard all snapshots."""
+
+
+class Part(WireStruct, frozen=True, tag=12, tag_field="kind"):
+    """A piece of a control's encoding. All parts of a control have the same `id`, and the last one applies it."""
+
+    id: U64
+    index: Annotated[int, Meta(ge=0, lt=MAX_PARTS)]
+    is_last: bool
+    data: Annotated[bytes, Meta(max_length=PART_BYTES)]
 
 
 Control: TypeAlias = (
-    TakeSnapshot | RevertToSnapshot | EditAccount | IncreaseTime | SetTime | Mine | SetMining | ReleaseTransactions
+    TakeSnapshot
+    | RevertToSnapshot
+    | EditAccounts
+    | IncreaseTime
+    | SetTime
+    | Mine
+    | SetMining
+    | MineItems
+    | SetTimestampInterval
+    | EditChain
+    | Reset
 )
 
 
-def make_control_leg(payer: Address, control: Control) -> Leg:
+def split_control(control: Control, part_id: int) -> list[Control | Part]:
+    """Return the entries of the items that carry a control. More than `MAX_PARTS` of them are not valid."""
+    if len(data := encode(control)) <= PART_BYTES:
+        return [control]
+    pieces = [data[start : start + PART_BYTES] for start in range(0, len(data), PART_BYTES)]
+    return [Part(part_id, index, index == len(pieces) - 1, piece) for index, piece in enumerate(pieces)]
+
+
+def make_control_leg(payer: Address, control: Control | Part) -> Leg:
     """Return the only leg of a control's item."""
     return Leg(SYSTEM_NAMESPACE, payer, (), (Operation(CONTROL, ()),), None, (encode(control),))
 
 
-def read_control(bundle: Bundle) -> Control:
+def read_control(bundle: Bundle) -> Control | Part:
     """Return the control of a bundle for which `is_control` holds, or raise `DecodeError`."""
     leg = bundle.legs[0]
     if len(leg.entries) != 1 or leg.operations[0].arguments:
         raise DecodeError("item.body.legs[0]", "must have one entry and no arguments in a test control")
-    control: Control = decode(leg.entries[0], Control, "item.body.legs[0].entries[0]")
+    control: Control | Part = decode(leg.entries[0], Control | Part, "item.body.legs[0].entries[0]")
     return control
 
 
@@ -116,8 +190,17 @@ def check_control(bundle: Bundle, rules: ItemRules) -> Rejection | None:
         control = read_control(bundle)
     except DecodeError as error:
         return Rejection(Reason.MALFORMED, error.path, error.reason)
-    if isinstance(control, TakeSnapshot | RevertToSnapshot | EditAccount) and not rules.allows_state_edits:
+    return check_control_rules(control, rules)
+
+
+def check_control_rules(control: Control | Part, rules: ItemRules) -> Rejection | None:
+    """Return a rejection if a well-formed control does not suit this development network."""
+    path = "item.body.legs[0]"
+    if isinstance(control, TakeSnapshot | RevertToSnapshot | EditAccounts | Reset) and not rules.allows_state_edits:
         return Rejection(Reason.UNKNOWN_KIND, path, L1_REFUSAL)
-    if isinstance(control, EditAccount) and control.rollup not in rules.evm_rollups.values():
+    if isinstance(control, EditAccounts | EditChain) and control.rollup not in rules.evm_rollups.values():
         return Rejection(Reason.UNKNOWN_ROLLUP, f"{path}.entries[0].rollup", "must be an embedded EVM rollup")
+    if isinstance(control, EditChain) and (control.gas_limit or 0) > rules.max_item_gas:
+        detail = f"must set a gas limit of at most {rules.max_item_gas}; raise that with --param evm_max_item_gas=N"
+        return Rejection(Reason.OVERSIZE, f"{path}.entries[0].gas_limit", detail)
     return None

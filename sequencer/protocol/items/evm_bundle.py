@@ -23,6 +23,7 @@ from sequencer.protocol.ethereum.transaction import (
     ADDRESS_BYTES,
     InvalidTransactionError,
     Transaction,
+    check_initcode,
     get_impersonated_sender,
     parse_transaction,
     read_signature,
@@ -187,6 +188,10 @@ class EvmBundle:
         """The sum of the gas limits."""
         return sum(transaction.gas for transaction in self.transactions)
 
+    def get_gas(self, rollup: RollupId) -> int:
+        """Return the sum of the gas limits on one rollup."""
+        return sum(each.gas for owner, each in zip(self.rollups, self.transactions, strict=True) if owner == rollup)
+
     @cached_property
     def demands(self) -> tuple[GasDemand, ...]:
         """One for each leg."""
@@ -262,6 +267,8 @@ def parse_evm_item(item: bytes, rules: ItemRules) -> ParsedEvmItem | Rejection:
     for index, raw in enumerate(wire.transactions):
         try:
             transaction = parse_transaction(raw)
+            if not rules.is_development:  # There the limit is part of the state.
+                check_initcode(transaction)
             if rules.allows_state_edits and (sender := get_impersonated_sender(transaction)):
                 transaction = set_sender(transaction, sender)
             else:
@@ -328,7 +335,7 @@ def make_evm_bundle(
         if gas > (cap := rules.max_item_gas):
             detail = f"transaction gas limit too high (cap: {cap}, tx: {gas}); the cap covers a whole bundle"
             return Rejection(Reason.OVERSIZE, path, detail)
-        if transaction.max_fee_per_gas < MIN_BASE_FEE:
+        if transaction.max_fee_per_gas < MIN_BASE_FEE and not rules.is_development:
             fees = f"maxFeePerGas: {transaction.max_fee_per_gas}, baseFee: {MIN_BASE_FEE}"
             return Rejection(Reason.UNDERPRICED, path, f"max fee per gas less than block base fee: {fees}")
         if transaction.authorizations and terms.valid_until:

@@ -26,6 +26,7 @@ from sequencer.protocol.ethereum.transaction import (
     Fork,
     InvalidTransactionError,
     Transaction,
+    check_initcode,
     get_address,
     parse_transaction,
     recover_authorities,
@@ -172,7 +173,8 @@ def check_transaction_rules(
         return Rejection(Reason.WRONG_CHAIN, path, detail)
     if transaction.sender == COURIER:
         return Rejection(Reason.BAD_SIGNATURE, path, "invalid sender: only executors send from the courier's account")
-    if transaction.max_fee_per_gas < MIN_BASE_FEE and chain_id not in rules.client_rollups:
+    has_own_fees = chain_id in rules.client_rollups or (rules.is_development and chain_id in rules.evm_rollups)
+    if transaction.max_fee_per_gas < MIN_BASE_FEE and not has_own_fees:
         fees = f"maxFeePerGas: {transaction.max_fee_per_gas}, baseFee: {MIN_BASE_FEE}"
         return Rejection(Reason.UNDERPRICED, path, f"max fee per gas less than block base fee: {fees}")
     if any(address in (PLAINTEXT_MARKER_ADDRESS, FORCED_ONLY_ADDRESS) for address, _ in transaction.access_list):
@@ -202,6 +204,7 @@ def _decode(bundle: Bundle, rules: ItemRules | None) -> Wrapper:
                     transaction = parse_transaction(raw, Fork.OSAKA if raw[0] == SET_CODE else Fork.CANCUN)
                 else:
                     transaction = recover_sender(parse_transaction(raw, get_fork(leg.rollup, rules)))
+                    check_initcode(transaction)
             except InvalidTransactionError as error:
                 raise DecodeError(path, str(error)) from None
             legs.append(EthereumLeg(position, leg.rollup, transaction, messages))

@@ -22,8 +22,8 @@ from sequencer.api.results.state import AccountResponse
 from sequencer.api.results.submissions import DROPPED_STATUSES
 from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.errors import DecodeError, LocalError
-from sequencer.protocol.ethereum.base_fee import compute_next_base_fee
 from sequencer.protocol.ethereum.binding import MARKER_GAS
+from sequencer.protocol.ethereum.chain_settings import CHAIN_SETTINGS_KEY, read_chain_settings
 from sequencer.protocol.ethereum.state import HEAD_KEY, make_account_key, read_account, read_head
 from sequencer.protocol.ethereum.state import Account as EvmAccount
 from sequencer.protocol.ethereum.transaction import (
@@ -498,9 +498,11 @@ class EvmClient(AsyncResource):
         """
         base_fees, priced = {}, []
         for rollup in self.rollups:
-            proof = await self.client.get_state_proof("state", rollup=rollup.name, key=HEAD_KEY)
-            head = read_head({HEAD_KEY: proof.value})
-            base_fees[rollup.id] = compute_next_base_fee(head, self.client.genesis.parameters)
+            has_controls, state = self.client.genesis.has_controls(rollup), {}
+            for key in (HEAD_KEY, CHAIN_SETTINGS_KEY) if has_controls else (HEAD_KEY,):
+                state[key] = (await self.client.get_state_proof("state", rollup=rollup.name, key=key)).value
+            settings = read_chain_settings(state, has_controls)
+            base_fees[rollup.id] = settings.compute_base_fee(read_head(state), self.client.genesis.parameters)
         for index, call in enumerate(calls):
             fee, base_fee = call.max_fee_per_gas, base_fees[self.get_rollup(call.rollup).id]
             if fee is None:

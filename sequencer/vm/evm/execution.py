@@ -9,7 +9,7 @@ from typing import NamedTuple, TypeAlias, TypeVar
 from sequencer.protocol.ethereum.block import COINBASE, MIN_BASE_FEE, Header, Log
 from sequencer.protocol.ethereum.console import ConsoleOutput
 from sequencer.protocol.ethereum.state import Account
-from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES
+from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES, MAX_CODE_BYTES
 from sequencer.protocol.items.bundle import GAS_PER_WORK
 
 GAS_PER_SLICE = 100_000
@@ -35,7 +35,7 @@ class Environment(NamedTuple):
     base_fee: int = MIN_BASE_FEE
     coinbase: bytes = COINBASE
     prev_randao: bytes = bytes(32)
-    max_code_bytes: int = 24_576
+    max_code_bytes: int = MAX_CODE_BYTES
     """Limit on a new contract's code (EIP-170), also on the chains that are called. Init code gets twice that."""
 
     @staticmethod

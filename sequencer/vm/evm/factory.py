@@ -21,7 +21,8 @@ def make_evm_factory(rollup: Rollup, genesis: Genesis, wait_seconds: float | Non
     engine = Engine(
         wait_seconds=wait_seconds, shares_code=not rollup.is_secured, records_console=genesis.is_development
     )
-    return partial(EvmVM, rollup, rollup.apply_gas_rate(genesis.parameters), engine)
+    parameters = rollup.apply_gas_rate(genesis.parameters)
+    return partial(EvmVM, rollup, parameters, engine, has_controls=genesis.has_controls(rollup))
 
 
 def make_rollup_factory(rollup: Rollup, genesis: Genesis, wait_seconds: float | None = None) -> VMFactory:

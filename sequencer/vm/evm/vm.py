@@ -9,10 +9,9 @@ from typing import TypeAlias
 from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.ethereum import rlp
 from sequencer.protocol.ethereum import state as layout
-from sequencer.protocol.ethereum.base_fee import compute_next_base_fee, encode_excess
+from sequencer.protocol.ethereum.base_fee import encode_excess
 from sequencer.protocol.ethereum.block import (
     BLOOM_BYTES,
-    COINBASE,
     EvmBlock,
     Header,
     IncludedTransaction,
@@ -20,6 +19,7 @@ from sequencer.protocol.ethereum.block import (
     encode_receipt,
 )
 from sequencer.protocol.ethereum.block_inputs import BlockInputs
+from sequencer.protocol.ethereum.chain_settings import ChainSettings, read_chain_settings
 from sequencer.protocol.ethereum.console import ConsoleRecorder
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.transaction import Transaction
@@ -54,6 +54,9 @@ def seal_genesis(state: StateTree, rollup: Rollup, genesis: Genesis) -> StateTre
         timestamp=genesis.time_ms // 1_000,
         extra_data=genesis.chain_id[:24] + rollup.chain_id.to_bytes(8),
     )
+    if genesis.has_controls(rollup):  # Tools such as Ape give each transaction the block's gas limit.
+        _, base_fee = read_chain_settings(state, True).base_fee or (0, header.base_fee_per_gas)
+        header = header._replace(gas_limit=genesis.parameters.evm_max_item_gas, base_fee_per_gas=base_fee)
     if genesis.predecessor is not None and any(each.id == rollup.id for each in genesis.original.rollups):
         parent = layout.read_head(state)
         timestamp = max(header.timestamp, parent.timestamp)
@@ -64,8 +67,11 @@ def seal_genesis(state: StateTree, rollup: Rollup, genesis: Genesis) -> StateTre
 class EvmVM(JournalVM):
     """Runs transactions on a journal, and collects them in an open block."""
 
-    def __init__(self, rollup: Rollup, parameters: Parameters, engine: Engine, state: StateTree) -> None:
+    def __init__(
+        self, rollup: Rollup, parameters: Parameters, engine: Engine, state: StateTree, has_controls: bool = False
+    ) -> None:
         super().__init__(state)
+        self._has_controls = has_controls
         self.rollup = rollup
         self.console = ConsoleRecorder()
         self.state: layout.State = self._journal
@@ -86,18 +92,34 @@ class EvmVM(JournalVM):
         """Give no result, because the legs of a mixed bundle run only at its decision (A48)."""
 
     @cached_property
+    def settings(self) -> ChainSettings:
+        """Those with which the VM began. A height that changes them runs no transaction."""
+        return read_chain_settings(self.state, self._has_controls)
+
+    @cached_property
     def _open_block(self) -> Environment:
         """What the parent determines about the next block."""
         parent = layout.read_head(self.state)
-        base_fee = compute_next_base_fee(parent, self._parameters)
+        base_fee = self.settings.compute_base_fee(parent, self._parameters)
+        gas_limit = self.settings.gas_limit or parent.gas_limit
         randomness = keccak(layout.read_bytes(self.state, layout.make_block_hash_key(parent.number)))
-        fields = parent.number + 1, parent.timestamp, parent.gas_limit, base_fee, COINBASE, randomness
+        fields = parent.number + 1, parent.timestamp, gas_limit, base_fee, self.settings.coinbase, randomness
         return Environment(self.rollup.chain_id, *fields)
 
     @property
     def base_fee(self) -> int:
         """The base fee of the rollup's next block, in wei."""
         return self._open_block.base_fee
+
+    @property
+    def gas_limit(self) -> int:
+        """That of the rollup's next block."""
+        return self._open_block.gas_limit
+
+    @property
+    def gas_left(self) -> int:
+        """The part of that limit that the included transactions have not used."""
+        return self.gas_limit - self._gas_used
 
     def get_environment(self, block: BlockContext) -> Environment:
         """Return the environment of the rollup's next block if the sequencer's `block` seals it."""
@@ -117,6 +139,8 @@ class EvmVM(JournalVM):
         """
         if transaction.max_fee_per_gas < environment.base_fee:  # A forced transaction, or a call without fees (B8).
             environment = environment._replace(base_fee=transaction.max_fee_per_gas)
+        if self._has_controls:
+            environment = environment._replace(max_code_bytes=self.settings.max_code_bytes)
         find_journal = find_chain and partial(self._find_journal, find_chain)
         return self._engine.execute(self._journal, environment, transaction, transient, tracer, find_journal)
 
@@ -131,7 +155,7 @@ class EvmVM(JournalVM):
         # mutant: evm_abort_burns_no_fee
         for address, nonces, wei in (
             (transaction.sender, 1, -gas * price),
-            (COINBASE, 0, gas * max(0, price - self.base_fee)),
+            (self.settings.coinbase, 0, gas * max(0, price - self.base_fee)),
         ):
             nonce, balance, code_hash = layout.read_account(self.state, address)
             account = layout.Account(nonce + nonces, balance + wei, code_hash)
@@ -170,23 +194,28 @@ class EvmVM(JournalVM):
 
     def seal(self, block: BlockContext) -> None:
         """Seal the open block at the time of `block`, and open the next one."""
+        self.sealed.append(self.preview(block))
+        self.apply_writes(dict(layout.list_head_entries(self.sealed[-1].header)))
+        self._transactions, self._receipts, self._bloom, self._gas_used = [], [], 0, 0
+        del self._open_block
+
+    def preview(self, block: BlockContext) -> EvmBlock:
+        """Flush the journal, and return the block that `seal` would produce."""
         parent, timestamp = layout.read_head(self.state), self.get_environment(block).timestamp
         self._journal.flush()
         header = Header(
             parent_hash=parent.hash,
+            coinbase=self.settings.coinbase,
             state_root=self.state_root,
             transactions_root=compute_list_root(included.raw for included in self._transactions),
             receipts_root=compute_list_root(self._receipts),
             logs_bloom=self._bloom.to_bytes(BLOOM_BYTES),
             number=parent.number + 1,
-            gas_limit=parent.gas_limit,
+            gas_limit=self.gas_limit,
             gas_used=self._gas_used,
             timestamp=timestamp,
             extra_data=encode_excess(parent, self._gas_used, timestamp, self._parameters),
             prev_randao=self._open_block.prev_randao,
             base_fee_per_gas=self.base_fee,
         )
-        self.apply_writes(dict(layout.list_head_entries(header)))
-        self.sealed.append(EvmBlock(self.rollup.id, header.to_bytes(), tuple(self._transactions)))
-        self._transactions, self._receipts, self._bloom, self._gas_used = [], [], 0, 0
-        del self._open_block
+        return EvmBlock(self.rollup.id, header.to_bytes(), tuple(self._transactions))

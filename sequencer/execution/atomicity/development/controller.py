@@ -1,82 +1,118 @@
 """Apply test controls, and seal the EVM blocks of a development network (A43, A44).
 
-A height has at most one control, and then no Ethereum transaction. Each height therefore does one thing to a rollup:
-it seals one block, seals several empty ones, edits the state of the latest block, or returns to an earlier block.
+A height has at most one control, and no Ethereum transaction unless that control mines. Each height therefore does one
+thing to a rollup: it seals one block, seals several empty ones, edits the latest state, or returns to an earlier block.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections import deque
+from collections.abc import Iterable, Mapping
 
+from sequencer.execution.atomicity.development.parts import add_part, take_parts
 from sequencer.execution.atomicity.development.settings import SETTINGS_KEY, Clock, read_settings
-from sequencer.execution.atomicity.development.undo_log import UndoLog, make_reverted_key
+from sequencer.execution.atomicity.development.undo_log import UndoLog
+from sequencer.execution.atomicity.evm_bundles import EvmRunner
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.codec import decode, encode
+from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum import state as layout
+from sequencer.protocol.ethereum.chain_settings import CHAIN_SETTINGS_KEY
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.items import control as controls
 from sequencer.protocol.items.assets import make_size_key
-from sequencer.protocol.items.control import MAX_SECONDS, Control
-from sequencer.protocol.primitives import RollupId, StateValue
-from sequencer.protocol.state.journal import Journal
-from sequencer.protocol.state.state_tree import iterate_changes
-from sequencer.vm.evm.vm import EvmVM
-from sequencer.vm.interface import BlockContext
+from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.control import Control, Trigger
+from sequencer.protocol.items.item import CertifiedSegment, CheckedItem, SignedBundle
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId, StateValue
+from sequencer.protocol.state.state_tree import build_tree, iterate_changes
+from sequencer.vm.evm.vm import EvmVM, seal_genesis
 
 BUSY = "BUSY"
 """The abort reason of a control that came too late for its height, and can be sent again."""
 NO_SNAPSHOT = "NO_SNAPSHOT"
+BAD_CONTROL = "BAD_CONTROL"
+"""The abort reason of a last part, if the parts do not form a valid control."""
 
 
 class Controller:
     """The control of one height, and the VMs to which it applies."""
 
-    def __init__(
-        self, block: BlockContext, system: Journal, vms: Mapping[RollupId, EvmVM], max_undo_bytes: int
-    ) -> None:
-        self._block, self._system, self._vms, self._max_undo_bytes = block, system, vms, max_undo_bytes
-        self._parents = {rollup: vm.snapshot() for rollup, vm in vms.items()}
-        self._settings = read_settings(system.get)
-        self._log = UndoLog(system)
-        self.control: Control | None = None
+    def __init__(self, genesis: Genesis, runner: EvmRunner, items: Iterable[CheckedItem]) -> None:
+        """Begin a block with these items, and suspend its `runner` if one of them needs that."""
+        self._genesis, self._runner = genesis, runner
+        self._block, self._system, self._vms = runner.block, runner.system, runner.vms
+        self._parents = {rollup: vm.snapshot() for rollup, vm in self._vms.items()}
+        self._settings = read_settings(self._system.get)
+        self._log = UndoLog(self._system)
+        self._control: Control | None = None
         """The control that has committed at this height. It takes effect in `end_block`."""
-        self.has_inbox_item = False
+        self.unmined: deque[bytes] = deque()
+        """The items that this control names, until the caller appends them to the block."""
+        self._has_inbox_item = False
         """Whether the block has an INBOX item, whose deposits and forced transactions cannot be ordered again."""
+        for item in items:
+            self._has_inbox_item |= isinstance(item, CertifiedSegment)
+            if type(item) is SignedBundle and item.bundle.is_control:
+                runner.is_suspended |= _excludes_transactions(controls.read_control(item.bundle))
 
-    def find_abort_reason(self, control: Control) -> str | None:
-        """Return why a control aborts at this point of the block, if it does."""
-        if self.control is not None or self.has_inbox_item or any(vm.has_content for vm in self._vms.values()):
+    def admit(self, bundle: Bundle) -> str | None:
+        """Take the control or the part in a bundle, or return the reason for which the bundle aborts."""
+        entry = controls.read_control(bundle)
+        if not isinstance(entry, controls.Part):
+            return self._admit_control(entry)
+        if not add_part(self._system, entry):
             return BUSY
-        if isinstance(control, controls.TakeSnapshot) and control.id != self._settings.snapshot_count + 1:
+        if not entry.is_last:
+            return None
+        try:
+            control: Control = decode(take_parts(self._system), Control, "control")
+        except DecodeError:
+            return BAD_CONTROL
+        is_valid = controls.check_control_rules(control, self._genesis.item_rules) is None
+        return self._admit_control(control) if is_valid else BAD_CONTROL
+
+    def _admit_control(self, control: Control) -> str | None:
+        has_content = self._has_inbox_item or any(vm.has_content for vm in self._vms.values())
+        if self._control is not None or (has_content and _excludes_transactions(control)):
             return BUSY
-        if isinstance(control, controls.RevertToSnapshot) and not self._log.has_snapshot(control.id):
-            return NO_SNAPSHOT
+        match control:
+            case controls.TakeSnapshot() if control.id != self._settings.snapshot_count + 1:
+                return BUSY
+            case controls.RevertToSnapshot() if not self._log.has_snapshot(control.id):
+                return NO_SNAPSHOT
+            case controls.Reset() if self._genesis.predecessor is not None:
+                return NO_SNAPSHOT
+            case controls.MineItems(items):
+                self.unmined.extend(items)
+                self._runner.is_suspended = False
+        self._control = control
         return None
 
     def end_block(self) -> None:
         """Apply the control, or else seal the blocks that are due."""
         before = self._settings
-        if self.control is None:
-            self._seal_due_blocks()
+        if self._control is None:
+            self._seal_due_blocks(Trigger.AUTOMATIC)
         else:
-            self._apply(self.control)
+            self._apply(self._control)
         if self._settings != before:
             self._system.set(SETTINGS_KEY, self._settings.to_bytes())
 
-    def _seal_due_blocks(self) -> None:
-        settings, now_ms = self._settings, self._block.time_ms
-        is_due = settings.interval > 0 and now_ms >= settings.due_ms
+    def _seal_due_blocks(self, trigger: Trigger) -> None:
+        settings, period_ms = self._settings, 1_000 * self._settings.interval
+        late_ms = self._block.time_ms - settings.due_ms
+        is_due = period_ms > 0 and late_ms >= (-period_ms if trigger is Trigger.INTERVAL else 0)
         if is_due:
-            due_ms = now_ms + 1_000 * settings.interval - (now_ms - settings.due_ms) % (1_000 * settings.interval)
-            self._settings = settings._replace(due_ms=due_ms, release_height=self._block.height)
-        if due := [vm for vm in self._vms.values() if is_due or vm.has_content]:
-            self._seal(due, 1, 0)
+            self._settings = settings._replace(due_ms=settings.due_ms + (max(0, late_ms) // period_ms + 1) * period_ms)
+        if due := [vm for vm in self._vms.values() if is_due or trigger is not Trigger.AUTOMATIC or vm.has_content]:
+            self._seal(due)
 
-    def _seal(self, vms: list[EvmVM], count: int, interval: int) -> None:
-        first_ms = self._read_clock()
-        for index in range(count):
-            time_ms = min(first_ms + 1_000 * interval * index, 1_000 * MAX_SECONDS)
-            for vm in vms:
-                vm.seal(self._block._replace(time_ms=time_ms))
-        if self._settings.clock.is_stopped or time_ms != first_ms:
+    def _seal(self, vms: Iterable[EvmVM], interval: int = 0) -> None:
+        time_ms = self._settings.compute_block_time(self._block.time_ms, interval)
+        for vm in vms:
+            vm.seal(self._block._replace(time_ms=time_ms))
+        if self._settings.clock.is_stopped or time_ms != self._read_clock():
             self._set_clock(time_ms)
 
     def _apply(self, control: Control) -> None:
@@ -87,34 +123,64 @@ class Controller:
                 self._settings = settings._replace(snapshot_count=control.id)
             case controls.RevertToSnapshot():
                 self._revert(control.id)
-            case controls.EditAccount():
-                self._write(control.rollup, _list_account_writes(self._vms[control.rollup].state, control))
+            case controls.Reset():
+                self._reset()
+            case controls.EditAccounts(rollup, edits):
+                for edit in edits:
+                    self._write(rollup, _list_account_writes(self._vms[rollup].state, edit))
+            case controls.EditChain():
+                self._edit_chain(control)
             case controls.IncreaseTime(seconds):
                 self._set_clock(self._read_clock() + 1_000 * seconds, settings.clock.is_stopped)
             case controls.SetTime(timestamp, is_exact):
                 self._set_clock(1_000 * timestamp, is_exact)
+            case controls.SetTimestampInterval(seconds):
+                if not settings.clock.is_stopped:
+                    self._set_clock(self._read_clock() if seconds is None else self._read_head_time())
+                self._settings = self._settings._replace(timestamp_interval=seconds)
             case controls.Mine(count, interval):
-                self._seal(list(self._vms.values()), count, interval)
+                for _ in range(count):
+                    self._seal(self._vms.values(), interval)
+            case controls.MineItems(_, trigger):
+                self._seal_due_blocks(trigger)
             case controls.SetMining(is_automatic, interval):
                 due_ms = self._block.time_ms + 1_000 * interval
                 self._settings = settings._replace(is_automatic=is_automatic, interval=interval, due_ms=due_ms)
-            case controls.ReleaseTransactions():
-                self._settings = settings._replace(release_height=self._block.height)
 
     def _read_clock(self) -> int:
-        return self._settings.clock.read(self._block.time_ms)
+        return self._settings.read_clock(self._block.time_ms)
+
+    def _read_head_time(self) -> int:
+        return 1_000 * max((layout.read_head(vm.state).timestamp for vm in self._vms.values()), default=0)
 
     def _set_clock(self, value_ms: int, is_stopped: bool = False) -> None:
         self._settings = self._settings._replace(clock=Clock(value_ms, self._block.time_ms, is_stopped))
 
     def _revert(self, snapshot_id: int) -> None:
         clock, changes = self._log.pop(snapshot_id)
-        count = self._settings.revert_count + 1
-        for rollup, vm in self._vms.items():
+        for rollup in self._vms:
             self._write(rollup, {key: value for owner, key, value in changes if owner == rollup})
-            self._system.set(make_reverted_key(rollup, count), layout.read_head(vm.state).number)
         self._set_clock(clock.value_ms, clock.is_stopped)
-        self._settings = self._settings._replace(revert_count=count)
+        self._settings = self._settings._replace(revert_count=self._settings.revert_count + 1)
+
+    def _reset(self) -> None:
+        self._log.pop()
+        for rollup, vm in self._vms.items():
+            initial = seal_genesis(build_tree(vm.rollup.state), vm.rollup, self._genesis)
+            self._write(rollup, dict(iterate_changes(self._parents[rollup], initial)))
+        settings = self._settings
+        self._settings = settings._replace(revert_count=settings.revert_count + 1, reset_count=settings.reset_count + 1)
+        self._set_clock(self._block.time_ms if settings.timestamp_interval is None else self._read_head_time())
+
+    def _edit_chain(self, edit: controls.EditChain) -> None:
+        vm = self._vms[edit.rollup]
+        old, number = vm.settings, layout.read_head(vm.state).number + 1
+        new = old._replace(
+            coinbase=edit.coinbase or old.coinbase,
+            gas_limit=edit.gas_limit or old.gas_limit,
+            base_fee=old.base_fee if edit.base_fee is None else (number, edit.base_fee),
+        )
+        self._write(edit.rollup, {CHAIN_SETTINGS_KEY: encode(new)})
 
     def _write(self, rollup: RollupId, writes: Mapping[str, StateValue | None]) -> None:
         """Write to a rollup, and update its size. No quota refuses a control."""
@@ -126,15 +192,19 @@ class Controller:
 
     def record_changes(self) -> None:
         """Add the values that this height has overwritten to the undo log. The VMs must have been flushed."""
-        if not self._log.newest_id or isinstance(self.control, controls.RevertToSnapshot):
+        if not self._log.newest_id or isinstance(self._control, controls.RevertToSnapshot):
             return
         states = ((rollup, self._vms[rollup].snapshot(), parent) for rollup, parent in self._parents.items())
         self._log.record((rollup, *write) for rollup, new, old in states for write in iterate_changes(new, old))
-        if self._log.size > self._max_undo_bytes:
+        if self._log.size > self._genesis.state_quotas[SYSTEM_NAMESPACE] // 2:
             self._log.pop()
 
 
-def _list_account_writes(state: layout.State, edit: controls.EditAccount) -> dict[str, bytes]:
+def _excludes_transactions(entry: Control | controls.Part) -> bool:
+    return entry.is_last if isinstance(entry, controls.Part) else not isinstance(entry, controls.MineItems)
+
+
+def _list_account_writes(state: layout.State, edit: controls.AccountEdit) -> dict[str, bytes]:
     account, writes = layout.read_account(state, edit.address), dict[str, bytes]()
     if edit.balance is not None:
         account = account._replace(balance=int.from_bytes(edit.balance))
@@ -143,6 +213,6 @@ def _list_account_writes(state: layout.State, edit: controls.EditAccount) -> dic
     if edit.code is not None:
         account = account._replace(code_hash=keccak(edit.code))
         writes.update(layout.list_code_entries(account.code_hash, edit.code))
-    if edit.storage is not None:
-        writes[layout.make_storage_key(edit.address, int.from_bytes(edit.storage[0]))] = edit.storage[1].lstrip(b"\0")
+    for slot, value in edit.storage:
+        writes[layout.make_storage_key(edit.address, int.from_bytes(slot))] = value.lstrip(b"\0")
     return writes | {layout.make_account_key(edit.address): account.to_bytes()}

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from sequencer.protocol.codec import U64, decode, encode
 from sequencer.protocol.items.control import MAX_SECONDS
-from sequencer.protocol.primitives import Height, StateValue
+from sequencer.protocol.primitives import StateValue
 
 SETTINGS_KEY = "development/settings"
 
@@ -20,26 +20,34 @@ class Clock(NamedTuple):
     set_ms: U64 = 0
     is_stopped: bool = False
 
-    def read(self, time_ms: int) -> int:
-        """Return the clock's time in milliseconds at a time of the sequencer. It ends at `MAX_SECONDS`."""
-        return min(self.value_ms + (0 if self.is_stopped else time_ms - self.set_ms), 1_000 * MAX_SECONDS)
-
 
 class Settings(NamedTuple):
     """What test controls have changed. Every other network has the defaults."""
 
     clock: Clock = Clock()
     is_automatic: bool = True
-    """Whether mempools pass on Ethereum transactions at once."""
+    """Whether endpoints mine Ethereum transactions at once."""
     interval: U64 = 0
     """The seconds after which every rollup seals a block, or 0 for never."""
     due_ms: U64 = 0
     """The sequencer's time at which that happens next."""
-    release_height: Height = 0
-    """The latest height after which mempools were to pass on the transactions that they hold."""
+    timestamp_interval: U64 | None = None
+    """If set, the clock does not run, and advances by this many seconds for each block."""
     snapshot_count: U64 = 0
     """The number of snapshots ever taken."""
     revert_count: U64 = 0
+    """The number of times that blocks were discarded, by a revert or a reset."""
+    reset_count: U64 = 0
+
+    def read_clock(self, time_ms: int) -> int:
+        """Return the clock's time in milliseconds at a time of the sequencer. It ends at `MAX_SECONDS`."""
+        is_running = not self.clock.is_stopped and self.timestamp_interval is None
+        return min(self.clock.value_ms + is_running * (time_ms - self.clock.set_ms), 1_000 * MAX_SECONDS)
+
+    def compute_block_time(self, time_ms: int, interval: int = 0) -> int:
+        """Return the time of the next block in milliseconds. A positive `interval` replaces `timestamp_interval`."""
+        step = 0 if self.clock.is_stopped else interval or self.timestamp_interval or 0
+        return min(self.read_clock(time_ms) + 1_000 * step, 1_000 * MAX_SECONDS)
 
     def to_bytes(self) -> bytes:
         return encode(self)
@@ -51,6 +59,6 @@ def read_settings(read: Callable[[str], StateValue | None]) -> Settings:
     return _decode_settings(value) if isinstance(value, bytes) else Settings()
 
 
-@lru_cache(maxsize=4)  # A mempool reads them for every transaction.
+@lru_cache(maxsize=4)  # An endpoint reads them for every transaction.
 def _decode_settings(value: bytes) -> Settings:
     return decode(value, Settings, SETTINGS_KEY)

@@ -3,7 +3,6 @@
     development/undo              the id of the newest snapshot, the log's number of chunks and its size
     development/undo/<n>          the n-th chunk of the log
     development/snapshot/<id>     a `Snapshot`
-    development/reverted/<id>/<n> the number of a rollup's head after the n-th revert, modulo `RECENT_REVERTS`
 
 The log is written only while a snapshot exists.
 """
@@ -23,8 +22,6 @@ from sequencer.protocol.primitives import RollupId, StateValue
 from sequencer.protocol.state.journal import Journal, measure_entry
 
 CHUNK_BYTES = 1_024
-RECENT_REVERTS = 64
-"""The number of reverts that a filter can follow between two polls."""
 _HEAD_KEY = "development/undo"
 
 Change = tuple[RollupId, str, StateValue | None]
@@ -45,11 +42,6 @@ class _Head(NamedTuple):
     newest_id: U64 = 0
     length: U64 = 0
     size: U64 = 0
-
-
-def make_reverted_key(rollup: RollupId, count: int) -> str:
-    """Return the system key that holds the number of a rollup's head after the `count`-th revert, if it is recent."""
-    return f"development/reverted/{rollup}/{count % RECENT_REVERTS}"
 
 
 class UndoLog:

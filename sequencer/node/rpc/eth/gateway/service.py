@@ -25,6 +25,7 @@ from sequencer.protocol.errors import DecodeError, LocalError
 from sequencer.protocol.ethereum.transaction import (
     InvalidTransactionError,
     Transaction,
+    check_initcode,
     parse_transaction,
     recover_sender,
 )
@@ -97,6 +98,7 @@ class Gateway:
             raise make_error(f"oversized data: transaction size {len(raw)}, limit {limit}")
         try:
             transaction = recover_sender(parse_transaction(raw, get_fork(self.rollup.id, rules)))
+            check_initcode(transaction)
         except InvalidTransactionError as error:
             raise make_error(str(error)) from None
         if rejection := check_transaction_rules(transaction, self.rollup.id, True, rules):
