@@ -63,6 +63,30 @@ class EvmMineParams(StrictStruct, frozen=True):
     options: MineOptions | None = None
 
 
+class ValueParams(StrictStruct, frozen=True):
+    """A base fee in wei, or a gas limit."""
+
+    value: Quantity
+
+
+class ResetParams(StrictStruct, frozen=True):
+    """The chain to fork. Libraries send this object with null values if there is none."""
+
+    options: dict[str, Any] | None = None
+
+
+class DumpParams(StrictStruct, frozen=True):
+    """Whether to include historical states."""
+
+    has_history: bool | None = None
+
+
+class LoadParams(StrictStruct, frozen=True):
+    """The result of `anvil_dumpState`."""
+
+    state: str
+
+
 class NumberParams(StrictStruct, frozen=True):
     """An account's new balance in wei, or its new nonce."""
 

@@ -39,9 +39,12 @@ from sequencer.cli.output import prepare_standard_streams
 from sequencer.cli.sending.evm import parse_key
 from sequencer.node.signals import defer_signals, run_until_signal
 from sequencer.protocol.errors import LocalError
+from sequencer.protocol.ethereum.chain_settings import MAX_BASE_FEE, MAX_CODE_LIMIT
+from sequencer.protocol.ethereum.transaction import MAX_CODE_BYTES
 
 DEFAULT_VALIDATORS = 4
 MAX_ETHER = 10**18
+MAX_INTERVAL = 10**9
 MAX_START_ATTEMPTS = 3
 RESTART_COMMAND = (
     sys.executable,
@@ -64,6 +67,24 @@ def devnet(
     balance: Annotated[
         int | None, Option(metavar="ETHER", min=0, max=MAX_ETHER, help="Balance of each of them (default 10000).")
     ] = None,
+    block_time: Annotated[
+        int | None, Option(metavar="SECONDS", min=1, max=MAX_INTERVAL, help="Mine at this interval instead of at once.")
+    ] = None,
+    no_mining: Annotated[bool, Option("--no-mining", help="Mine only when evm_mine is called.")] = False,
+    timestamp_interval: Annotated[
+        int | None,
+        Option(metavar="SECONDS", min=0, max=MAX_INTERVAL, help="Advance the time by this step for each block."),
+    ] = None,
+    base_fee: Annotated[
+        int | None, Option(metavar="WEI", min=0, max=MAX_BASE_FEE, help="First base fee (default 1 gwei).")
+    ] = None,
+    code_size_limit: Annotated[
+        int | None,
+        Option(metavar="BYTES", min=MAX_CODE_BYTES, max=MAX_CODE_LIMIT, help="Largest contract (default 24576)."),
+    ] = None,
+    disable_code_size_limit: Annotated[
+        bool, Option("--disable-code-size-limit", help="Allow contracts as large as a block's gas pays for.")
+    ] = False,
     alloc: Allocations = None,
     genesis_state: StateFiles = None,
     param: GenesisParameters = None,
@@ -156,7 +177,7 @@ def devnet(
 
     Each node runs in its own process until you press Ctrl-C. Without --home, all data is deleted on exit. A resumed
     network cannot change its --validators, --rollups, --alloc, --genesis-state, --param, --epoch-seconds, --l1,
-    --mnemonic, --accounts, --balance, --profile or --seed.
+    --mnemonic, --accounts, --balance, --base-fee, --code-size-limit, --profile or --seed.
     """
     from sequencer.testing.devnet.temporary import temporary_directory
 
@@ -164,6 +185,16 @@ def devnet(
     if epoch_seconds is not None:
         param = [*(param or ()), f"epoch_ms={epoch_seconds * 1000:.0f}"]
     key = None if l1_key is None else parse_key("--l1-key", l1_key)
+    if disable_code_size_limit:
+        reject_options("cannot be used with --disable-code-size-limit", code_size_limit=code_size_limit)
+        code_size_limit = MAX_CODE_LIMIT
+    if no_mining:
+        reject_options("cannot be used with --no-mining", block_time=block_time)
+    arguments = {
+        "evm_setIntervalMining": 0 if no_mining else block_time,
+        "anvil_setBlockTimestampInterval": timestamp_interval,
+    }
+    controls = {method: value for method, value in arguments.items() if value is not None}
     started_at = time.monotonic()
     with defer_signals() as stop, nullcontext(home.absolute()) if home else temporary_directory() as directory:
         with permanent_allocations(), defer_imports("httpx._main", "rich.console", "rich.traceback"):
@@ -206,6 +237,8 @@ def devnet(
             l1=l1,
             freeze_delay=freeze_delay,
             is_development=profile != "public",
+            base_fee=base_fee,
+            code_size_limit=code_size_limit,
         )
         if archive:
             reject_options("cannot be used with --archive", retain=retain, retain_bytes=retain_bytes)
@@ -243,6 +276,17 @@ def devnet(
                 mnemonic,
                 accounts,
                 balance,
+                base_fee,
+                code_size_limit,
+            )
+        if not config.is_development:
+            reject_options(
+                "requires --profile development",
+                block_time=block_time,
+                no_mining=no_mining or None,
+                timestamp_interval=timestamp_interval,
+                base_fee=base_fee,
+                code_size_limit=code_size_limit,
             )
         if config.l1 is None:
             reject_options("requires --l1", freeze_delay=freeze_delay)
@@ -272,7 +316,16 @@ def devnet(
             if not stop.is_set:
                 children = [fork_node(entry.config.name, entry.path, _run_child) for entry in homes]
                 supervisor = Supervisor(
-                    directory, [*homes], children, reporter, ready_file, started_at, is_resumed, RESTART_COMMAND, access
+                    directory,
+                    [*homes],
+                    children,
+                    reporter,
+                    ready_file,
+                    started_at,
+                    is_resumed,
+                    RESTART_COMMAND,
+                    access,
+                    controls,
                 )
                 trio.run(run_until_signal, partial(supervisor.run, stop_when_stdin_closes), supervisor.kill, stop)
 

@@ -123,20 +123,28 @@ class EvmRunner:
                 check_initcode(transaction, vm.settings.max_code_bytes)
             except InvalidTransactionError as error:
                 return Rejection(Reason.OVERSIZE, path, f"{error}; start the devnet with --disable-code-size-limit")
-            if (gas := bundle.get_gas(rollup)) > vm.gas_limit and not self.config.is_forced:
+            # A simulation offers all the gas to each leg whose limit it estimates.
+            gas = bundle.get_gas(rollup) if bundle.item_bytes else transaction.gas
+            if gas > vm.gas_limit and not self.config.is_forced:
                 return Rejection(Reason.OVERSIZE, path, f"exceeds block gas limit: gas {gas}, limit {vm.gas_limit}")
         return None
 
-    def check_capacity(self, bundle: EvmBundle, is_decrypted: bool = False) -> Rejection | None:
-        """Return why the bundle must wait for a lower base fee or for gas. Neither stops a forced item (A31, A34)."""
-        if self.config.is_forced:
-            return None
+    def check_fees(self, bundle: EvmBundle) -> Rejection | None:
+        """Return a rejection if a leg cannot pay the base fee of its block."""
         for index, demand in enumerate(bundle.demands):
             if demand.max_fee < (base_fee := self.vms[demand.budget].base_fee):
                 detail = (
                     f"max fee per gas less than block base fee: maxFeePerGas: {demand.max_fee}, baseFee: {base_fee}"
                 )
                 return Rejection(Reason.UNDERPRICED, f"item.transactions[{index}]", detail)
+        return None
+
+    def check_capacity(self, bundle: EvmBundle, is_decrypted: bool = False) -> Rejection | None:
+        """Return why the bundle must wait for a lower base fee or for gas. Neither stops a forced item (A31, A34)."""
+        if self.config.is_forced:
+            return None
+        if rejection := self.check_fees(bundle):
+            return rejection
         if self.is_suspended and not is_decrypted:
             return Rejection(Reason.GAS_FULL, "item")
         read, time_ms = self.system.get_amount, self.block.time_ms

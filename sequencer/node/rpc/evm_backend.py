@@ -8,7 +8,6 @@ from functools import partial
 import trio
 
 from sequencer.execution.atomicity.development.settings import read_settings
-from sequencer.execution.atomicity.development.undo_log import RECENT_REVERTS, make_reverted_key
 from sequencer.execution.atomicity.evm_bundles import EvmRunner
 from sequencer.node.http.cpu_budget import cpu_checkpoint, run_metered_thread
 from sequencer.node.rpc.backend import UnavailableError
@@ -24,14 +23,10 @@ from sequencer.protocol.ethereum.console import ConsoleOutput
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.state import HEAD_KEY, list_head_entries, read_head
 from sequencer.protocol.ethereum.transaction import Transaction
-from sequencer.protocol.items.evm_bundle import make_evm_account
-from sequencer.protocol.items.item import ClientItem
+from sequencer.protocol.items.evm_bundle import EvmBundle, make_evm_account
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address, Digest, Height, RollupId, StateValue
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.replica.replica import Replica
-
-MAX_MINING_WAIT_SECONDS = 10
-"""A transaction takes longer only if its fee is too low or the network has stopped."""
 
 
 class NodeEvmBackend:
@@ -59,11 +54,11 @@ class NodeEvmBackend:
         assert isinstance(encoded, bytes)
         return Header.from_bytes(encoded)
 
-    def list_reverts(self, rollup: RollupId, seen: int | None) -> tuple[list[int], int]:
-        read = partial(self._read_durable, SYSTEM_NAMESPACE)
-        count = read_settings(read).revert_count
-        unseen = range(0) if seen is None else range(seen + 1, count + 1)[-RECENT_REVERTS:]
-        return [int(read(make_reverted_key(rollup, each)) or 0) for each in unseen], count
+    def count_reverts(self) -> int:
+        return read_settings(partial(self._read_durable, SYSTEM_NAMESPACE)).revert_count
+
+    async def find_first_sealed(self, rollup: RollupId, after: Height) -> int | None:
+        return await run_metered_thread(partial(self._reader.find_first_sealed, rollup, after), self._limiter)
 
     def _read_durable(self, namespace: RollupId, key: str) -> StateValue | None:
         try:
@@ -138,12 +133,13 @@ class NodeEvmBackend:
         assert isinstance(head, bytes)
         return self._publisher.recent.walk_evm_chain(rollup, keccak(head))
 
-    async def find_block(self, rollup: RollupId, digest: Digest) -> EvmBlock | None:
+    async def find_block(self, rollup: RollupId, digest: Digest, may_be_discarded: bool = False) -> EvmBlock | None:
         await cpu_checkpoint()
         for block in self._walk_recent_blocks(rollup):
             if block.hash == digest or block.find_transaction(digest) is not None:
                 return block
-        return await run_metered_thread(partial(self._reader.find_evm_block, rollup, digest), self._limiter)
+        find = partial(self._reader.find_evm_block, rollup, digest, may_be_discarded)
+        return await run_metered_thread(find, self._limiter)
 
     async def wait_until_stored(self) -> None:
         height = self._replica.engine.height
@@ -155,25 +151,8 @@ class NodeEvmBackend:
             await self._publisher.wait_for_update(self._publisher.update_count)
         await self.wait_until_stored()
 
-    def list_executable(self) -> Set[Digest]:
-        return {each.id for each in self._replica.evm_index.bundles.values() if self._is_executable(each)}
-
-    def _is_executable(self, item: ClientItem) -> bool:
-        return all(nonce < self._replica.get_pending_sequence(*key) for key, nonce in item.nonces)
-
-    def _is_automining(self) -> bool:
-        return read_settings(self._replica.engine.get_system_value).is_automatic
-
-    async def wait_until_mined(self, item_ids: Set[Digest] | None = None) -> None:
-        if item_ids is None:
-            item_ids = self.list_executable() if self._is_automining() else set()
-        with trio.move_on_after(MAX_MINING_WAIT_SECONDS):
-            await self.wait_until_executed(item_ids)
-
-    async def wait_for_automine(self, item_id: Digest) -> None:
-        item = self._replica.get_held(item_id)
-        if self._is_automining() and (item is None or self._is_executable(item)):
-            await self.wait_until_mined({item_id})
+    def list_pending_bundles(self) -> list[EvmBundle]:
+        return list({each.id: each for each in self._replica.evm_index.bundles.values()}.values())
 
     def get_pending_sequence(self, payer: Address, channel: int = 0) -> int:
         return self._replica.get_pending_sequence(payer, channel)
@@ -188,8 +167,7 @@ class NodeEvmBackend:
         return self._replica.get_pending_sequence(make_evm_account(rollup, address), 0)
 
     def get_pending_transaction(self, digest: Digest) -> Transaction | None:
-        bundle = self._replica.evm_index.bundles.get(digest)
-        return None if bundle is None else next(each for each in bundle.transactions if each.hash == digest)
+        return self._replica.evm_index.get_transaction(digest)
 
     def list_pending_transactions(self, rollup: RollupId) -> list[Transaction]:
         return self._replica.evm_index.list_transactions(rollup)

@@ -24,9 +24,17 @@ from sequencer.protocol.items.attestation import ExecutorCertificate, VerdictAtt
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.encrypted_bundle import compute_plaintext_marker
 from sequencer.protocol.items.evm_bundle import PLAINTEXT_MARKER_ADDRESS, EvmBundle, EvmItem
-from sequencer.protocol.items.item import CheckedItem, ItemKind, SignedBundle, check_item, peek_bundle_header
+from sequencer.protocol.items.item import (
+    CheckedItem,
+    ItemKind,
+    SignedBundle,
+    check_item,
+    check_mined_item,
+    peek_bundle_header,
+)
 from sequencer.protocol.items.leaves import decode_envelope_leaf
 from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.parameters import MAX_ITEM_BYTES
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, Height
 from sequencer.protocol.results.executed import Decision, ExecutedBlock
 from sequencer.replica.replica import Replica
@@ -170,6 +178,8 @@ def _get_kind(leaf: bytes) -> int:
 
 def _check_item(item: bytes, genesis: Genesis) -> CheckedItem:
     """Decode an item of the log. Its signatures and its plaintext marker are not verified again."""
+    if len(item) > MAX_ITEM_BYTES:
+        return check_mined_item(item, genesis.item_rules)
     return check_item(item, genesis.item_rules, _accept_any_signature, _read_marker(item))
 
 

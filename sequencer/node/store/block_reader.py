@@ -219,14 +219,21 @@ class BlockReader:
                 return TransactionRow(decision.ordered_height, result, height)
         return None
 
-    def find_evm_block(self, rollup: RollupId, digest: Digest) -> EvmBlock | None:
+    def find_evm_block(self, rollup: RollupId, digest: Digest, may_be_discarded: bool = False) -> EvmBlock | None:
         """Return the rollup's block that has this hash or contains a transaction with this hash."""
         for height, _ in self._query(FIND_TRANSACTION, digest, MAX_COPIES_SEARCHED):
             for block in self.list_sealed_blocks(rollup, height):
                 is_match = block.hash == digest or block.find_transaction(digest) is not None
-                if is_match and self._query(evm_index.FIND_EVM_HEIGHT, rollup, block.header.number) == [(height,)]:
+                if is_match and (
+                    may_be_discarded
+                    or self._query(evm_index.FIND_EVM_HEIGHT, rollup, block.header.number) == [(height,)]
+                ):
                     return block
         return None
+
+    def find_first_sealed(self, rollup: RollupId, after: Height) -> int | None:
+        """Return the lowest number of the blocks that a rollup has sealed after a height, if there are any."""
+        return next((number for (number,) in self._query(evm_index.FIND_FIRST_SEALED, rollup, after)), None)
 
     def get_evm_blocks(
         self, rollup: RollupId, numbers: range, is_wanted: Callable[[int], bool]

@@ -22,6 +22,8 @@ CREATE INDEX evm_blocks_with_logs ON evm_blocks (rollup, number) WHERE bloom != 
 _IN_RANGE = "WHERE rollup = ? AND number >= ? AND number < ?"
 _WITH_LOGS = f"evm_blocks INDEXED BY evm_blocks_with_logs {_IN_RANGE} AND bloom != x''"
 FIND_EVM_HEIGHT = "SELECT height FROM evm_blocks WHERE rollup = ? AND number = ?"
+FIND_FIRST_SEALED = "SELECT MIN(+number) FROM evm_blocks WHERE +rollup = ? AND height > ?"
+"""The plus signs make SQLite search by height."""
 FIND_EVM_BLOCKS = f"SELECT number, height, bloom FROM evm_blocks {_IN_RANGE} ORDER BY number"
 FIND_EVM_BLOCKS_WITH_LOGS = f"SELECT number, height, bloom FROM {_WITH_LOGS} ORDER BY number LIMIT ?"
 COUNT_EVM_BLOCKS = f"SELECT COUNT(*) FROM evm_blocks {_IN_RANGE}"

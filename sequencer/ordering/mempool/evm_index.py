@@ -45,6 +45,10 @@ class EvmIndex:
             if self.bundles.get(transaction.hash) is bundle:
                 del self.bundles[transaction.hash]
 
+    def get_transaction(self, digest: Digest) -> Transaction | None:
+        bundle = self.bundles.get(digest)
+        return None if bundle is None else next(each for each in bundle.transactions if each.hash == digest)
+
     def list_transactions(self, rollup: RollupId) -> list[Transaction]:
         """Return a rollup's transactions in the order of their arrival."""
         return [

@@ -170,6 +170,8 @@ def check_genesis_options(
     mnemonic: str | None = None,
     accounts: int | None = None,
     balance: int | None = None,
+    base_fee: int | None = None,
+    code_size_limit: int | None = None,
 ) -> DevnetConfig:
     """Return the options that the devnet was created with. Raise `DevnetError` if a given one differs."""
     _read_homes(directory, "val")  # An incompatible home is the more useful error.
@@ -185,6 +187,8 @@ def check_genesis_options(
         ("--mnemonic", repr(config.accounts.mnemonic), mnemonic in (None, config.accounts.mnemonic)),
         ("--accounts", config.accounts.count, accounts in (None, config.accounts.count)),
         ("--balance", config.accounts.ether, balance in (None, config.accounts.ether)),
+        ("--base-fee", config.base_fee, base_fee in (None, config.base_fee)),
+        ("--code-size-limit", config.code_size_limit, code_size_limit in (None, config.code_size_limit)),
         ("--seed", config.seed, seed in (None, config.seed)),
         ("--l1", config.l1 and redact_urls(config.l1), l1 in (None, config.l1)),
         ("--freeze-delay", config.freeze_delay, freeze_delay in (None, config.freeze_delay)),

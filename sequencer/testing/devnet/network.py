@@ -27,8 +27,11 @@ from sequencer.protocol.chain.genesis import (
     RollupKind,
     Security,
 )
+from sequencer.protocol.codec import encode
 from sequencer.protocol.crypto.signatures import SCHEME
 from sequencer.protocol.errors import LocalError
+from sequencer.protocol.ethereum.chain_settings import CHAIN_SETTINGS_KEY, ChainSettings
+from sequencer.protocol.ethereum.transaction import MAX_CODE_BYTES
 from sequencer.protocol.items.control import CONTROLLER
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import Address
@@ -101,6 +104,10 @@ class DevnetConfig:
     """Whether the genesis admits test controls (A43), and the nodes have the development profile."""
     accounts: FundedAccounts = field(default_factory=FundedAccounts)
     """The Ethereum accounts of a devnet."""
+    base_fee: int | None = None
+    """The `--base-fee` option, in wei."""
+    code_size_limit: int | None = None
+    """The `--code-size-limit` option, in bytes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -255,6 +262,10 @@ def _make_rollups(
         if network.is_development and config.chain_id:
             entries |= make_development_contracts()
         entries = override_state(entries, files[config.name], is_ethereum=bool(config.chain_id))
+        if config.vm == EVM_VM and not executors and (network.base_fee, network.code_size_limit) != (None, None):
+            base_fee = None if network.base_fee is None else (1, network.base_fee)
+            settings = ChainSettings(base_fee=base_fee, max_code_bytes=network.code_size_limit or MAX_CODE_BYTES)
+            entries[CHAIN_SETTINGS_KEY] = encode(settings)
         state = tuple(sorted((key, value) for key, value in entries.items() if value))
         plugin = None if config.vm in BUILTIN_VMS else load_vm(config.vm).describe()
         fields = config.chain_id, plugin, b"", quota, config.call_group, config.gas_per_second, config.security

@@ -11,6 +11,7 @@ from sequencer.protocol.ethereum.block import EvmBlock, Header
 from sequencer.protocol.ethereum.block_inputs import BlockInputs
 from sequencer.protocol.ethereum.console import ConsoleOutput
 from sequencer.protocol.ethereum.transaction import Transaction
+from sequencer.protocol.items.evm_bundle import EvmBundle
 from sequencer.protocol.primitives import Address, Digest, Height, RollupId
 from sequencer.protocol.state.state_tree import StateTree
 
@@ -53,8 +54,11 @@ class EvmBackend(Protocol):
         The prefix is empty only if the first block is missing.
         """
 
-    async def find_block(self, rollup: RollupId, digest: Digest) -> EvmBlock | None:
-        """Return the stored block that has this hash or contains a transaction with this hash."""
+    async def find_block(self, rollup: RollupId, digest: Digest, may_be_discarded: bool = False) -> EvmBlock | None:
+        """Return the stored block that has this hash or contains a transaction with this hash.
+
+        A block that a test control has replaced counts only if it `may_be_discarded`.
+        """
 
     async def wait_until_stored(self) -> None:
         """Wait until the blocks that have been executed so far are on disk."""
@@ -62,17 +66,14 @@ class EvmBackend(Protocol):
     async def wait_until_executed(self, item_ids: Set[Digest]) -> None:
         """Wait until these items have left the mempool, and the blocks executed by then are on disk."""
 
-    def list_executable(self) -> Set[Digest]:
-        """Return the ids of the mempool's items whose Ethereum transactions have all their predecessors."""
+    def list_pending_bundles(self) -> list[EvmBundle]:
+        """Return the mempool's items of Ethereum transactions."""
 
-    async def wait_until_mined(self, item_ids: Set[Digest] | None = None) -> None:
-        """Wait a limited time for items that are about to run. The default is all that automatic mining will run."""
+    def count_reverts(self) -> int:
+        """Return how often test controls have discarded blocks, up to the durable height (A44)."""
 
-    async def wait_for_automine(self, item_id: Digest) -> None:
-        """Like `wait_until_mined`, for a new item if automatic mining on a development network will run it (A43)."""
-
-    def list_reverts(self, rollup: RollupId, seen: int | None) -> tuple[list[int], int]:
-        """Return the heads after the recent durable reverts but the first `seen`, and the number of reverts (A44)."""
+    async def find_first_sealed(self, rollup: RollupId, after: Height) -> int | None:
+        """Return the lowest number of the blocks that a rollup has sealed after a height, if there are any."""
 
     def get_pending_sequence(self, payer: Address, channel: int = 0) -> int:
         """Return the sequence number for the next item on a payer's channel."""

@@ -19,6 +19,7 @@ from sequencer.protocol.ethereum.transaction import (
     SET_CODE,
     InvalidTransactionError,
     Transaction,
+    check_initcode,
     check_transaction,
 )
 from sequencer.protocol.state.state_tree import StateTree
@@ -66,9 +67,10 @@ def read_call(call: api.CallObject, state: layout.State, base_fee: int, max_gas:
     )
 
 
-def check_call(transaction: Transaction) -> None:
-    """Raise `RpcError` if the transaction is invalid on every chain."""
+def check_call(transaction: Transaction, vm: EvmVM) -> None:
+    """Raise `RpcError` if the transaction is invalid on the chain of `vm`, whatever its accounts hold."""
     try:
+        check_initcode(transaction, vm.settings.max_code_bytes)
         check_transaction(transaction)
     except InvalidTransactionError as error:
         raise make_error(str(error)) from None
@@ -141,7 +143,7 @@ class CallState:
         """Raise `RpcError` unless the transaction is valid and can pay for `gas`. Without fees, it is free."""
         if transaction.chain_id not in (None, chain_id := self._chain.rollup.chain_id):
             raise make_error(f"chainId does not match node's (have={transaction.chain_id}, want={chain_id})")
-        check_call(transaction)
+        check_call(transaction, self.vm)
         fee, balance = transaction.max_fee_per_gas, layout.read_account(self.vm.state, transaction.sender).balance
         if 0 < fee < self.min_fee:
             fees = f"maxFeePerGas: {fee}, baseFee: {self.environment.base_fee}"
@@ -198,8 +200,11 @@ async def open_next_block(
     overrides: api.Overrides | None = None,
     block_overrides: api.BlockOverrides | None = None,
 ) -> CallState:
-    """Return the start of the block that would be sealed now, or that follows an older block by one second."""
-    runner = chain.backend.make_runner()
+    """Return the start of the block that would be sealed now, or that follows an older block by one second.
+
+    On a development network, the tag `pending` first runs the waiting transactions in that block.
+    """
+    runner = await chain.open_pending() if block == "pending" and chain.open_pending else chain.backend.make_runner()
     if chain.rollup.executors:
         vm, next_block = chain.make_vm(chain.backend.get_latest_state(chain.rollup.id)), runner.block
     else:
@@ -238,7 +243,8 @@ async def call(slots: ExecutionSlots, chain: Chain, params: api.CallParams) -> b
 async def estimate_gas(slots: ExecutionSlots, chain: Chain, params: api.CallParams) -> str:
     """Return a gas limit with which the transaction succeeds in the block after the given one."""
     async with slots.hold():
-        state = await open_next_block(chain, params.block, params.overrides, params.block_overrides)
+        block = "pending" if params.block is None else params.block
+        state = await open_next_block(chain, block, params.overrides, params.block_overrides)
         transaction = state.read(params.transaction, chain.max_gas)
         execution = await state.try_gas(transaction, transaction.gas)
         if execution.console and execution.error:  # The client will not send it, so no block repeats this output.

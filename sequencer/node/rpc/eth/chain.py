@@ -5,17 +5,19 @@ Every lookup is capped at the head, so a client that has seen a block or receipt
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from functools import cached_property
 from typing import TypeAlias
 
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.ethereum import BlockId, BlockNumber
+from sequencer.execution.atomicity.evm_bundles import EvmRunner
 from sequencer.node.http.limits import RpcLimits
 from sequencer.node.rpc.eth.backend import EvmBackend
 from sequencer.node.rpc.eth.pool import MempoolView, Pool
 from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.ethereum.block import EMPTY_LIST_ROOT, EvmBlock, Header
+from sequencer.protocol.ethereum.chain_settings import ChainSettings, read_chain_settings
 from sequencer.protocol.ethereum.state import read_head
 from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS
 from sequencer.protocol.primitives import Digest, Height
@@ -57,17 +59,40 @@ class Chain:
     """Resolves the block numbers, tags and hashes of one rollup. A block that the node lacks raises error 4444."""
 
     def __init__(
-        self, backend: EvmBackend, genesis: Genesis, rollup: Rollup, limits: RpcLimits, pool: Pool | None = None
+        self,
+        backend: EvmBackend,
+        genesis: Genesis,
+        rollup: Rollup,
+        limits: RpcLimits,
+        pool: Pool | None = None,
+        open_pending: Callable[[], Awaitable[EvmRunner]] | None = None,
     ) -> None:
-        """The `pool` defaults to the node's mempool."""
+        """The `pool` defaults to the node's mempool. Without `open_pending`, the tag `pending` means the head."""
         self.backend = backend
         self.genesis = genesis
         self.rollup = rollup
         self.limits = limits
         self.pool = pool or MempoolView(backend, rollup)
         self.parameters = rollup.apply_gas_rate(genesis.parameters)
-        self.max_gas = MAX_WRAPPER_GAS if rollup.executors else genesis.parameters.evm_max_item_gas
+        self.has_controls = genesis.has_controls(rollup)
+        self.open_pending = open_pending
+        """Runs the waiting transactions of a development network in the next blocks."""
+
+    @property
+    def settings(self) -> ChainSettings:
+        """Those of the next block."""
+        state = self.backend.get_latest_state(self.rollup.id) if self.has_controls else StateTree()
+        return read_chain_settings(state, self.has_controls)
+
+    @property
+    def max_gas(self) -> int:
         """The highest gas limit of a transaction."""
+        return MAX_WRAPPER_GAS if self.rollup.executors else self.settings.gas_limit or self.parameters.evm_max_item_gas
+
+    @property
+    def next_base_fee(self) -> int:
+        """That of the block after the head, in wei."""
+        return self.settings.compute_base_fee(self.head, self.parameters)
 
     @property
     def head(self) -> Header:
@@ -86,7 +111,7 @@ class Chain:
     def make_vm(self, state: StateTree) -> EvmVM:
         """Return a VM for a client, whose slices do not wait long for an expensive precompile."""
         engine = Engine(wait_seconds=RESPONSIVE_WAIT_SECONDS, records_console=self.genesis.is_development)
-        return EvmVM(self.rollup, self.parameters, engine, state)
+        return EvmVM(self.rollup, self.parameters, engine, state, self.has_controls)
 
     def resolve_number(self, block: BlockNumber | None) -> int:
         """Return the number of a tag. Blocks are final at once, so all tags but `earliest` mean the head."""
@@ -96,6 +121,9 @@ class Chain:
 
     async def get_block(self, block: BlockId) -> EvmBlock | None:
         """Return a block, or None if its hash is unknown or its number is in the future."""
+        if block == "pending" and self.open_pending is not None:
+            runner = await self.open_pending()
+            return runner.vms[self.rollup.id].preview(runner.evm_block)
         if isinstance(block, bytes):
             known = (self._derive_block(number) for number in (self.head.number, 0))
             found = next((each for each in known if each and each.hash == block), None) or await self.find_block(block)
@@ -148,6 +176,8 @@ class Chain:
 
     async def get_state(self, block: BlockId | None) -> StateTree:
         """Return the state after a block, or raise `RpcError` with geth's message."""
+        if block == "pending" and self.open_pending is not None:
+            return (await self.open_pending()).vms[self.rollup.id].snapshot()
         if isinstance(block, bytes):
             found = self.head if block == self.head.hash else (sealed := await self.get_block(block)) and sealed.header
             if not found:

@@ -59,7 +59,7 @@ class Endpoint:
     def __init__(self, node: RpcBackend, source: ChainSource) -> None:
         self.node, self.source = node, source
         self.filters = filters = FilterTable()
-        has_controls = node.genesis.is_development and not source.rollup.executors
+        has_controls = node.genesis.has_controls(source.rollup)
         constants = {
             "web3_clientVersion": CLIENT_VERSION if has_controls else f"sequencer/v{__version__}",
             "net_version": str(source.rollup.chain_id),

@@ -13,7 +13,6 @@ from sequencer.node.http.cpu_budget import cpu_checkpoint
 from sequencer.node.rpc.eth.chain import Chain, make_error
 from sequencer.node.rpc.eth.objects import BlockFormatter, Json, run_on_block
 from sequencer.protocol.errors import DecodeError
-from sequencer.protocol.ethereum.base_fee import compute_next_base_fee
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE, Header
 
 MAX_FEE_HISTORY_BLOCKS = 128
@@ -21,22 +20,22 @@ MAX_FEE_HISTORY_BLOCKS = 128
 
 def suggest_tip(base_fee: int) -> int:
     """Return nothing on an uncongested rollup, and otherwise about what the base fee can gain in two seconds (A42)."""
-    return 0 if base_fee == MIN_BASE_FEE else base_fee // 8
+    return 0 if base_fee <= MIN_BASE_FEE else base_fee // 8
 
 
 async def get_priority_fee(chain: Chain, params: NoParams) -> str:
     """Return a priority fee for the next block."""
-    return hex(suggest_tip(compute_next_base_fee(chain.head, chain.parameters)))
+    return hex(suggest_tip(chain.next_base_fee))
 
 
 async def get_base_fee(chain: Chain, params: NoParams) -> str:
     """Return the base fee of the next block."""
-    return hex(compute_next_base_fee(chain.head, chain.parameters))
+    return hex(chain.next_base_fee)
 
 
 async def get_gas_price(chain: Chain, params: NoParams) -> str:
     """Return the base fee of the next block plus the suggested priority fee."""
-    base_fee = compute_next_base_fee(chain.head, chain.parameters)
+    base_fee = chain.next_base_fee
     return hex(base_fee + suggest_tip(base_fee))
 
 
@@ -60,7 +59,9 @@ async def get_fee_history(chain: Chain, params: api.FeeHistoryParams) -> Json:
         if percentiles:
             rewards.insert(0, await run_on_block(block, partial(_compute_rewards, percentiles)))
     fees = [header.base_fee_per_gas for header in headers]
-    fees += [compute_next_base_fee(header, chain.parameters) for header in headers[-1:]]
+    if headers:
+        following = await chain.get_block(newest + 1)
+        fees.append(chain.next_base_fee if following is None else following.header.base_fee_per_gas)
     history: Json = {
         "oldestBlock": hex(newest + 1 - len(headers)),
         "baseFeePerGas": list(map(hex, fees)),

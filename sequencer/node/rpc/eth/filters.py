@@ -1,15 +1,17 @@
 """Filters, which report what has happened since their last poll. A subscription is a filter that the server polls.
 
-A filter stores only a position in the chain, so nothing accumulates for a client that stops polling. No log is ever
-reported as removed: blocks are final, and after `evm_revert` a filter continues from the snapshot's block.
+A filter stores only a position in the chain, so nothing accumulates for a client that stops polling. Blocks are final,
+unless a test control discards them. A filter then reports their logs again as `removed`, and continues from there.
 """
 
 from __future__ import annotations
 
 import secrets
+from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from typing import Protocol
+from itertools import takewhile
+from typing import Protocol, cast
 
 import trio
 
@@ -20,8 +22,9 @@ from sequencer.node.http.cpu_budget import get_client
 from sequencer.node.http.limits import FairPool
 from sequencer.node.rpc.eth.chain import make_error
 from sequencer.node.rpc.eth.logs import MAX_BLOCK_RANGE, LogMatcher
-from sequencer.node.rpc.eth.objects import Json
+from sequencer.node.rpc.eth.objects import Json, run_on_block
 from sequencer.node.rpc.eth.sources.interface import ChainSource
+from sequencer.node.rpc.eth.sources.local import LocalSource
 from sequencer.protocol.errors import DecodeError
 
 FILTER_IDLE_SECONDS = 300.0
@@ -30,6 +33,8 @@ FILTER_UNITS = 32
 MAX_FILTER_UNITS = 32_768
 """The capacity for filters and subscriptions. Each takes `FILTER_UNITS`, and one unit per address and topic."""
 MAX_HEADERS_PER_POLL = 1_024
+MAX_REMOVABLE_BLOCKS = 4_096
+"""On a development network, a filter remembers this many of the blocks from which it has reported logs."""
 
 
 class Cursor(Protocol):
@@ -42,15 +47,25 @@ class Cursor(Protocol):
 
 
 class _RevertWatch:
-    """Moves a position back when a test control has reverted the chain (A44)."""
+    """Moves a position back when a test control has discarded blocks (A44)."""
 
     def __init__(self, source: ChainSource) -> None:
-        self._source = source
-        _, self._seen = source.list_reverts(None)
+        self.chain = source.chain if isinstance(source, LocalSource) and source.chain.has_controls else None
+        """None if all blocks are final."""
+        self._seen = self._observe()
 
-    def rewind(self, position: int) -> int:
-        heads, self._seen = self._source.list_reverts(self._seen)
-        return min([position, *(head + 1 for head in heads)])
+    def _observe(self) -> tuple[int, int]:
+        return (self.chain.backend.count_reverts(), self.chain.backend.get_durable_height()) if self.chain else (0, 0)
+
+    async def rewind(self, position: int) -> int:
+        """Return the lower of a block number and that of the first block that was discarded since the last call."""
+        (count, height), now = self._seen, self._observe()
+        if self.chain is not None and count != now[0]:
+            position = min(position, self.chain.head.number + 1)
+            replaced = await self.chain.backend.find_first_sealed(self.chain.rollup.id, height)
+            position = min(position, replaced or position)
+        self._seen = now
+        return position
 
 
 class BlockCursor:
@@ -65,8 +80,8 @@ class BlockCursor:
         self._reverts = _RevertWatch(source)
 
     async def poll(self) -> Sequence[object]:
+        self._next = await self._reverts.rewind(self._next)
         head = await self._source.get_head_number()
-        self._next = self._reverts.rewind(self._next)
         headers = await self._source.read_headers(range(self._next, min(head + 1, self._next + MAX_HEADERS_PER_POLL)))
         self._next += len(headers)
         return list(map(self._describe, headers))
@@ -87,14 +102,34 @@ class LogCursor:
         self._matcher = LogMatcher(criteria)
         self._first, self._next = first, max(head + 1, first)
         self._reverts = _RevertWatch(source)
+        self._reported: deque[tuple[int, bytes]] = deque()
+        """The number and the hash of each block with reported logs, if a test control could discard it."""
+        self._forgotten = -1
+        """The number of the last block that did not fit into that queue."""
         self.units = FILTER_UNITS + self._matcher.size
 
     async def poll(self) -> Sequence[object]:
-        head = await self._source.get_head_number()
-        self._next = max(self._reverts.rewind(self._next), self._first)
-        stop = min(head, self._last, self._next + MAX_BLOCK_RANGE) + 1
+        self._next = max(await self._reverts.rewind(self._next), self._first)
+        discarded = list(takewhile(lambda each: each[0] >= self._next, reversed(self._reported)))
+        removed = [log for _, digest in reversed(discarded) for log in await self._read_removed(digest)]
+        stop = min(await self._source.get_head_number(), self._last, self._next + MAX_BLOCK_RANGE) + 1
         logs, self._next = await self._source.search_logs(self._matcher, range(self._next, stop))
-        return logs
+        for _ in discarded:
+            self._reported.pop()
+        if self._reverts.chain is not None:
+            blocks = {int(str(log["blockNumber"]), 16): cast(bytes, log["blockHash"]) for log in logs}
+            self._reported += blocks.items()
+        while len(self._reported) > MAX_REMOVABLE_BLOCKS:
+            self._forgotten, _ = self._reported.popleft()
+        return removed + logs
+
+    async def _read_removed(self, digest: bytes) -> list[Json]:
+        chain = self._reverts.chain
+        assert chain is not None
+        block = await chain.backend.find_block(chain.rollup.id, digest, may_be_discarded=True)
+        if block is None or self._next <= self._forgotten:
+            raise make_error("filter not found: a revert has discarded more logs than it can report; create a new one")
+        return [log | {"removed": True} for log in (await run_on_block(block, self._matcher.collect))[0]]
 
 
 class PendingCursor:

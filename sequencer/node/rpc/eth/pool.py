@@ -34,15 +34,21 @@ class MempoolView:
         self._rollup = rollup.id
 
     async def get_pending_nonce(self, address: bytes) -> int:
+        return self._find_gap(address)
+
+    def _find_gap(self, address: bytes) -> int:
         return self._backend.get_pending_nonce(self._rollup, address)
+
+    def _list_held(self) -> list[Transaction]:
+        return self._backend.list_pending_transactions(self._rollup)
 
     def get_transaction(self, digest: Digest) -> Transaction | None:
         return self._backend.get_pending_transaction(digest)
 
     def list_transactions(self) -> list[tuple[Transaction, bool]]:
-        transactions = self._backend.list_pending_transactions(self._rollup)
+        transactions = self._list_held()
         senders = {each.sender for each in transactions}
-        gaps = {sender: self._backend.get_pending_nonce(self._rollup, sender) for sender in senders}
+        gaps = {sender: self._find_gap(sender) for sender in senders}
         return [(each, each.nonce < gaps[each.sender]) for each in transactions]
 
     def list_arrivals(self, seen: int | None) -> tuple[list[Digest], int]:

@@ -17,12 +17,15 @@ from sequencer.api.mnemonic import derive_accounts
 from sequencer.api.results.submissions import BundleStatus
 from sequencer.node.http.config import RpcConfig
 from sequencer.node.rpc.backend import RpcBackend
+from sequencer.node.rpc.bundle_trace import BundleTrace
 from sequencer.node.rpc.eth import submission
 from sequencer.node.rpc.eth.backend import EvmBackend
 from sequencer.node.rpc.eth.chain import Chain
 from sequencer.node.rpc.eth.chain_methods import list_chain_methods
 from sequencer.node.rpc.eth.development.controls import Controls
 from sequencer.node.rpc.eth.development.methods import list_development_methods
+from sequencer.node.rpc.eth.development.miner import Miner
+from sequencer.node.rpc.eth.development.pool import DevelopmentPool
 from sequencer.node.rpc.eth.development.wallet import Wallet
 from sequencer.node.rpc.eth.endpoint import POOL_METHODS, Endpoint, make_handler
 from sequencer.node.rpc.eth.gateway import reports, simulation
@@ -60,7 +63,9 @@ class EthereumService:
 
     def __init__(self, node: RpcBackend, backend: EvmBackend, config: RpcConfig, role: ExecutorRole | None) -> None:
         self._node, self._backend, self._config, self._role = node, backend, config, role
-        self._slots, self._controls = ExecutionSlots(), Controls(node)
+        self._slots = ExecutionSlots()
+        self._miner = Miner(node, backend) if node.genesis.is_development else None
+        self._submit = self._miner.submit if self._miner else partial(submission.submit_to_mempool, node)
         self._endpoints: dict[str, Endpoint] = {}
         self._gateway: Gateway | None = None
         self._connections: list[transport.Endpoint] = []
@@ -81,7 +86,13 @@ class EthereumService:
         return next((self._get_endpoint(rollup) for rollup in self.rollups if rollup.name == name), None)
 
     async def run(self) -> None:
-        """Run the gateway, if the node has one, until cancelled."""
+        """Run the miner and the gateway, if the node has them, until cancelled."""
+        async with trio.open_nursery() as nursery:
+            if self._miner is not None:
+                nursery.start_soon(self._miner.run)
+            await self._run_gateway()
+
+    async def _run_gateway(self) -> None:
         try:
             updates = 0
             while self._role is not None and self.find_endpoint(self._role.rollup) is None:
@@ -106,16 +117,18 @@ class EthereumService:
         return self._endpoints[rollup.name]
 
     def _make_embedded(self, rollup: Rollup) -> Endpoint:
-        node, limits = self._node, self._config.limits
-        chain = Chain(self._backend, node.genesis, rollup, limits)
+        node, limits, miner = self._node, self._config.limits, self._miner
+        pool = DevelopmentPool(self._backend, rollup, miner) if miner else None
+        chain = Chain(self._backend, node.genesis, rollup, limits, pool, miner.open_pending if miner else None)
         endpoint = Endpoint(node, source := LocalSource(node, chain, self._slots))
         endpoint.add_chain(source, list_chain_methods(node, self._slots))
-        endpoint.add_pool(chain.pool, partial(submission.send_transaction, node, chain), limits)
-        send_conditional = partial(submission.send_conditional, node, chain)
+        endpoint.add_pool(chain.pool, partial(submission.send_transaction, self._submit, chain), limits)
+        send_conditional = partial(submission.send_conditional, self._submit, chain)
         endpoint.add("eth_sendRawTransactionConditional", api.ConditionalParams, send_conditional)
-        if node.genesis.is_development:
+        if miner is not None:
             keys = derive_accounts(self._config.unlocked_mnemonic, self._config.unlocked_accounts)
-            endpoint.add_chain(source, list_development_methods(self._controls, Wallet(node, self._slots, keys)))
+            wallet = Wallet(self._submit, self._slots, keys)
+            endpoint.add_chain(source, list_development_methods(Controls(miner), wallet))
         return endpoint
 
     def _make_executed(self, rollup: Rollup, role: ExecutorRole) -> Endpoint:
@@ -184,7 +197,8 @@ class EthereumService:
     async def _send_bundle(self, params: api.BundleParams) -> Any:
         bundle, gateway = params.bundle, self._gateway
         if not (sources := self._list_external(bundle)):
-            return await submission.send_bundle(self._node, self._get_embedded_chain(), params)
+            self._get_embedded_chain()  # This raises a clear error if there is none.
+            return await submission.send_bundle(self._submit, params)
         if gateway is not None and gateway.source in sources:
             return {"bundleHash": await gateway.bundles.submit(bundle)}
         first = sources[0]
@@ -197,13 +211,16 @@ class EthereumService:
         return await bundles.simulate_bundle(self._slots, self._get_embedded_chain(), params)
 
     async def _get_bundle(self, params: api.HashParams) -> api.BundleReport | None:
-        trace = await self._node.get_bundle_trace(params.hash)
+        waiting = self._miner.waiting.find(params.hash) if self._miner else None
+        trace = (
+            BundleTrace(waiting.id, evm_bundle=waiting) if waiting else await self._node.get_bundle_trace(params.hash)
+        )
         if (
             trace.bundle is None
             and trace.status is not BundleStatus.UNKNOWN
             and self._node.genesis.item_rules.evm_rollups
         ):
-            return await submission.get_bundle(self._node, self._get_embedded_chain(), params)
+            return await submission.describe_bundle(self._get_embedded_chain(), trace)
         if trace.bundle is not None and not trace.bundle.declared_gas:
             return None
         found = [report for report in [await self._find_wrapper(params.hash)] if report is not None]

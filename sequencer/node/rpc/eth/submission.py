@@ -2,27 +2,42 @@
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
+from typing import NamedTuple, TypeAlias
+
 import trio
 
 from sequencer.api import ethereum as api
 from sequencer.api.erc7796 import expand_evm_conditions, read_evm_options
 from sequencer.api.errors import ErrorCode, RpcError
-from sequencer.api.results.submissions import BundleStatus
 from sequencer.node.http.cpu_budget import wait_for_cpu
 from sequencer.node.rpc.backend import RpcBackend
+from sequencer.node.rpc.bundle_trace import BundleTrace
 from sequencer.node.rpc.eth.chain import Chain, make_error
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum.block import IncludedTransaction
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.transaction import InvalidTransactionError, parse_transaction
-from sequencer.protocol.host.effects import SubmissionResult
+from sequencer.protocol.items.control import MAX_MINED_ITEM_BYTES
 from sequencer.protocol.items.evm_bundle import EvmCondition, encode_evm_item, make_chain_condition
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.parameters import MAX_ITEM_BYTES
+from sequencer.protocol.primitives import Digest
 from sequencer.vm.interface import LegFailure
 
 MAX_BACKLOG_WAIT_SECONDS = 3.0
 """Most Ethereum clients do not resend, so the server itself retries for this long while the node has a backlog."""
+
+
+class Accepted(NamedTuple):
+    """An item that a node has taken, now or earlier."""
+
+    item_id: Digest
+    is_known: bool
+
+
+Submit: TypeAlias = Callable[[bytes], Awaitable[Accepted | Rejection]]
+"""Passes an item to the mempool, or to the miner of a development network."""
 
 
 def make_rejection_error(rejection: Rejection, is_bundle: bool = True) -> RpcError:
@@ -38,24 +53,23 @@ def make_rejection_error(rejection: Rejection, is_bundle: bool = True) -> RpcErr
     return make_error(f"oversized data: the item {message}" if rejection.path == "item" else message)
 
 
-async def _submit(node: RpcBackend, chain: Chain, item: bytes, is_bundle: bool) -> SubmissionResult:
+async def submit_to_mempool(node: RpcBackend, item: bytes) -> Accepted | Rejection:
+    """Submit an item, and retry for a short time while the node has a backlog."""
     deadline = trio.current_time() + MAX_BACKLOG_WAIT_SECONDS
     while True:
         (result,) = await node.submit_items((item,))
         if (rejection := result.rejection) is None:
-            if chain.genesis.is_development:  # Tests that are written for Hardhat read the state without a receipt.
-                await chain.backend.wait_for_automine(result.item_id)
-            return result
+            return Accepted(result.item_id, result.is_known)
         retry_at = trio.current_time() + result.retry_after_ms / 1_000
         if not result.retry_after_ms or rejection.path != "item" or retry_at > deadline:
-            raise make_rejection_error(rejection, is_bundle)
+            return rejection
         await trio.sleep_until(retry_at)
         await wait_for_cpu()
 
 
-async def _send(node: RpcBackend, chain: Chain, raw: bytes, conditions: tuple[EvmCondition, ...]) -> bytes:
-    if len(raw) > MAX_ITEM_BYTES:
-        raise make_error(f"oversized data: transaction size {len(raw)}, limit {MAX_ITEM_BYTES}")
+async def _send(submit: Submit, chain: Chain, raw: bytes, conditions: tuple[EvmCondition, ...]) -> bytes:
+    if len(raw) > (limit := MAX_MINED_ITEM_BYTES if chain.has_controls else MAX_ITEM_BYTES):
+        raise make_error(f"oversized data: transaction size {len(raw)}, limit {limit}")
     try:
         chain_id = parse_transaction(raw).chain_id
     except InvalidTransactionError as error:
@@ -64,20 +78,22 @@ async def _send(node: RpcBackend, chain: Chain, raw: bytes, conditions: tuple[Ev
         raise make_error(f"invalid chain id for signer: have {chain_id} want {chain.rollup.chain_id}")
     if chain_id is None:
         conditions = (make_chain_condition(chain.rollup.chain_id), *conditions)
-    result = await _submit(node, chain, encode_evm_item([raw], conditions=conditions), is_bundle=False)
+    result = await submit(encode_evm_item([raw], conditions=conditions))
+    if isinstance(result, Rejection):
+        raise make_rejection_error(result, is_bundle=False)
     if result.is_known:
         raise make_error("already known")
     return keccak(raw)
 
 
-async def send_transaction(node: RpcBackend, chain: Chain, params: api.DataParams) -> bytes:
+async def send_transaction(submit: Submit, chain: Chain, params: api.DataParams) -> bytes:
     """Submit a signed transaction and return its hash."""
-    return await _send(node, chain, params.data, ())
+    return await _send(submit, chain, params.data, ())
 
 
-async def send_conditional(node: RpcBackend, chain: Chain, params: api.ConditionalParams) -> bytes:
+async def send_conditional(submit: Submit, chain: Chain, params: api.ConditionalParams) -> bytes:
     """Submit a transaction that is dropped without a fee if its ERC-7796 options do not hold at its position (A31)."""
-    return await _send(node, chain, params.data, read_evm_options(params.options, chain.rollup.chain_id, "$.options"))
+    return await _send(submit, chain, params.data, read_evm_options(params.options, chain.rollup.chain_id, "$.options"))
 
 
 def encode_bundle(bundle: api.RawBundle) -> bytes:
@@ -89,17 +105,20 @@ def encode_bundle(bundle: api.RawBundle) -> bytes:
     return encode_evm_item(legs, bundle.valid_until, conditions)
 
 
-async def send_bundle(node: RpcBackend, chain: Chain, params: api.BundleParams) -> api.SentBundle:
+async def send_bundle(submit: Submit, params: api.BundleParams) -> api.SentBundle:
     """Submit a bundle. Sending a pending bundle again is not an error."""
-    return {"bundleHash": (await _submit(node, chain, encode_bundle(params.bundle), is_bundle=True)).item_id}
+    if isinstance(result := await submit(encode_bundle(params.bundle)), Rejection):
+        raise make_rejection_error(result)
+    return {"bundleHash": result.item_id}
 
 
-async def get_bundle(node: RpcBackend, chain: Chain, params: api.HashParams) -> api.BundleReport | None:
-    """Return the status of a bundle and its legs. The hash may also be that of a leg or a plain transaction."""
-    trace = await node.get_bundle_trace(params.hash)
-    if trace.status is BundleStatus.UNKNOWN or trace.bundle is not None:
-        return None
+async def describe_bundle(chain: Chain, trace: BundleTrace) -> api.BundleReport | None:
+    """Return the status of a bundle or plain transaction and its legs, or None if a test control has undone it."""
     await chain.backend.wait_until_stored()  # The client may next ask for the receipts or the new state.
+    if chain.has_controls and trace.evm_bundle and trace.evm_receipts:
+        first = Chain(chain.backend, chain.genesis, chain.genesis.get_rollup(trace.evm_bundle.rollups[0]), chain.limits)
+        if await first.find_block(trace.evm_bundle.transactions[0].hash) is None:
+            return None
     legs: list[api.LegReport] = []
     rollups = trace.evm_bundle.rollups if trace.evm_bundle else ()
     for index, transaction in enumerate(trace.evm_bundle.transactions if trace.evm_bundle else ()):

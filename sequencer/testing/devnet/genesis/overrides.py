@@ -2,7 +2,7 @@
 
 `--param NAME=VALUE` sets a protocol parameter. `--genesis-state ROLLUP=FILE` adds entries to the initial state of a
 rollup. The file is a JSON object, in which each value is an unsigned integer or a string of 0x-prefixed hex digits.
-An EVM rollup takes the formats of `evm_accounts` instead.
+An EVM rollup takes the formats of `sequencer.api.state_dump` instead.
 """
 
 from __future__ import annotations
@@ -14,13 +14,14 @@ from pathlib import Path
 
 import msgspec
 
+from sequencer.api.state_dump import MAX_JSON_BYTES, DumpedAccount
 from sequencer.protocol.chain.genesis import MAX_GENESIS_BYTES
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.items.bundle import is_valid_key
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import MAX_VALUE_BYTES, StateValue
-from sequencer.testing.devnet.genesis.evm_accounts import MAX_JSON_BYTES, GenesisAccount, add_accounts, parse_accounts
+from sequencer.testing.devnet.genesis.evm_accounts import add_accounts, parse_genesis_accounts
 
 MAX_FILE_BYTES = 2 * MAX_GENESIS_BYTES
 _HEX = re.compile(rf"0x(?:[0-9a-fA-F]{{2}}){{0,{MAX_VALUE_BYTES}}}")
@@ -71,10 +72,10 @@ def _read_file(path: Path, max_bytes: int) -> bytes:
     return data
 
 
-def _read_accounts(path: Path) -> dict[bytes, GenesisAccount]:
+def _read_accounts(path: Path) -> dict[bytes, DumpedAccount]:
     data = _read_file(path, MAX_JSON_BYTES)
     try:
-        return parse_accounts(data)
+        return parse_genesis_accounts(data)
     except LocalError as error:
         raise LocalError(f"{path}: {error}") from None
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
+from contextlib import aclosing, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -19,12 +19,14 @@ import trio
 
 from sequencer.node.home.home import Home, compute_peer_ids, read_home
 from sequencer.node.http.config import RpcConfig
+from sequencer.node.http.guard import EVM_PATH_PREFIX
 from sequencer.node.http.json_server import JsonRpcServer
 from sequencer.node.http.jsonrpc import Invoke
 from sequencer.node.http.limits import RpcLimits
 from sequencer.node.process import stop_on_closed_stdin
 from sequencer.protocol.errors import SequencerError
 from sequencer.sdk.client import Client
+from sequencer.sdk.transport import Endpoint
 from sequencer.testing.devnet import ready
 from sequencer.testing.devnet.errors import DevnetError
 from sequencer.testing.devnet.fault_types import NodeFaults
@@ -106,6 +108,8 @@ class Supervisor:
     restart_command: Sequence[str]
     """Runs a node when its home is appended."""
     l1: L1Access | None = None
+    controls: Mapping[str, int] = field(default_factory=dict)
+    """The test controls to call before the devnet is ready, with the argument of each."""
     _control_url: str = ""
     _anvil_url: str | None = None
     _added: int = 0
@@ -135,6 +139,7 @@ class Supervisor:
             genesis, urls = self.homes[0].genesis, [child.rpc for child in self.children]
             if self.l1 is not None and not self.is_resumed:
                 await wait_for_funds(self.l1, genesis, urls)
+            await self._call_controls()
             async with trio.open_nursery() as nursery:
                 start_node, add_node = partial(self._start_node, nursery), partial(self._add_node, nursery)
                 faults = FaultController(
@@ -159,6 +164,14 @@ class Supervisor:
         finally:
             with trio.CancelScope(shield=True):
                 await self._stop()
+
+    async def _call_controls(self) -> None:
+        rollup = next((each for each in self.homes[0].genesis.rollups if each.is_embedded_evm), None)
+        for method, argument in self.controls.items():
+            if rollup is None:
+                raise DevnetError("the mining options need an embedded EVM rollup; add one with --rollups", "usage")
+            async with aclosing(Endpoint(self.children[0].rpc)) as endpoint:
+                await endpoint.call(method, [argument], EVM_PATH_PREFIX + rollup.name)
 
     def kill(self) -> None:
         """Kill every node immediately."""

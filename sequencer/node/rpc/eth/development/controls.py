@@ -2,89 +2,74 @@
 
 from __future__ import annotations
 
-import secrets
-
-import trio
-
 from sequencer import __version__
 from sequencer.api import ethereum_controls as api
 from sequencer.api.errors import ErrorCode, RpcError
+from sequencer.api.ethereum import AddressParams, HashParams
 from sequencer.api.methods import NoParams
-from sequencer.execution.atomicity.development.controller import NO_SNAPSHOT
-from sequencer.execution.atomicity.development.settings import Settings, read_settings
-from sequencer.node.rpc.backend import RpcBackend
+from sequencer.api.state_dump import dump_accounts, parse_accounts
+from sequencer.node.http.cpu_budget import run_metered_thread
 from sequencer.node.rpc.eth.chain import Chain, make_error
+from sequencer.node.rpc.eth.development.miner import Miner
 from sequencer.node.rpc.eth.objects import Json
-from sequencer.protocol.errors import DecodeError
+from sequencer.protocol.codec import MAX_ARRAY_LENGTH
+from sequencer.protocol.errors import DecodeError, LocalError
+from sequencer.protocol.ethereum.chain_settings import MAX_BASE_FEE, MAX_CODE_LIMIT, MIN_GAS_LIMIT
+from sequencer.protocol.ethereum.hashing import keccak
+from sequencer.protocol.ethereum.state import State, read_account
 from sequencer.protocol.ethereum.transaction import MAX_NONCE
 from sequencer.protocol.items import control as controls
-from sequencer.protocol.items.bundle import Bundle
-from sequencer.protocol.items.control import BALANCE_BYTES, CONTROLLER, MAX_MINED_BLOCKS, Control
-from sequencer.protocol.items.item import SignedBundle
-from sequencer.protocol.items.outcome import ItemResult, Reason, Status
+from sequencer.protocol.items.control import (
+    BALANCE_BYTES,
+    MAX_MINED_BLOCKS,
+    MAX_SECONDS,
+    AccountEdit,
+    Control,
+    Trigger,
+)
+from sequencer.protocol.items.evm_bundle import make_evm_account
 
 CLIENT_VERSION = f"anvil-compatible/sequencer/v{__version__}"
 """Hardhat's network helpers refuse a node whose version does not start with the name of one that they know."""
-_TRANSIENT_REJECTIONS = (Reason.QUEUE_FULL, Reason.SEQUENCE_USED)
+MAX_BLOCKS_PER_CALL = 200_000
+"""Every block is really sealed and stored, so many more would exceed the time limit of a request."""
 
 
 class Controls:
-    """The methods, which the endpoints of all rollups share. Each returns once its effect can be read."""
+    """The methods. Each returns once its effect can be read."""
 
-    def __init__(self, node: RpcBackend) -> None:
-        self._node = node
-        self._lock = trio.Lock()
+    def __init__(self, miner: Miner) -> None:
+        self._miner = miner
 
-    @property
-    def _settings(self) -> Settings:
-        return read_settings(self._node.get_executed_state().get_system_value)
-
-    async def _apply(self, chain: Chain, control: Control) -> bool:
-        """Order a control after the transactions that this node has accepted, and retry until it commits.
-
-        Return false instead for a revert to an unknown snapshot, and for a new snapshot that needs another id.
-        """
-        async with self._lock:
-            await chain.backend.wait_until_mined()
-            while (result := await self._try(chain, control)) is None or result.status is not Status.COMMIT:
-                if result is not None and result.reason == NO_SNAPSHOT:
-                    return False
-                if isinstance(control, controls.TakeSnapshot):
-                    return False
-            await chain.backend.wait_until_stored()
-            return True
-
-    async def _try(self, chain: Chain, control: Control) -> ItemResult | None:
-        """Submit a control once. It can lose its sequence number or its height to the control of another node."""
-        payer, leg = CONTROLLER.public_key, controls.make_control_leg(CONTROLLER.public_key, control)
-        sequence = chain.backend.get_pending_sequence(payer)
-        valid_until = 2**62 + secrets.randbits(62)  # Equal controls from two nodes must not have the same id.
-        bundle = Bundle(chain.genesis.chain_id, payer, 0, sequence, 0, valid_until, 0, (), (leg,))
-        item = SignedBundle(bundle, (CONTROLLER.sign(bundle.signing_bytes),))
-        (submitted,) = await self._node.submit_items((item.item_bytes,))
-        if (rejection := submitted.rejection) is not None:
-            if rejection.reason not in _TRANSIENT_REJECTIONS:
-                raise make_error(f"this test control {rejection.detail}")
-            await trio.sleep(0.05)
-            return None
-        await chain.backend.wait_until_executed({item.id})
-        record = await self._node.get_transaction(item.id)
-        return None if record is None else record.result
+    async def _apply(self, control: Control) -> bool:
+        async with self._miner.take_turn():
+            is_applied = await self._miner.apply(control)
+        if self._miner.waiting.bundles:  # The control may have made some of them ready.
+            await self._miner.catch_up()
+        return is_applied
 
     async def take_snapshot(self, chain: Chain, params: NoParams) -> str:
         """Return the id of a new snapshot of all EVM rollups and their time."""
-        while not await self._apply(chain, control := controls.TakeSnapshot(self._settings.snapshot_count + 1)):
+        while not await self._apply(control := controls.TakeSnapshot(self._miner.settings.snapshot_count + 1)):
             pass
         return hex(control.id)
 
     async def revert(self, chain: Chain, params: api.SnapshotParams) -> bool:
         """Return to a snapshot, and return whether it existed."""
-        return await self._apply(chain, controls.RevertToSnapshot(params.id))
+        return await self._apply(controls.RevertToSnapshot(params.id))
+
+    async def reset(self, chain: Chain, params: api.ResetParams) -> None:
+        """Return all EVM rollups to block 0."""
+        forking = (params.options or {}).get("forking", params.options)
+        if any(forking.values()) if isinstance(forking, dict) else forking:
+            raise DecodeError("$.options.forking", "is not supported; omit it to return to block 0")
+        if not await self._apply(controls.Reset()):
+            raise make_error("a network that continues another one cannot return to block 0; use evm_snapshot")
 
     async def increase_time(self, chain: Chain, params: api.TimeParams) -> int:
         """Return the seconds by which the clock is now ahead of the sequencer's time."""
-        await self._apply(chain, controls.IncreaseTime(params.seconds))
-        clock = self._settings.clock
+        await self._apply(controls.IncreaseTime(params.seconds))
+        clock = self._miner.settings.clock
         return (clock.value_ms - clock.set_ms) // 1_000
 
     async def set_time(self, chain: Chain, params: api.TimeParams) -> int:
@@ -95,71 +80,179 @@ class Controls:
     async def set_next_timestamp(self, chain: Chain, params: api.TimeParams) -> None:
         await self._set_clock(chain, params.seconds, is_exact=True)
 
+    async def set_timestamp_interval(self, chain: Chain, params: api.TimeParams) -> None:
+        await self._apply(controls.SetTimestampInterval(params.seconds))
+
+    async def remove_timestamp_interval(self, chain: Chain, params: NoParams) -> bool:
+        """Let the clock run again, and return whether an interval was set."""
+        is_set = self._miner.settings.timestamp_interval is not None
+        return is_set and await self._apply(controls.SetTimestampInterval(None))
+
     async def _set_clock(self, chain: Chain, timestamp: int, is_exact: bool) -> None:
         if timestamp < (latest := chain.head.timestamp):
             message = f"timestamp {timestamp} is lower than the previous block's timestamp {latest}"
             raise RpcError(ErrorCode.INVALID_PARAMS, f"{message}; only evm_revert can go back in time")
-        await self._apply(chain, controls.SetTime(timestamp, is_exact))
+        await self._apply(controls.SetTime(timestamp, is_exact))
 
     async def mine(self, chain: Chain, params: api.MineParams) -> None:
-        """Seal blocks on all rollups. The first has the transactions that wait because mining is not automatic."""
-        count, interval = 1 if params.count is None else params.count, params.interval or 0
-        is_first = True
-        if count and not self._settings.is_automatic and (held := chain.backend.list_executable()):
-            number = chain.head.number
-            await self._apply(chain, controls.ReleaseTransactions())
-            await chain.backend.wait_until_mined(held)
-            count, is_first = count - (chain.head.number - number), chain.head.number == number
-        for mined in range(0, count, MAX_MINED_BLOCKS):
-            if interval and (mined or not is_first):
-                await self._apply(
-                    chain, controls.SetTime(min(chain.head.timestamp + interval, controls.MAX_SECONDS), True)
-                )
-            await self._apply(chain, controls.Mine(min(count - mined, MAX_MINED_BLOCKS), interval))
+        """Seal blocks on all rollups, each an interval after the previous one, and fill them from the waiting list."""
+        await self._mine(chain, _read_count(params.count), params.interval or 0)
+
+    async def mine_like_hardhat(self, chain: Chain, params: api.MineParams) -> None:
+        """Like `mine`, but the interval defaults to a second and does not precede the first block."""
+        count = _read_count(params.count)
+        await self._mine(chain, min(count, 1), 0)
+        await self._mine(chain, count - 1, 1 if params.interval is None else params.interval, follows_head=True)
+
+    async def _mine(self, chain: Chain, count: int, interval: int, follows_head: bool = False) -> None:
+        miner = self._miner
+        async with miner.take_turn():
+            while count > 0:
+                has_items = bool(miner.list_ready())
+                if interval and (follows_head or has_items):  # The clock runs between controls.
+                    time_ms = miner.settings.compute_block_time(chain.backend.make_runner().block.time_ms, interval)
+                    timestamp = chain.head.timestamp + interval if follows_head else time_ms // 1_000
+                    await miner.apply(controls.SetTime(min(timestamp, MAX_SECONDS), is_exact=True))
+                sealed = 1 if has_items else min(count, MAX_MINED_BLOCKS)
+                await (miner.mine(Trigger.MANUAL) if has_items else miner.apply(controls.Mine(sealed, interval)))
+                count, follows_head = count - sealed, True
 
     async def mine_at(self, chain: Chain, params: api.EvmMineParams) -> str:
         """Like `mine`, with the parameters of `evm_mine`."""
         timestamp, count = params.options or (None, 1)
+        count = _read_count(count)
         if timestamp is not None:
             await self._set_clock(chain, timestamp, is_exact=True)
-        await self.mine(chain, api.MineParams(count))
+        await self._mine(chain, count, 0)
         return "0x0"
 
     async def get_automine(self, chain: Chain, params: NoParams) -> bool:
-        return self._settings.is_automatic
+        return self._miner.settings.is_automatic
 
     async def set_automine(self, chain: Chain, params: api.SwitchParams) -> None:
         """Turn automatic mining on or off. Turning it on ends interval mining, as in anvil."""
-        await self._apply(chain, controls.SetMining(params.enabled, 0 if params.enabled else self._settings.interval))
+        await self._apply(controls.SetMining(params.enabled, 0 if params.enabled else self._miner.settings.interval))
 
     async def set_interval_mining(self, chain: Chain, params: api.TimeParams) -> None:
         """Turn automatic mining off, and mine at this interval unless it is 0."""
-        await self._apply(chain, controls.SetMining(False, params.seconds))
+        await self._apply(controls.SetMining(False, params.seconds))
+
+    async def get_interval_mining(self, chain: Chain, params: NoParams) -> int | None:
+        return self._miner.settings.interval or None
+
+    async def drop_transaction(self, chain: Chain, params: HashParams) -> bytes | None:
+        """Remove a waiting transaction with the rest of its bundle. Return its hash, or None if it was not waiting."""
+        async with self._miner.take_turn():
+            found = self._miner.waiting.find(params.hash)
+            count = self._miner.waiting.drop(lambda each: each is found and chain.rollup.id in each.rollups)
+        return params.hash if count else None
+
+    async def drop_like_hardhat(self, chain: Chain, params: HashParams) -> bool:
+        return await self.drop_transaction(chain, params) is not None
+
+    async def drop_all(self, chain: Chain, params: NoParams) -> None:
+        async with self._miner.take_turn():
+            self._miner.waiting.drop(lambda each: chain.rollup.id in each.rollups)
+
+    async def drop_from_sender(self, chain: Chain, params: AddressParams) -> None:
+        channel = make_evm_account(chain.rollup.id, params.address), 0
+        async with self._miner.take_turn():
+            self._miner.waiting.drop(lambda each: channel in dict(each.nonces))
+
+    async def set_base_fee(self, chain: Chain, params: api.ValueParams) -> None:
+        await self._apply(controls.EditChain(chain.rollup.id, base_fee=_check_limit(params.value, MAX_BASE_FEE)))
+
+    async def set_gas_limit(self, chain: Chain, params: api.ValueParams) -> bool:
+        if params.value < MIN_GAS_LIMIT:
+            raise DecodeError("$.value", f"must be at least {MIN_GAS_LIMIT}")
+        return await self._apply(controls.EditChain(chain.rollup.id, gas_limit=params.value))
+
+    async def set_coinbase(self, chain: Chain, params: AddressParams) -> None:
+        await self._apply(controls.EditChain(chain.rollup.id, coinbase=params.address))
+
+    async def get_coinbase(self, chain: Chain, params: NoParams) -> bytes:
+        return chain.settings.coinbase
+
+    async def _edit(self, chain: Chain, *edits: AccountEdit) -> bool:
+        return await self._apply(controls.EditAccounts(chain.rollup.id, edits))
 
     async def set_balance(self, chain: Chain, params: api.NumberParams) -> None:
-        """Set a balance, to at most 2^240 - 1 wei."""
-        balance = min(params.value, 256**BALANCE_BYTES - 1).to_bytes(BALANCE_BYTES)
-        await self._apply(chain, controls.EditAccount(chain.rollup.id, params.address, balance=balance))
+        await self._edit(chain, AccountEdit(params.address, _encode_balance(params.value)))
+
+    async def add_balance(self, chain: Chain, params: api.NumberParams) -> None:
+        async with self._miner.take_turn():
+            balance = read_account(await chain.get_state(None), params.address).balance + params.value
+            edit = AccountEdit(params.address, _encode_balance(balance))
+            await self._miner.apply(controls.EditAccounts(chain.rollup.id, (edit,)))
 
     async def set_nonce(self, chain: Chain, params: api.NumberParams) -> None:
-        if params.value > MAX_NONCE:
-            raise DecodeError("$.value", f"must be at most {MAX_NONCE}")
-        await self._apply(chain, controls.EditAccount(chain.rollup.id, params.address, nonce=params.value))
+        await self._edit(chain, AccountEdit(params.address, nonce=_check_limit(params.value, MAX_NONCE)))
 
     async def set_code(self, chain: Chain, params: api.CodeParams) -> None:
-        await self._apply(chain, controls.EditAccount(chain.rollup.id, params.address, code=params.code))
+        await self._edit(chain, AccountEdit(params.address, code=params.code))
 
     async def set_storage(self, chain: Chain, params: api.SlotParams) -> bool:
-        storage = params.slot.to_bytes(32), params.value.to_bytes(32)
-        return await self._apply(chain, controls.EditAccount(chain.rollup.id, params.address, storage=storage))
+        slot = params.slot.to_bytes(32), params.value.to_bytes(32)
+        return await self._edit(chain, AccountEdit(params.address, storage=(slot,)))
+
+    async def dump_state(self, chain: Chain, params: api.DumpParams) -> bytes:
+        """Return the accounts of this rollup in anvil's format."""
+        if params.has_history:
+            raise DecodeError("$.has_history", "is not supported; start the devnet with --home to keep its history")
+        state = chain.backend.get_latest_state(chain.rollup.id)
+        return await run_metered_thread(lambda: dump_accounts(state))
+
+    async def load_state(self, chain: Chain, params: api.LoadParams) -> bool:
+        """Merge the accounts of a dump into this rollup. As on anvil, no nonce decreases."""
+        async with self._miner.take_turn():
+            state = chain.backend.get_latest_state(chain.rollup.id)
+            edits = await run_metered_thread(lambda: _read_dump(params.state, state))
+            return await self._miner.apply(controls.EditAccounts(chain.rollup.id, edits))
+
+    async def get_metadata(self, chain: Chain, params: NoParams) -> Json:
+        """Describe the chain. Ignition discards its record of a deployment when the instance id changes."""
+        head = chain.head
+        return {
+            "clientVersion": CLIENT_VERSION,
+            "chainId": chain.rollup.chain_id,
+            "instanceId": keccak(chain.genesis.chain_id + self._miner.settings.reset_count.to_bytes(8)),
+            "latestBlockNumber": head.number,
+            "latestBlockHash": head.hash,
+        }
 
 
-async def get_metadata(chain: Chain, params: NoParams) -> Json:
-    """Describe the chain. Ignition discards its record of a deployment when the instance id changes."""
-    head = chain.head
-    fields: Json = {"clientVersion": CLIENT_VERSION, "chainId": chain.rollup.chain_id}
-    return fields | {
-        "instanceId": chain.genesis.chain_id,
-        "latestBlockNumber": head.number,
-        "latestBlockHash": head.hash,
-    }
+def _read_count(count: int | None) -> int:
+    if count is not None and count > MAX_BLOCKS_PER_CALL:
+        raise DecodeError("$.count", f"must be at most {MAX_BLOCKS_PER_CALL}; use several calls")
+    return 1 if count is None else count
+
+
+def _check_limit(value: int, highest: int) -> int:
+    if value > highest:
+        raise DecodeError("$.value", f"must be at most {highest}")
+    return value
+
+
+def _encode_balance(wei: int) -> bytes:
+    """Lower a balance to at most 2^240 - 1 wei, because tests often ask for the highest 256-bit number."""
+    return min(wei, 256**BALANCE_BYTES - 1).to_bytes(BALANCE_BYTES)
+
+
+def _read_dump(dump: str, state: State) -> tuple[AccountEdit, ...]:
+    try:
+        accounts = parse_accounts(dump.encode())
+    except LocalError as error:
+        raise DecodeError("$.state", str(error)) from None
+    edits = []
+    for address, (account, code, storage) in accounts.items():
+        if len(code) > MAX_CODE_LIMIT:
+            raise DecodeError("$.state", f"account 0x{address.hex()}: code: expected at most {MAX_CODE_LIMIT} bytes")
+        old = read_account(state, address)
+        new_code = None if account.code_hash == old.code_hash else code
+        edits.append(AccountEdit(address, _encode_balance(account.balance), max(account.nonce, old.nonce), new_code))
+        slots = tuple((slot.to_bytes(32), value.to_bytes(32)) for slot, value in storage.items())
+        for start in range(0, len(slots), MAX_ARRAY_LENGTH):
+            edits.append(AccountEdit(address, storage=slots[start : start + MAX_ARRAY_LENGTH]))
+    if len(edits) > MAX_ARRAY_LENGTH:
+        raise DecodeError("$.state", f"has too many accounts; split it into dumps of {MAX_ARRAY_LENGTH // 2} or fewer")
+    return tuple(edits)

@@ -13,7 +13,6 @@ from sequencer.api import ethereum as eth
 from sequencer.api import ethereum_controls as api
 from sequencer.api.methods import NoParams
 from sequencer.node.http.cpu_budget import run_metered_thread
-from sequencer.node.rpc.backend import RpcBackend
 from sequencer.node.rpc.eth import submission
 from sequencer.node.rpc.eth.chain import Chain, make_error
 from sequencer.node.rpc.eth.scheduling import ExecutionSlots
@@ -30,9 +29,9 @@ MAX_IMPERSONATED = 65_536
 class Wallet:
     """The methods of one endpoint. Only this node knows which accounts are impersonated, and only until it stops."""
 
-    def __init__(self, node: RpcBackend, slots: ExecutionSlots, keys: Mapping[bytes, bytes]) -> None:
+    def __init__(self, submit: submission.Submit, slots: ExecutionSlots, keys: Mapping[bytes, bytes]) -> None:
         """`keys` has the private key of each unlocked address."""
-        self._node, self._slots, self._keys = node, slots, keys
+        self._submit, self._slots, self._keys = submit, slots, keys
         self._impersonated: set[bytes] = set()
         self._impersonates_all = False
         self._lock = trio.Lock()
@@ -55,7 +54,16 @@ class Wallet:
         """Complete, sign and submit a transaction, and return its hash."""
         async with self._lock:
             raw = await self.sign_transaction(chain, params)
-            return await submission.send_transaction(self._node, chain, eth.DataParams(raw))
+            return await submission.send_transaction(self._submit, chain, eth.DataParams(raw))
+
+    async def send_unsigned(self, chain: Chain, params: eth.TransactionParams) -> bytes:
+        """Like `send_transaction`, but impersonate the sender for this transaction."""
+        _check_impersonation(chain)
+        if params.transaction.sender is None:
+            raise DecodeError("$.transaction.from", "is missing")
+        async with self._lock:
+            raw = transactions.impersonate(await complete_call(self._slots, chain, params.transaction)).raw
+            return await submission.send_transaction(self._submit, chain, eth.DataParams(raw))
 
     async def sign_transaction(self, chain: Chain, params: eth.TransactionParams) -> bytes:
         """Complete and sign a transaction, and return its bytes. The sender defaults to the first account."""

@@ -20,7 +20,7 @@ from sequencer.node.rpc.eth.scheduling import ExecutionSlots
 from sequencer.node.rpc.eth.tracing.recorder import Recorder
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.ethereum import state as layout
-from sequencer.protocol.ethereum.base_fee import compute_next_base_fee, encode_excess
+from sequencer.protocol.ethereum.base_fee import encode_excess
 from sequencer.protocol.ethereum.block import BLOOM_BYTES, EvmBlock, Header, IncludedTransaction, Log, compute_bloom
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.revert import describe_revert
@@ -115,7 +115,7 @@ class _Simulation:
         self._next = environment._replace(
             number=header.number + 1,
             timestamp=min(header.timestamp + 1, U64_MAX),
-            base_fee=compute_next_base_fee(header, self._chain.parameters),
+            base_fee=state.vm.settings.compute_base_fee(header, self._chain.parameters),
             prev_randao=keccak(header.hash),
         )
 

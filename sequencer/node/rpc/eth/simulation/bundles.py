@@ -30,6 +30,7 @@ from sequencer.protocol.ethereum.state import read_account, read_head
 from sequencer.protocol.ethereum.transaction import (
     InvalidTransactionError,
     Transaction,
+    check_initcode,
     parse_transaction,
     recover_sender,
 )
@@ -102,7 +103,10 @@ def _read_leg(
 ) -> Transaction:
     if not isinstance(value, dict):
         try:  # A bundle with authorizations is refused, so their signers are not worth recovering.
-            return recover_sender(parse_transaction(api.read_data(value, path, MAX_ITEM_BYTES)))
+            leg = parse_transaction(api.read_data(value, path, MAX_ITEM_BYTES))
+            if not rules.is_development:  # There `EvmRunner.check` applies the limit.
+                check_initcode(leg)
+            return recover_sender(leg)
         except InvalidTransactionError as error:
             raise make_error(f"{error} (at {path})") from None
     call = from_json(value, api.CallObject, path)
@@ -120,7 +124,7 @@ def _read_leg(
         leg = structs.replace(leg, nonce=nonces[-1] + 1)
     if not get_markers(leg):
         leg = add_marker(leg, bytes(32))
-    check_call(leg)
+    check_call(leg, vm)
     return structs.replace(leg, raw=bytes((leg.type,)))  # A receipt takes its type from the first byte.
 
 
@@ -141,8 +145,9 @@ def _find_affordable_gas(bundle: EvmBundle, open_legs: Sequence[int], runner: Ev
         spare = read_account(runner.vms[bundle.rollups[index]].state, leg.sender).balance - fees[account]
         if spare >= values[account]:  # Otherwise the value has to come from an earlier leg.
             spare -= values[account]
-        extra = max(spare, 0) // shares[account] // leg.max_fee_per_gas
-        limits[index] = leg.gas + min(extra, runner.config.parameters.evm_max_item_gas - bundle.gas)
+        room = min(runner.config.parameters.evm_max_item_gas, runner.vms[bundle.rollups[index]].gas_limit) - bundle.gas
+        extra = max(spare, 0) // shares[account] // leg.max_fee_per_gas if leg.max_fee_per_gas else room
+        limits[index] = leg.gas + max(0, min(extra, room))
     return limits
 
 

@@ -10,7 +10,6 @@ from sequencer.node.rpc.eth.chain import Chain
 from sequencer.node.rpc.eth.fees import suggest_tip
 from sequencer.node.rpc.eth.objects import Json, format_transaction
 from sequencer.node.rpc.eth.scheduling import ExecutionSlots
-from sequencer.protocol.ethereum.base_fee import compute_next_base_fee
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.transaction import ACCESS_LIST, LEGACY, Transaction, encode_unsigned
 
@@ -18,11 +17,11 @@ from sequencer.protocol.ethereum.transaction import ACCESS_LIST, LEGACY, Transac
 async def complete_call(slots: ExecutionSlots, chain: Chain, call: api.CallObject) -> Transaction:
     """Return an unsigned transaction for the next block, or raise the error of `eth_estimateGas`."""
     gas = call.gas or int(await calls.estimate_gas(slots, chain, api.CallParams(call)), 16)
-    base_fee = compute_next_base_fee(chain.head, chain.parameters)
+    base_fee = chain.next_base_fee
     transaction = calls.read_call(call, await chain.get_state(None), base_fee, gas, "$.transaction")
     if call.gas_price is None:
         tip = suggest_tip(base_fee) if call.max_priority_fee_per_gas is None else call.max_priority_fee_per_gas
-        max_fee = call.max_fee_per_gas or 2 * base_fee + tip
+        max_fee = 2 * base_fee + tip if call.max_fee_per_gas is None else call.max_fee_per_gas
         transaction = structs.replace(transaction, max_fee_per_gas=max_fee, max_priority_fee_per_gas=min(tip, max_fee))
     elif not transaction.authorizations:
         transaction = structs.replace(transaction, type=LEGACY if call.access_list is None else ACCESS_LIST)

@@ -68,9 +68,6 @@ class ForwardedSource(ABC):
         receipt: Json | None = await self.call("eth_getTransactionReceipt", [digest])
         return receipt
 
-    def list_reverts(self, seen: int | None) -> tuple[list[int], int]:
-        return [], 0
-
 
 def format_call(call: api.CallObject) -> Json:
     """Return the JSON of a call object of type 2, without its missing fields."""

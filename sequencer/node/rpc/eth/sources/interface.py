@@ -31,9 +31,6 @@ class ChainSource(Protocol):
 
     async def get_receipt(self, digest: Digest) -> Json | None: ...
 
-    def list_reverts(self, seen: int | None) -> tuple[list[int], int]:
-        """Return the heads after the recent reverts but the first `seen`, and the number of reverts (A44)."""
-
     async def list_arrivals(self, seen: int | None) -> tuple[list[Digest], int]:
         """Return the transactions that entered the pool since a position, and the current position."""
 

@@ -15,7 +15,6 @@ from sequencer.node.rpc.eth.chain import Chain
 from sequencer.node.rpc.eth.objects import Json, format_header, format_log
 from sequencer.node.rpc.eth.scheduling import ExecutionSlots, run_sliced
 from sequencer.protocol.ethereum import state as layout
-from sequencer.protocol.ethereum.base_fee import compute_next_base_fee
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.primitives import Digest
 from sequencer.vm.evm.execution import REVERTED, Environment, Execution
@@ -57,9 +56,6 @@ class LocalSource:
     async def get_receipt(self, digest: Digest) -> Json | None:
         return await receipts.get_receipt(self._node, self.chain, api.HashParams(digest))
 
-    def list_reverts(self, seen: int | None) -> tuple[list[int], int]:
-        return ([], 0) if self.rollup.executors else self._chain.backend.list_reverts(self.rollup.id, seen)
-
     async def list_arrivals(self, seen: int | None) -> tuple[list[Digest], int]:
         return self._chain.pool.list_arrivals(seen)
 
@@ -69,7 +65,7 @@ class LocalSource:
         return account._replace(code_hash=layout.EMPTY_CODE_HASH) if layout.is_delegated(state, account) else account
 
     async def get_base_fee(self) -> int:
-        return compute_next_base_fee(self.chain.head, self._chain.parameters)
+        return self.chain.next_base_fee
 
     async def run_steps(self, steps: Sequence[api.LegStep]) -> api.StepResult:
         async with self._slots.hold():
@@ -77,7 +73,7 @@ class LocalSource:
             for index, step in enumerate(steps):
                 vm, environment = chains.get(step.call.chain_id or 0) or chains[self.rollup.chain_id]
                 transaction = read_call(step.call, vm.state, vm.base_fee, self._chain.max_gas, f"$.steps[{index}].call")
-                check_call(transaction)
+                check_call(transaction, vm)
                 if problem := _check_sender(vm, transaction):
                     return api.StepResult(*problem)
                 inbox = Mailbox({key: (0, payload) for key, payload in step.inbox}).make_transient_storage()

@@ -128,6 +128,8 @@ class Recorder:
     async def _open_chains(self, block: EvmBlock) -> list[ReplayedChain]:
         """Return this chain's part of the block's height, and then those of the chains that calls linked to it."""
         chain, number = self._chain, block.header.number
+        if number > chain.head.number:
+            raise make_error("the pending block cannot be traced; mine it, or use debug_traceCall")
         if (inputs := await chain.backend.read_inputs(chain.rollup.id, number)) is None:
             raise make_missing_state_error(number - 1, chain.genesis)
         environment = Environment.from_header(chain.rollup.chain_id, block.header)

@@ -1,0 +1,63 @@
+"""Put a test control into the log, so that all validators apply it (A44)."""
+
+from __future__ import annotations
+
+import secrets
+
+import trio
+
+from sequencer.execution.atomicity.development.controller import BUSY, NO_SNAPSHOT
+from sequencer.node.rpc.backend import RpcBackend
+from sequencer.node.rpc.eth.backend import EvmBackend
+from sequencer.node.rpc.eth.chain import make_error
+from sequencer.protocol.items import control as controls
+from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.control import CONTROLLER, MAX_PARTS, PART_BYTES, Control, Part
+from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.outcome import Reason, Status
+
+RETRY_SECONDS = 0.05
+_TRANSIENT_REJECTIONS = (Reason.QUEUE_FULL, Reason.SEQUENCE_USED)
+
+
+async def send_control(node: RpcBackend, backend: EvmBackend, control: Control) -> bool:
+    """Retry until the control commits and its effect can be read. Raise `RpcError` if the network refuses it.
+
+    Return false instead for a revert to an unknown snapshot, and for a new snapshot that may need another id.
+    """
+    if rejection := controls.check_control_rules(control, node.genesis.item_rules):
+        raise make_error(f"this test control {rejection.detail}")
+    entries = controls.split_control(control, secrets.randbits(63))
+    if len(entries) > MAX_PARTS:
+        raise make_error(f"this test control exceeds {MAX_PARTS * PART_BYTES >> 20} MiB; split it")
+    while True:
+        for entry in entries:
+            if reason := await _send_entry(node, backend, entry):
+                break
+        else:
+            return True
+        if reason not in (BUSY, NO_SNAPSHOT):
+            raise make_error(f"this test control aborted with {reason}")
+        if reason == NO_SNAPSHOT or isinstance(control, controls.TakeSnapshot):
+            return False
+        if len(entries) > 1:  # The parts of two nodes would otherwise keep replacing each other.
+            await trio.sleep(RETRY_SECONDS * secrets.randbelow(4 * len(entries)))
+
+
+async def _send_entry(node: RpcBackend, backend: EvmBackend, entry: Control | Part) -> str:
+    """Submit one item, and return its abort reason. That is `BUSY` if another node has taken its sequence number."""
+    payer, leg = CONTROLLER.public_key, controls.make_control_leg(CONTROLLER.public_key, entry)
+    valid_until = 2**62 + secrets.randbits(62)  # Equal controls from two nodes must not have the same id.
+    bundle = Bundle(node.genesis.chain_id, payer, 0, backend.get_pending_sequence(payer), 0, valid_until, 0, (), (leg,))
+    item = SignedBundle(bundle, (CONTROLLER.sign(bundle.signing_bytes),))
+    (submitted,) = await node.submit_items((item.item_bytes,))
+    if (rejection := submitted.rejection) is not None:
+        if rejection.reason not in _TRANSIENT_REJECTIONS:
+            raise make_error(f"this test control {rejection.detail}")
+        await trio.sleep(RETRY_SECONDS)
+        return BUSY
+    await backend.wait_until_executed({item.id})
+    record = await node.get_transaction(item.id)
+    if record is None or record.result is None or record.result.status is Status.INADMISSIBLE:
+        return BUSY
+    return record.result.reason

@@ -1,0 +1,186 @@
+"""Decide when the Ethereum transactions that reach one node of a development network run.
+
+With automatic mining, a transaction that can run at once goes to the mempool, as on any network. Every other one stays
+in the node's waiting list until a `MineItems` control names it, so no limit of the mempool affects its block (A44).
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+import trio
+
+from sequencer.api.errors import RpcError
+from sequencer.execution.atomicity.development.settings import Settings, read_settings
+from sequencer.execution.atomicity.evm_bundles import EvmRunner
+from sequencer.node.rpc.backend import RpcBackend, UnavailableError
+from sequencer.node.rpc.eth.backend import EvmBackend
+from sequencer.node.rpc.eth.development.control_sender import send_control
+from sequencer.node.rpc.eth.development.waiting_list import WaitingList, compute_tip
+from sequencer.node.rpc.eth.scheduling import run_sliced
+from sequencer.node.rpc.eth.submission import Accepted
+from sequencer.protocol.items.control import Control, MineItems, Trigger
+from sequencer.protocol.items.evm_bundle import EvmBundle
+from sequencer.protocol.items.item import check_mined_item
+from sequencer.protocol.items.outcome import Reason, Rejection
+from sequencer.protocol.parameters import MAX_ITEM_BYTES
+
+MAX_SEND_SECONDS = 10
+"""After this time, a send returns its hash although the transaction is still pending, as on any network."""
+INTERVAL_LEAD_MS = 250
+"""A node mines this long before a block is due, so that its control arrives before the validators seal an empty one."""
+POLL_SECONDS = 0.05
+RETRY_SECONDS = 5
+_LOG = logging.getLogger(__name__)
+
+
+class Miner:
+    """Serves the embedded EVM rollups of one node, and orders its controls after the transactions that it accepted."""
+
+    def __init__(self, node: RpcBackend, backend: EvmBackend) -> None:
+        self._node, self._backend = node, backend
+        self._waiting = WaitingList()
+        self._has_arrivals = trio.Event()
+        self._lock, self._pending_lock = trio.Lock(), trio.Lock()
+        self._pruned_at: object = None
+        self._pending: tuple[object, list[EvmBundle], EvmRunner] | None = None
+        """The state and time from which the pending blocks were last built, their items and their runner."""
+
+    @property
+    def settings(self) -> Settings:
+        return read_settings(self._node.get_executed_state().get_system_value)
+
+    @property
+    def waiting(self) -> WaitingList:
+        """The waiting list, without the items that the latest state has made obsolete."""
+        if self._waiting.bundles and self._pruned_at != (version := self._get_version()):
+            self._pruned_at = version
+            self._waiting.prune(self._backend.make_runner())
+        return self._waiting
+
+    def _get_version(self) -> object:
+        rollups = self._node.genesis.item_rules.evm_rollups.values()
+        return self.settings, [self._backend.get_latest_state(rollup).root for rollup in rollups]
+
+    async def submit(self, item: bytes) -> Accepted | Rejection:
+        """Accept an item, and wait for it if it is mined automatically. Hardhat's tests rely on that wait."""
+        bundle, runner = check_mined_item(item, self._node.genesis.item_rules), self._backend.make_runner()
+        if isinstance(bundle, Rejection):
+            return bundle
+        if bundle.id in self.waiting.bundles or self._backend.is_undecided(bundle.id):
+            return Accepted(bundle.id, is_known=True)
+        if rejection := runner.check(bundle, reserved={}) or runner.check_fees(bundle):
+            return rejection
+        is_in_mempool = False
+        if self._suits_mempool(bundle, runner):
+            (result,) = await self._node.submit_items((item,))
+            if result.rejection and result.rejection.reason not in (Reason.QUEUE_FULL, Reason.UNFUNDED):
+                return result.rejection
+            is_in_mempool = result.rejection is None
+        if not is_in_mempool and bundle.id not in self.waiting.bundles:
+            if rejection := self.waiting.add(bundle, runner):
+                return rejection
+            self._has_arrivals.set()
+        with trio.move_on_after(MAX_SEND_SECONDS):
+            if is_in_mempool:
+                await self._backend.wait_until_executed({bundle.id})
+            if self.settings.is_automatic and self.waiting.bundles:
+                await self.catch_up()
+        return Accepted(bundle.id, is_known=False)
+
+    def _suits_mempool(self, bundle: EvmBundle, runner: EvmRunner) -> bool:
+        """Return whether the item can run in the next block, or competes for a nonce with one in the mempool."""
+        offsets = [first - self._backend.get_pending_sequence(*key) for key, first in dict(bundle.nonces[::-1]).items()]
+        if min(offsets) < 0:
+            return True
+        if any(offsets) or len(bundle.item_bytes) > MAX_ITEM_BYTES or self._waiting.by_nonce.keys() & bundle.nonces:
+            return False
+        gas = bundle.gas + sum(each.gas for each in self._backend.list_pending_bundles())
+        has_room = all(gas <= runner.vms[rollup].gas_limit for rollup in bundle.rollups)
+        return has_room and self.settings.is_automatic and not self._lock.locked()
+
+    @asynccontextmanager
+    async def take_turn(self) -> AsyncIterator[None]:
+        """Wait until everything that needs no further call is mined, and keep out other controls and transactions."""
+        async with self._lock:
+            await self._wait_for_mempool()
+            while self.settings.is_automatic and (ready := self.list_ready()):
+                await self.mine(Trigger.AUTOMATIC)
+                if all(each.id in self._waiting.bundles for each in ready):
+                    break  # They wait for their gas budget.
+            yield
+
+    async def catch_up(self) -> None:
+        """Wait until everything that needs no further call is mined."""
+        async with self.take_turn():
+            pass
+
+    async def _wait_for_mempool(self) -> None:
+        bundles, updates = self._backend.list_pending_bundles(), 0
+        while bundles:
+            updates = await self._node.wait_for_update(updates)
+            runner = self._backend.make_runner()
+            bundles = [each for each in bundles if self._backend.is_undecided(each.id)]
+            if not any(runner.check(each) is None and compute_tip(each, runner) >= 0 for each in bundles):
+                break
+        await self._backend.wait_until_stored()
+
+    def list_ready(self) -> list[EvmBundle]:
+        """Return the waiting items that `mine` would name, in order."""
+        return self.waiting.list_ready(self._backend.make_runner()) if self._waiting.bundles else []
+
+    async def apply(self, control: Control) -> bool:
+        """Apply a control during a turn. `send_control` explains the result."""
+        is_applied = await send_control(self._node, self._backend, control)
+        if self._waiting.bundles:
+            self._waiting.prune(self._backend.make_runner())
+        return is_applied
+
+    async def mine(self, trigger: Trigger) -> None:
+        """Mine the ready items during a turn. Those that do not fit into the block keep waiting."""
+        await self.apply(MineItems(tuple(each.item_bytes for each in self.list_ready()), trigger))
+
+    async def open_pending(self) -> EvmRunner:
+        """Return a flushed runner on which the ready items have run. It is valid until the caller's next `await`."""
+        if not self.waiting.bundles:
+            self._pending = None
+            return self._backend.make_runner()
+        async with self._pending_lock:
+            runner, ready, done = self._backend.make_runner(), self.list_ready(), list[EvmBundle]()
+            origin = self._get_version(), runner.evm_block.time_ms // 1_000
+            # A client estimates the gas of each transaction that it adds, so the earlier ones must not run again.
+            cached, self._pending = self._pending, None
+            if cached is not None and cached[0] == origin and ready[: len(cached[1])] == cached[1]:
+                _, done, runner = cached
+            for bundle in ready[len(done) :]:
+                if not (runner.check(bundle) or runner.check_capacity(bundle)):
+                    await run_sliced(runner.apply(bundle))
+            for vm in runner.vms.values():
+                vm.flush()
+            self._pending = origin, ready, runner
+            return runner
+
+    async def run(self) -> None:
+        """Mine at the interval, and the items that another node's transactions or controls have made ready."""
+        while True:
+            if not self._waiting.bundles:
+                self._has_arrivals = trio.Event()
+                await self._has_arrivals.wait()
+            await trio.sleep(POLL_SECONDS)
+            try:
+                await self._mine_if_due()
+            except (RpcError, UnavailableError) as error:
+                _LOG.warning("cannot mine the waiting transactions: %s", error)
+                await trio.sleep(RETRY_SECONDS)
+
+    async def _mine_if_due(self) -> None:
+        if (self.settings.is_automatic or self._is_interval_ending()) and self.list_ready():
+            async with self.take_turn():
+                if self._is_interval_ending():
+                    await self.mine(Trigger.INTERVAL)
+
+    def _is_interval_ending(self) -> bool:
+        settings = self.settings
+        return settings.interval > 0 and self._backend.make_runner().block.time_ms >= settings.due_ms - INTERVAL_LEAD_MS
