@@ -99,7 +99,10 @@ async def test_revert_hides_later_blocks_and_lets_filters_see_their_replacements
     assert (again["transactionHash"], again["blockNumber"]) == (first["transactionHash"], "0x2")
     assert await devnet.call("eth_getTransactionReceipt", second["transactionHash"]) is None
     assert await devnet.call("eth_getBlockByHash", first["blockHash"], False) is None
-    assert await devnet.call("eth_getFilterChanges", watch) == again["logs"]
+    assert await devnet.call("seq_getRawBundle", second["transactionHash"]) is None
+    removed = [log | {"removed": True} for log in first["logs"] + second["logs"]]
+    assert await devnet.call("eth_getFilterChanges", watch) == removed + again["logs"]
+    assert await devnet.call("eth_getFilterChanges", watch) == []
     assert await devnet.call("eth_getLogs", {"fromBlock": "0x0"}) == again["logs"]
 
 
@@ -111,6 +114,48 @@ async def test_filter_continues_from_the_lowest_of_several_reverts_between_two_p
     receipts = [await send(devnet) for _ in range(2)]
     await devnet.call("evm_revert", await devnet.call("evm_snapshot"))
     assert await devnet.call("eth_getFilterChanges", watch) == [each["blockHash"] for each in receipts]
+
+
+async def test_reset_returns_to_block_0_and_a_dump_brings_back_the_accounts(devnet: EthNode) -> None:
+    genesis, code = await get_head(devnet), LOGGER + bytes(140_000)
+    for _ in range(2):
+        instance, snapshot = (await devnet.call("hardhat_metadata"))["instanceId"], await devnet.call("evm_snapshot")
+        await devnet.call("anvil_setCode", STRANGER, code)
+        await devnet.call("anvil_setStorageAt", STRANGER, "0x1", "0x5")
+        receipt, dump = await send(devnet), await devnet.call("anvil_dumpState")
+        await devnet.call("anvil_reset", {"forking": {"blockNumber": None}})
+        assert (await get_head(devnet), await devnet.call("eth_getCode", STRANGER)) == (genesis, "0x")
+        assert await devnet.call("eth_getTransactionReceipt", receipt["transactionHash"]) is None
+        assert not await devnet.call("evm_revert", snapshot)
+        assert (await devnet.call("hardhat_metadata"))["instanceId"] != instance
+        assert await devnet.call("anvil_loadState", dump)
+        assert await devnet.call("anvil_dumpState") == dump
+        assert int(await devnet.call("eth_getStorageAt", STRANGER, "0x1"), 16) == 5
+
+
+async def test_chain_settings_apply_to_the_next_blocks_of_one_chain(devnet: EthNode) -> None:
+    await devnet.call("anvil_setCoinbase", STRANGER)
+    await devnet.call("anvil_setNextBlockBaseFeePerGas", "0x0")
+    await send(devnet, gasPrice="0x3")
+    assert await devnet.call("eth_getBalance", await devnet.call("eth_coinbase")) == hex(3 * 21_000)
+    assert (await send(devnet))["effectiveGasPrice"] == "0x0"
+    assert (await send(devnet, B))["effectiveGasPrice"] == hex(10**9)
+    await devnet.call("anvil_setNextBlockBaseFeePerGas", "0x64")
+    assert "less than block base fee" in (await devnet.fail("eth_sendTransaction", {"to": BOB, "gasPrice": "0x0"}))[1]
+    assert (await devnet.call("eth_feeHistory", "0x1", "0x1", []))["baseFeePerGas"] == ["0x0", "0x0"]
+
+
+async def test_argument_out_of_range_is_refused_with_its_limit(devnet: EthNode) -> None:
+    for method, argument, message in (
+        ("anvil_setNextBlockBaseFeePerGas", hex(2**63), "at most"),
+        ("evm_setBlockGasLimit", "0x0", "at least 5000"),
+        ("evm_setBlockGasLimit", hex(2**255), "evm_max_item_gas"),
+        ("anvil_mine", hex(2**63), "at most"),
+        ("anvil_loadState", "0x1234", "state dump of anvil"),
+        ("anvil_reset", {"forking": {"jsonRpcUrl": "http://localhost"}}, "not supported"),
+    ):
+        assert message in (await devnet.fail(method, argument))[1]
+    await send(devnet)
 
 
 async def test_each_mined_block_has_its_own_timestamp_and_state(devnet: EthNode) -> None:
