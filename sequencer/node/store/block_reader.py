@@ -40,7 +40,6 @@ from sequencer.protocol.chain.commitment import CommitmentCertificate
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum.block import EvmBlock, IncludedTransaction
 from sequencer.protocol.ethereum.cross_chain import FIRST_WRITE_GAS
-from sequencer.protocol.items.item import is_inbox_item
 from sequencer.protocol.items.outcome import ItemResult, Status
 from sequencer.protocol.primitives import Digest, Height, RollupId
 from sequencer.protocol.results.block_layout import list_block_items
@@ -155,9 +154,10 @@ class BlockReader:
             yield block
 
     def list_items(self, block: FinalizedBlock) -> tuple[bytes, ...]:
-        """Return an executed block's items by index, including its plaintexts and inbox entries (B4, H8)."""
+        """Return an executed block's items by index, including those that are in no batch (A44, B4, H8)."""
         items = tuple(item for batch in block.batches for item in decode_payload(batch.payload))
-        executed = self.get_executed(block.header.height) if block.shares or any(map(is_inbox_item, items)) else None
+        view = self._view_execution(block.header.height)
+        executed = self.get_executed(block.header.height) if view and view.count_results() > len(items) else None
         return items if executed is None else list_block_items(executed, items)
 
     def get_executed(self, height: Height) -> ExecutedBlock | None:

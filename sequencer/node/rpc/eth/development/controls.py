@@ -235,7 +235,7 @@ def _check_limit(value: int, highest: int) -> int:
 
 def _encode_balance(wei: int) -> bytes:
     """Lower a balance to at most 2^240 - 1 wei, because tests often ask for the highest 256-bit number."""
-    return min(wei, 256**BALANCE_BYTES - 1).to_bytes(BALANCE_BYTES)
+    return min(wei, (1 << 8 * BALANCE_BYTES) - 1).to_bytes(BALANCE_BYTES)
 
 
 def _read_dump(dump: str, state: State) -> tuple[AccountEdit, ...]:
