@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterable, Mapping
+from typing import Protocol
 
 from sequencer.execution.atomicity.development.parts import add_part, take_parts
 from sequencer.execution.atomicity.development.settings import SETTINGS_KEY, Clock, read_settings
 from sequencer.execution.atomicity.development.undo_log import UndoLog
-from sequencer.execution.atomicity.evm_bundles import EvmRunner
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import decode, encode
 from sequencer.protocol.errors import DecodeError
@@ -25,8 +25,10 @@ from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.control import Control, Trigger
 from sequencer.protocol.items.item import CertifiedSegment, CheckedItem, SignedBundle
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId, StateValue
+from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import build_tree, iterate_changes
 from sequencer.vm.evm.vm import EvmVM, seal_genesis
+from sequencer.vm.interface import BlockContext
 
 BUSY = "BUSY"
 """The abort reason of a control that came too late for its height, and can be sent again."""
@@ -35,10 +37,19 @@ BAD_CONTROL = "BAD_CONTROL"
 """The abort reason of a last part, if the parts do not form a valid control."""
 
 
+class OpenBlock(Protocol):
+    """The parts of an `EvmRunner` that controls use."""
+
+    block: BlockContext
+    system: Journal
+    vms: dict[RollupId, EvmVM]
+    is_suspended: bool
+
+
 class Controller:
     """The control of one height, and the VMs to which it applies."""
 
-    def __init__(self, genesis: Genesis, runner: EvmRunner, items: Iterable[CheckedItem]) -> None:
+    def __init__(self, genesis: Genesis, runner: OpenBlock, items: Iterable[CheckedItem]) -> None:
         """Begin a block with these items, and suspend its `runner` if one of them needs that."""
         self._genesis, self._runner = genesis, runner
         self._block, self._system, self._vms = runner.block, runner.system, runner.vms
