@@ -1,7 +1,8 @@
-"""Unmodified Hardhat and anvil against a devnet of their own, whose time and history they change."""
+"""Unmodified Hardhat, viem and anvil against a devnet of their own, whose time and history they change."""
 
 from __future__ import annotations
 
+import json
 import re
 import shutil
 import subprocess
@@ -58,3 +59,10 @@ def test_anvil_forks_a_state_that_is_a_thousand_blocks_old(url: str, tmp_path: P
             run(*transfer, fork)
         finally:
             anvil.kill()
+
+
+def test_viem_test_actions_have_their_effects(url: str, tmp_path: Path) -> None:
+    errors = json.loads(Project(tmp_path).run("node", HERE / "viem_actions.mjs", url))
+    assert len(errors) == 30
+    unsupported = {"setMinGasPrice", "setRpcUrl", "setLoggingEnabled"}
+    assert {action: error for action, error in errors.items() if error and action not in unsupported} == {}
