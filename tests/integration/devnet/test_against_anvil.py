@@ -351,4 +351,4 @@ def test_random_sequences_get_the_same_answers_as_on_anvil(monkeypatch: pytest.M
     limits = settings(max_examples=SEQUENCES or 8, derandomize=not SEQUENCES, phases=[Phase.generate], database=None)
     with Devnet(1, "evm-a:evm,evm-b:evm", options=("--base-fee", "0"), profile="development") as devnet:
         url = devnet.ready["rollups"][0]["eth_rpc"]
-        run_state_machine_as_test(lambda: Comparison(url), settings=limits)  # type: ignore[no-untyped-call]
+        run_state_machine_as_test(lambda: Comparison(url), settings=limits)  # type: ignore[arg-type]
