@@ -185,6 +185,14 @@ def devnet(
     if epoch_seconds is not None:
         param = [*(param or ()), f"epoch_ms={epoch_seconds * 1000:.0f}"]
     key = None if l1_key is None else parse_key("--l1-key", l1_key)
+    chain_options = {
+        "block_time": block_time,
+        "no_mining": no_mining or None,
+        "timestamp_interval": timestamp_interval,
+        "base_fee": base_fee,
+        "code_size_limit": code_size_limit,
+        "disable_code_size_limit": disable_code_size_limit or None,
+    }
     if disable_code_size_limit:
         reject_options("cannot be used with --disable-code-size-limit", code_size_limit=code_size_limit)
         code_size_limit = MAX_CODE_LIMIT
@@ -205,6 +213,7 @@ def devnet(
 
         from sequencer.cli.testing.reporters import JsonReporter, TextReporter
         from sequencer.node.executor.client_runner import check_client
+        from sequencer.protocol.chain.genesis import EVM_VM
         from sequencer.protocol.native import LOAD_ERROR
         from sequencer.testing.devnet.directory import (
             RunOptions,
@@ -215,7 +224,7 @@ def devnet(
             resume,
         )
         from sequencer.testing.devnet.genesis.evm_genesis import FundedAccounts
-        from sequencer.testing.devnet.genesis.rollups import DEFAULT_ROLLUPS, ROLLUPS_WITHOUT_ENGINE
+        from sequencer.testing.devnet.genesis.rollups import DEFAULT_ROLLUPS, ROLLUPS_WITHOUT_ENGINE, parse_rollups
         from sequencer.testing.devnet.l1.anvil import DEFAULT_PORT
         from sequencer.testing.devnet.l1.bridge import STATE_FILE, L1Access, check_settlement, open_l1, settle_devnet
         from sequencer.testing.devnet.network import DevnetConfig, NetworkSpec, generate_network
@@ -280,14 +289,9 @@ def devnet(
                 code_size_limit,
             )
         if not config.is_development:
-            reject_options(
-                "requires --profile development",
-                block_time=block_time,
-                no_mining=no_mining or None,
-                timestamp_interval=timestamp_interval,
-                base_fee=base_fee,
-                code_size_limit=code_size_limit,
-            )
+            reject_options("requires --profile development", **chain_options)
+        if not any(each.vm == EVM_VM and not each.executors for each in parse_rollups(config.rollups)):
+            reject_options("requires an embedded EVM rollup; add NAME:evm to --rollups", **chain_options)
         if config.l1 is None:
             reject_options("requires --l1", freeze_delay=freeze_delay)
         key_source = "resumed" if is_resumed else "random keys" if seed is None else f"seed {seed}"

@@ -166,10 +166,8 @@ class Supervisor:
                 await self._stop()
 
     async def _call_controls(self) -> None:
-        rollup = next((each for each in self.homes[0].genesis.rollups if each.is_embedded_evm), None)
         for method, argument in self.controls.items():
-            if rollup is None:
-                raise DevnetError("the mining options need an embedded EVM rollup; add one with --rollups", "usage")
+            rollup = next(each for each in self.homes[0].genesis.rollups if each.is_embedded_evm)
             async with aclosing(Endpoint(self.children[0].rpc)) as endpoint:
                 await endpoint.call(method, [argument], EVM_PATH_PREFIX + rollup.name)
 
