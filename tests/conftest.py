@@ -82,6 +82,7 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
 @pytest.fixture(scope="session", autouse=True)
 def _empty_keyring_and_state(tmp_path_factory: pytest.TempPathFactory) -> None:
     os.environ["SEQUENCER_KEYRING"] = str(tmp_path_factory.mktemp("keyring"))
+    os.environ["SEQUENCER_FAILURES"] = str(tmp_path_factory.mktemp("failures"))
     os.environ.pop("SEQUENCER_RPC", None)
     os.environ["XDG_STATE_HOME"] = str(tmp_path_factory.mktemp("state"))
 

@@ -27,6 +27,10 @@ class Violation(NamedTuple):
     invariant: Invariant
     height: int
     detail: str
+    node: str = ""
+    """The node whose state shows it, unless `detail` names the nodes."""
+    values: tuple[tuple[str, str, str], ...] = ()
+    """What was compared, each with its expected and its actual value."""
 
     def __str__(self) -> str:
         return f"{self.invariant} at height {self.height}: {self.detail}"
@@ -112,6 +116,10 @@ class Sample:
     """The reserves of ether of the plug-in rollups that the sample lacks."""
     secured: Mapping[str, int] = field(default_factory=dict)
     """The ids of the secured rollups among `rollups`. An export that is not final is only in their reserves (W7)."""
+    node: str = ""
+    """The node that served the sample, apart from the external rollups."""
+    executors: Mapping[str, str] = field(default_factory=dict)
+    """The node that served each of those."""
 
 
 def is_partial(present: Iterable[bool], is_committed: bool | None) -> bool:
@@ -140,7 +148,10 @@ def check_atomicity(
         elif is_partial((rollup in present for rollup in sampled), is_committed):
             outcome = "committed" if is_committed else "did not commit"
             detail = f"bundle {marker.bundle_id} {outcome}, but took effect on {present} of {sampled}"
-            yield Violation("atomicity", sample.height, detail)
+            words = {True: "present", False: "absent"}
+            values = tuple((f"The marker on {each}", words[is_committed], words[each in present]) for each in sampled)
+            wrong = next(each for each in sampled if (each in present) != is_committed)
+            yield Violation("atomicity", sample.height, detail, sample.executors.get(wrong, ""), values)
 
 
 def check_conservation(sample: Sample, expected: dict[str, int]) -> Iterator[Violation]:

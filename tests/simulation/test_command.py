@@ -7,13 +7,13 @@ from dataclasses import fields
 from pathlib import Path
 
 import pytest
+from sequencer.testing.simulation.replay import Replay, write_replay
 
 from sequencer.cli.common import ExitCode
 from sequencer.cli.main import main
 from sequencer.cli.testing.simulate import NetworkFlags
 from sequencer.testing.simulation.mutants.catalogue import MUTANTS
 from sequencer.testing.simulation.options import SIMULATION_PARAMETERS, SimulationOptions
-from sequencer.testing.simulation.replay import Replay, write_replay
 from sequencer.testing.simulation.report import format_command
 from tests.support.cli import parse_arguments
 from tests.support.tools import needs_engine

@@ -7,13 +7,13 @@ from pathlib import Path
 
 import msgspec
 import pytest
+from sequencer.testing.simulation.minimiser import MAX_RUNS, minimise
+from sequencer.testing.simulation.replay import Replay, read_replay, write_replay
 
 from sequencer.protocol.errors import LocalError
 from sequencer.testing.simulation.checkers.history import Violation
 from sequencer.testing.simulation.faults.fault import Fault
-from sequencer.testing.simulation.minimiser import MAX_RUNS, minimise
 from sequencer.testing.simulation.options import SIMULATION_PARAMETERS, SimulationOptions
-from sequencer.testing.simulation.replay import Replay, read_replay, write_replay
 from sequencer.testing.simulation.runner import run_seed
 from sequencer.testing.simulation.runtime.scheduler import HEAL_US
 from sequencer.testing.simulation.simulator import SeedResult

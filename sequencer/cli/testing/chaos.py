@@ -21,14 +21,16 @@ def chaos(
     minutes: Annotated[float, Option(metavar="N", help="Length of the fault schedule.")] = 2,
     seed: Annotated[int | None, Option(metavar="N", help="Replay this schedule (default random).")] = None,
     l1: Annotated[bool, Option("--l1", help="Settle on anvil, use the bridge and inject provider faults.")] = False,
-    report: Annotated[Path | None, Option(metavar="FILE", help="Write an HTML report with plots.")] = None,
+    report: Annotated[
+        Path | None, Option(metavar="FILE", help="Write the report here, even without a violation.")
+    ] = None,
     as_json: JsonFlag = False,
 ) -> None:
     """Inject random faults into a new devnet under load.
 
     The faults depend only on the seed. They include joins, departures and key rotations, and epochs last 10 s. The
     command checks agreement, durability, atomicity, conservation and progress after healing, and exits with 1 at the
-    first violation.
+    first violation. A failed run keeps its logs, its stores and a report in .sequencer/failures.
     """
     if not MIN_MINUTES <= minutes <= MAX_MINUTES:
         raise CommandError(f"--minutes: expected a number between {MIN_MINUTES} and {MAX_MINUTES}, got {minutes:g}")
@@ -37,8 +39,8 @@ def chaos(
     if l1 and shutil.which("anvil") is None:
         raise CommandError("--l1: anvil is not on PATH; install it with `npm install -g @foundry-rs/anvil`")
 
-    from sequencer.testing.chaos.html_report import render_report
     from sequencer.testing.chaos.runner import run_chaos
+    from sequencer.testing.reports.page import render_page
 
     seed = secrets.randbelow(10**6) if seed is None else seed
     print_diagnostic(f"Starting a devnet for the faults of seed {seed}.")
@@ -50,6 +52,6 @@ def chaos(
         signal.signal(signal.SIGTERM, previous)
     print_result(result.to_json(), as_json)
     if report is not None:
-        report.write_text(render_report(result), encoding="utf-8")
+        report.write_text(render_page(result.report), encoding="utf-8")
     if result.violations:
         raise Exit(ExitCode.CHECK_FAILED)

@@ -7,9 +7,8 @@ that the invariant checkers should detect. A replay file records a failing seed 
 from __future__ import annotations
 
 import os
-import subprocess
 import sys
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from contextlib import nullcontext
 from dataclasses import asdict, dataclass
 from pathlib import Path
@@ -27,9 +26,8 @@ if TYPE_CHECKING:
     from sequencer.testing.simulation.simulator import SeedResult
 
 DEFAULT_VALIDATORS = 4
-MAX_FAILURES_SHOWN = 3
+DEFAULT_SHRINK_SECONDS = 60
 SEEDS_PER_PROGRESS_LINE = 100
-REPLAY_DIRECTORY = Path(".sequencer") / "replays"
 
 
 def simulate(
@@ -64,6 +62,10 @@ def simulate(
         Option(help="Which seeds have validity rollups with simulated proofs (default mixed: one in eight)."),
     ] = None,
     workers: Annotated[int | None, Option(metavar="N", min=1, help="Worker processes (default one per core).")] = None,
+    keep_going: Annotated[bool, Option("--keep-going", help="Run the remaining seeds after a failure.")] = False,
+    shrink_seconds: Annotated[
+        int | None, Option(metavar="N", min=0, help="Time for shrinking a failure (default 60, or 0 with --replay).")
+    ] = None,
     replay: Annotated[Path | None, Option(metavar="FILE", help="Rerun the seed in a replay file.")] = None,
     mutant: Annotated[str | None, Option(metavar="NAME", help="Inject a known bug to test the checkers.")] = None,
     latency: Annotated[bool, Option("--latency", help="Measure latency without faults or block pacing.")] = False,
@@ -79,30 +81,34 @@ def simulate(
 ) -> None:
     """Run deterministic simulations with injected faults.
 
-    Exits with 1 if an invariant is violated or an enabled fault almost never has an effect. The first failing seed is
-    minimized, and replay files are written to .sequencer/replays.
+    Exits with 1 if an invariant is violated or an enabled fault almost never has an effect. Each failing seed gets a
+    replay file and a report in .sequencer/failures, and the first one is shrunk.
     """
     network = NetworkFlags(
         validators, powers, faults, byzantine, behaviours, external, epochs, encrypted, evm, optimistic, validity
     )
-    campaign_flags = {"seeds": seeds, "workers": workers, **asdict(network)}
+    campaign_flags = {"seeds": seeds, "workers": workers, "keep_going": keep_going or None, **asdict(network)}
     if latency:
         unused = {name: value for name, value in campaign_flags.items() if name not in ("seeds", "validators")}
-        reject_options("cannot be used with --latency", replay=replay, mutant=mutant, **unused)
+        reject_options(
+            "cannot be used with --latency", replay=replay, mutant=mutant, shrink_seconds=shrink_seconds, **unused
+        )
         print_result(_measure_latency(seeds, validators, delay_ms, tips, seconds), as_json)
         return
     reject_options("requires --latency", delay_ms=delay_ms, tips=tips, seconds=seconds)
     bug = None if mutant is None else _find_mutant(mutant)
     if replay is not None:
         reject_options("cannot be used with --replay", mutant=mutant, **campaign_flags)
-        passed = _run_replay(replay, as_json)
+        passed = _run_replay(replay, shrink_seconds or 0, as_json)
     elif bug is not None and bug.scenario_only:
         reject_options(f"cannot be used with mutant {mutant}, which runs a fixed scenario", **campaign_flags)
         passed = _run_scenario(bug, as_json)
     else:
         options = network.to_options(None if bug is None else bug.options)
+        seed_range = _parse_seeds("0:20" if seeds is None else seeds)
+        limit = DEFAULT_SHRINK_SECONDS if shrink_seconds is None else shrink_seconds
         with nullcontext() if bug is None else bug.apply():
-            passed = _run_campaign(_parse_seeds("0:20" if seeds is None else seeds), options, workers, mutant, as_json)
+            passed = _run_campaign(seed_range, options, workers, mutant, keep_going, limit, as_json)
     if not passed:
         raise Exit(ExitCode.CHECK_FAILED)
 
@@ -173,15 +179,29 @@ class NetworkFlags:
 
 
 def _run_campaign(
-    seeds: range, options: SimulationOptions, workers: int | None, mutant: str | None, as_json: bool
+    seeds: range,
+    options: SimulationOptions,
+    workers: int | None,
+    mutant: str | None,
+    keep_going: bool,
+    shrink_seconds: int,
+    as_json: bool,
 ) -> bool:
     """Run the seeds, report any failures and return whether the campaign passed."""
+    from sequencer.cli.testing.kept_failure import KeptFailure
+    from sequencer.testing.simulation.report import format_command
     from sequencer.testing.simulation.runner import Campaign
 
     cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
-    result = _run_with_progress(Campaign(seeds.start, seeds.stop, options, workers or cores), len(seeds))
-    for index, failure in enumerate(result.failures[:MAX_FAILURES_SHOWN]):
-        _report_failure(failure, options, mutant, shrink=index == 0)
+    failures: list[KeptFailure] = []
+    campaign = Campaign(seeds.start, seeds.stop, options, workers or cores, stops_at_failure=not keep_going)
+    result = _run_with_progress(
+        campaign,
+        len(seeds),
+        lambda each: failures.append(KeptFailure(each, options, mutant, format_command(each.seed, options, mutant))),
+    )
+    if failures and shrink_seconds:
+        failures[0].shrink(shrink_seconds)
     for kind in result.get_ineffective():
         print_diagnostic(
             f"{kind} had an effect in only {result.seeds_fired[kind]} of {result.seeds_enabled[kind]} seeds"
@@ -190,7 +210,7 @@ def _run_campaign(
     return not result.violations and not result.get_ineffective()
 
 
-def _run_with_progress(campaign: Campaign, total: int) -> CampaignResult:
+def _run_with_progress(campaign: Campaign, total: int, on_failure: Callable[[SeedResult], None]) -> CampaignResult:
     """Run a campaign with a progress bar on a terminal, or with occasional progress lines otherwise."""
     from rich.console import Console
     from rich.progress import Progress
@@ -206,7 +226,9 @@ def _run_with_progress(campaign: Campaign, total: int) -> CampaignResult:
     def on_seed(result: SeedResult) -> None:
         nonlocal done, failed
         done += 1
-        failed += bool(result.violations)
+        if result.violations:
+            failed += 1
+            on_failure(result)
         text = f"{done}/{total} seeds, {failed} failed"
         if is_terminal:
             progress.update(task, completed=done, description=text, refresh=True)
@@ -217,42 +239,22 @@ def _run_with_progress(campaign: Campaign, total: int) -> CampaignResult:
         return runner.simulate(campaign, on_seed)
 
 
-def _report_failure(failure: SeedResult, options: SimulationOptions, mutant: str | None, *, shrink: bool) -> None:
-    """Print a failing seed and write its replay file. With `shrink`, first remove the faults that it does not need."""
-    from sequencer.testing.simulation.minimiser import minimise
-    from sequencer.testing.simulation.replay import make_replay, write_replay
-    from sequencer.testing.simulation.report import format_command, format_failure, format_violations
-    from sequencer.testing.simulation.runner import run_seed
-
-    commit = _get_commit()
-    print_diagnostic("\n".join(format_violations(failure)), "red")
-    print_diagnostic(f"Reproduce at commit {commit}: {format_command(failure.seed, options, mutant)}")
-    if shrink:
-        print_diagnostic(f"Minimizing {len(failure.faults)} faults...")
-        reduced = minimise(failure, options, run_seed)
-        failure = reduced.result
-        quality = "minimal" if reduced.is_minimal else "possibly not minimal"
-        print_diagnostic(f"Reduced to {len(failure.faults)} faults in {reduced.runs} runs ({quality}):")
-    print_diagnostic("\n".join(format_failure(failure, options)))
-    path = REPLAY_DIRECTORY / f"seed{failure.seed}-n{options.validators}.json"
-    write_replay(make_replay(failure, options, commit, mutant), path)
-    print_diagnostic(f"Replay: sequencer simulate --replay {path}")
-
-
-def _run_replay(path: Path, as_json: bool) -> bool:
+def _run_replay(path: Path, shrink_seconds: int, as_json: bool) -> bool:
     """Rerun a recorded seed, compare it with the recording and return whether it now passes."""
-    from sequencer.testing.simulation.replay import read_replay
-    from sequencer.testing.simulation.report import format_failure
+    from sequencer.cli.testing.kept_failure import KeptFailure, get_commit
+    from sequencer.testing.simulation.failures.replay import read_replay
     from sequencer.testing.simulation.runner import run_seed
 
     replay = read_replay(path)
     with nullcontext() if replay.mutant is None else _find_mutant(replay.mutant).apply():
         result = run_seed(replay.seed, replay.options)
-    if result.violations:
-        print_diagnostic("\n".join(format_failure(result, replay.options)))
+        if result.violations:
+            failure = KeptFailure(result, replay.options, replay.mutant)
+            if shrink_seconds:
+                failure.shrink(shrink_seconds)
     if result.trace_hash != replay.trace_hash:
         print_diagnostic(
-            f"This run at commit {_get_commit()} differs from trace {replay.trace_hash}, recorded at {replay.commit}."
+            f"This run at commit {get_commit()} differs from trace {replay.trace_hash}, recorded at {replay.commit}."
         )
     summary = {
         "seed": replay.seed,
@@ -307,14 +309,6 @@ def _find_mutant(name: str) -> Mutant:
             f"run python scripts/mutants.py --only {name}"
         )
     return MUTANTS[name]
-
-
-def _get_commit() -> str:
-    command = ["git", "-C", str(Path(__file__).parent), "describe", "--always", "--dirty"]
-    try:
-        return subprocess.run(command, capture_output=True, text=True, check=True, timeout=10).stdout.strip()
-    except (OSError, subprocess.SubprocessError):
-        return "unknown"
 
 
 def _parse_seeds(text: str) -> range:

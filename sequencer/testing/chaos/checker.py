@@ -46,6 +46,7 @@ from sequencer.protocol.items.outcome import Status
 from sequencer.sdk.client import Client
 from sequencer.testing.chaos.bridge_workload import BridgeWorkload
 from sequencer.testing.chaos.committees import CommitteeHistory
+from sequencer.testing.chaos.explanation import explain
 from sequencer.testing.chaos.external_state import ExternalStateReader, read_markers
 from sequencer.testing.chaos.settlement import SettlementAudit
 from sequencer.testing.chaos.vote_audit import VoteAudit
@@ -62,6 +63,7 @@ from sequencer.testing.invariants import (
     check_conservation,
     sum_withdrawals,
 )
+from sequencer.testing.reports.model import Report
 from sequencer.testing.rpc import CALL_SECONDS, CallError, call, call_batch
 
 POLL_SECONDS = 0.2
@@ -78,14 +80,14 @@ SEAL_SECONDS = 2.0
 
 
 class ViolationError(AssertionError):
-    """The checker found violations, which the message lists."""
+    """The checker found violations, which the message explains."""
 
 
 class Checker:
     """A context manager that sends and checks bundles in background threads.
 
     Enter it before injecting faults. Leaving the `with` block heals the devnet, completes the checks and raises
-    `ViolationError` if any failed.
+    `ViolationError` if any failed. It then writes a report, and the devnet keeps its files.
 
     Args:
         devnet: A running devnet. Nothing else may spend from the accounts that `Workload` and `BridgeWorkload` use.
@@ -100,6 +102,8 @@ class Checker:
     ) -> None:
         self.violations: list[Violation] = []
         """The violations so far, up to ten for each invariant."""
+        self.notes: list[str] = []
+        """Sentences for the report, such as how to repeat the run."""
         self.samples = 0
         """The number of times that the state was checked."""
         self.recovery_seconds = recovery_seconds
@@ -160,8 +164,21 @@ class Checker:
                 self._check_recovery()
         finally:
             self._stop()
-        if self.violations and (error_type is None or issubclass(error_type, TimeoutError)):
-            raise ViolationError("\n".join(map(str, self.violations)))
+        if self.violations:
+            summary = self._devnet.report_failure(self.make_report())
+            if error_type is None or issubclass(error_type, TimeoutError):
+                raise ViolationError(summary)
+
+    def make_report(self) -> Report:
+        """Return the report of the run so far. The devnet must still be running."""
+        report = self._devnet.make_report()
+        explain(report, self.violations, self.workload.submissions)
+        outcomes = self.count_outcomes().most_common()
+        report.counts = self.count_events() | {
+            f"bundles {'aborted by ' * each.isupper()}{each}": n for each, n in outcomes
+        }
+        report.notes += self.notes
+        return report
 
     def heal(self) -> None:
         """Heal the devnet, and wait until all nodes have caught up and new bundles commit.
@@ -349,13 +366,13 @@ class Checker:
     def _fail(self, invariant: Invariant, detail: str) -> None:
         self._report([Violation(invariant, self.chain.height, detail)])
 
-    def _report(self, violations: Iterable[Violation]) -> None:
+    def _report(self, violations: Iterable[Violation], node: str = "") -> None:
         for violation in violations:
             with self._lock:
                 count = sum(each.invariant == violation.invariant for each in self.violations)
                 if count < MAX_VIOLATIONS_PER_INVARIANT and violation.detail not in self._reported:
                     self._reported.add(violation.detail)
-                    self.violations.append(violation)
+                    self.violations.append(violation._replace(node=violation.node or node))
 
     def _send(self, validator: str) -> None:
         """Each validator has its own thread, so that one that hangs does not delay the load on the others."""
@@ -424,10 +441,10 @@ class Checker:
             except CallError:
                 return False
             markers = [submission.marker for submission in self.workload.submissions]
-            self._report(check_atomicity(sample, markers, self.chain.decisions))
-            self._report(check_conservation(sample, self._totals))
+            self._report(check_atomicity(sample, markers, self.chain.decisions), sample.node)
+            self._report(check_conservation(sample, self._totals), sample.node)
             if self.settlement is not None:
-                self._report(self.settlement.check(sample, self.chain))
+                self._report(self.settlement.check(sample, self.chain), sample.node)
                 self._inbox_count = max(self._inbox_count, int(sample.system.get(INBOX_COUNT_KEY, 0)))
             if self.bridge is not None:
                 self._withdrawn.append((sample.height, sum_withdrawals(sample)[self.bridge.payee.hex()]))
@@ -440,7 +457,7 @@ class Checker:
         height = self._heights[node]
         if not height:
             raise CallError(f"{node} has no block yet")
-        sample = Sample(height, {}, self._read_state(node, "system", height))
+        sample = Sample(height, {}, self._read_state(node, "system", height), node=node, executors=executors)
         sample.secured = {rollup.name: rollup.id for rollup in self.workload.native_rollups if rollup.is_secured}
         if self.settlement is not None:
             self.settlement.update()

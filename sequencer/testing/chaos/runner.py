@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import contextlib
 import statistics
 import time
 from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from typing import NamedTuple
 
 from sequencer.testing.chaos.checker import Checker, ViolationError
 from sequencer.testing.chaos.schedule import (
@@ -26,22 +24,7 @@ from sequencer.testing.chaos.schedule import (
 from sequencer.testing.chaos.vote_audit import VoteAudit
 from sequencer.testing.devnet.api import Devnet
 from sequencer.testing.invariants import Violation
-
-
-class Injection(NamedTuple):
-    """A fault, and the seconds into the run at which it began and at which its healing began."""
-
-    fault: Fault
-    start: float
-    end: float
-
-
-class Latency(NamedTuple):
-    """The seconds into the run at which a bundle was first sent, and the seconds until its decision was seen."""
-
-    group: str
-    sent_at: float
-    seconds: float
+from sequencer.testing.reports.model import Report
 
 
 @dataclass(slots=True)
@@ -49,20 +32,18 @@ class ChaosResult:
     """The observations of one run."""
 
     seed: int
-    minutes: float
-    has_l1: bool = False
     seconds: float = 0.0
     """The actual duration, including the final checks."""
     height: int = 0
     events: dict[str, int] = field(default_factory=dict)
     """The result of `Checker.count_events`."""
-    injections: list[Injection] = field(default_factory=list)
+    faults: list[Fault] = field(default_factory=list)
     violations: list[Violation] = field(default_factory=list)
     outcomes: Counter[str] = field(default_factory=Counter)
-    latencies: list[Latency] = field(default_factory=list)
+    report: Report = field(default_factory=lambda: Report("", 0))
 
     def to_json(self) -> dict[str, object]:
-        latencies = [latency.seconds for latency in self.latencies]
+        latencies = [latency.seconds for latency in self.report.latencies]
         return {
             "seed": self.seed,
             "seconds": round(self.seconds, 1),
@@ -71,7 +52,7 @@ class ChaosResult:
             "bundles": dict(self.outcomes),
             "p50_ms": round(1_000 * statistics.median(latencies)) if latencies else None,
             "max_ms": round(1_000 * max(latencies)) if latencies else None,
-            "faults": dict(sorted(Counter(injection.fault.kind for injection in self.injections).items())),
+            "faults": dict(sorted(Counter(fault.kind for fault in self.faults).items())),
             "violations": [violation._asdict() for violation in self.violations],
         }
 
@@ -82,25 +63,26 @@ def run_chaos(seed: int, minutes: float, on_progress: Callable[[str], None], has
     An episode begins only when the network has recovered from the previous one. A slow machine therefore takes longer
     than `minutes`, but injects the same faults.
     """
-    result = ChaosResult(seed, minutes, has_l1)
+    result = ChaosResult(seed)
     options = ["--epoch-seconds", str(EPOCH_SECONDS), "--param", f"jail_min_views={JAIL_MIN_VIEWS}"]
     options += ["--l1", "anvil"] * has_l1
     with Devnet(validators=len(VALIDATORS), rollups=ROLLUPS, full_nodes=len(FULL_NODES), options=options) as devnet:
         checker, started = Checker(devnet), time.monotonic()
-        with contextlib.suppress(ViolationError), checker:
-            _run_episodes(devnet, checker, draw_schedule(seed, 60 * minutes, has_l1), started, result, on_progress)
-        result.seconds = time.monotonic() - started
+        checker.notes.append(
+            f"Repeat its faults with: sequencer chaos --minutes {minutes:g} --seed {seed}{' --l1' * has_l1}"
+        )
+        try:
+            with checker:
+                _run_episodes(devnet, checker, draw_schedule(seed, 60 * minutes, has_l1), started, result, on_progress)
+        except ViolationError as error:
+            on_progress(str(error))
+        result.seconds, result.report = time.monotonic() - started, checker.make_report()
     result.height, result.violations, result.outcomes = (
         checker.chain.height,
         checker.violations,
         checker.count_outcomes(),
     )
     result.events = checker.count_events()
-    result.latencies = [
-        Latency(submission.group, submission.sent_at - started, submission.decided_at - submission.sent_at)
-        for submission in checker.workload.submissions
-        if submission.decided_at is not None
-    ]
     return result
 
 
@@ -120,7 +102,7 @@ def _run_episodes(
         on_progress(f"{start:>5.0f} s  {number}/{len(episodes)}  {state}: {'; '.join(map(str, episode.faults))}")
         _run_steps(devnet, checker, [step for fault in episode.faults for step in fault.steps])
         time.sleep(episode.seconds)
-        result.injections += [Injection(fault, start, time.monotonic() - started) for fault in episode.faults]
+        result.faults += episode.faults
         _run_steps(devnet, checker, [step for fault in episode.faults for step in fault.undo_steps])
         checker.heal()
         checker.inject(lambda: devnet.unjail_validators(*devnet.get_jailed()))

@@ -8,18 +8,23 @@ from __future__ import annotations
 
 import json
 import math
+import shutil
 import signal
 import subprocess
 import sys
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any, Literal, Self
+
+import msgspec
 
 from sequencer.testing.devnet.errors import DevnetError
 from sequencer.testing.devnet.ready import read_published
 from sequencer.testing.devnet.temporary import temporary_directory
+from sequencer.testing.reports.model import Finding, NodeHistory, Report
+from sequencer.testing.reports.storage import make_failure_directory, write_report
 from sequencer.testing.rpc import call_batch, send
 
 MAX_READY_SECONDS = 60.0
@@ -35,6 +40,8 @@ class Devnet:
             devnet.partition(["val0", "val1"], ["val2", "val3"])
             devnet.heal()
 
+    If the block raises an exception, the logs and the stores are kept in `.sequencer/failures`, with a report.
+
     A fault is in effect when its method returns, and lasts until `heal`, even if the node restarts. Network faults
     affect what a node sends to its peers and never its RPC server. For `delay`, `loss`, `bandwidth` and `clock_skew`,
     a second call replaces the amount, and 0 removes the fault. All fault methods raise the errors of `control`.
@@ -44,7 +51,7 @@ class Devnet:
     """
 
     directory: Path
-    """The directory for the logs, which is set once the devnet runs."""
+    """The directory for the logs, which is set once the devnet runs. After a failure, it is the kept one."""
 
     def __init__(
         self,
@@ -92,6 +99,7 @@ class Devnet:
         self._arguments += options
         self._resources = ExitStack()
         self._is_attached = False
+        self._kept: Path | None = None
         self._devnet: subprocess.Popen[bytes] | None = None
         self._added: list[dict[str, Any]] = []
         self._candidates: list[str] = []
@@ -123,16 +131,55 @@ class Devnet:
             return self
         try:
             self._start()
-        except BaseException:
+        except BaseException as error:
+            if self._devnet is not None and any(self.directory.glob("home/*/node.log")):
+                self._keep_after(error)
             self._stop()
             raise
         return self
 
-    def __exit__(self, error_type: type[BaseException] | None, *exc_info: object) -> None:
+    def __exit__(self, error_type: type[BaseException] | None, error: BaseException | None, traceback: object) -> None:
         """Raise `RuntimeError` if the devnet does not shut down cleanly, unless the block has already failed."""
-        status = self._stop()
-        if status and error_type is None:
-            raise RuntimeError(f"the devnet exited with status {status}")
+        try:
+            self._keep_after(error)
+            if self._devnet is not None and (status := _terminate(self._devnet)) and error is None:
+                self._keep_after(failure := RuntimeError(f"the devnet exited with status {status}"))
+                raise failure
+        finally:
+            self._stop()
+
+    def _keep_after(self, error: BaseException | None) -> None:
+        if isinstance(error, Exception) and not self._is_attached:
+            error.add_note(self.report_error(error))
+
+    def make_report(self) -> Report:
+        """Return a report with the heights and the faults of each node so far, unless the devnet does not respond."""
+        report, nodes = Report("The run on a devnet", 0), dict[str, NodeHistory]()
+        with suppress(OSError, KeyError, DevnetError):
+            (reply,) = call_batch(f"{self.ready['control']}/timeline", "timeline", [{}], MAX_STOP_SECONDS)
+            report.seconds, histories = msgspec.convert(reply["result"], tuple[float, list[NodeHistory]])
+            others = {each.name: each for each in histories}
+            for node in self.control("fault_list")["nodes"]:
+                name = node["name"]
+                nodes[name] = others.pop(name, NodeHistory(name))
+                nodes[name].role = f"{'Byzantine' if name in self.byzantine else node['role']}, {node['state']}"
+            report.nodes = [*nodes.values(), *others.values()]
+        return report
+
+    def report_failure(self, report: Report) -> str:
+        """Write a report, keep the devnet's files beside it once it stops, and return the report's summary."""
+        self._kept = self._kept or make_failure_directory("devnet")
+        report.notes.append(f"The logs and the stores are in {self.directory if self._is_attached else self._kept}")
+        earlier = len(list(self._kept.glob("report*.html")))
+        return write_report(report, self._kept / f"report{earlier or ''}.html")
+
+    def report_error(self, error: BaseException) -> str:
+        """Like `report_failure`, for an exception in a scenario. It adds nothing to an earlier report."""
+        if self._kept is not None:
+            return f"The devnet is kept in {self._kept}"
+        report = self.make_report()
+        report.findings = [Finding("The scenario", "", f"{type(error).__name__}: {str(error)[:2_000]}")]
+        return self.report_failure(report)
 
     @property
     def validators(self) -> list[str]:
@@ -475,10 +522,15 @@ class Devnet:
             raise RuntimeError(f"the devnet did not start:\n{(self.directory / 'devnet.log').read_text()[-2000:]}")
         self.ready = json.loads(ready_file.read_text())
 
-    def _stop(self) -> int:
-        status = 0 if self._devnet is None else _terminate(self._devnet)
-        self._resources.close()
-        return status
+    def _stop(self) -> None:
+        with self._resources:
+            if self._devnet is not None:
+                _terminate(self._devnet)
+                if self._kept is not None and self.directory != self._kept:
+                    for entry in self.directory.iterdir():
+                        with suppress(shutil.Error):  # A socket cannot be copied to another file system.
+                            shutil.move(entry, self._kept)
+                    self.directory = self._kept
 
 
 def _terminate(process: subprocess.Popen[bytes]) -> int:

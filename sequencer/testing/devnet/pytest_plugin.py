@@ -5,7 +5,7 @@ pytest loads this module in every project that has the package installed, so it 
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from typing import TYPE_CHECKING
 
 import pytest
@@ -13,10 +13,23 @@ import pytest
 if TYPE_CHECKING:
     from sequencer.testing.devnet.api import Devnet
 
+_DEVNET: pytest.StashKey[Devnet] = pytest.StashKey()
+
 
 def pytest_configure(config: pytest.Config) -> None:
     """Register the `devnet` marker."""
     config.addinivalue_line("markers", "devnet(**arguments): arguments of the `devnet` fixture, such as validators=1")
+
+
+@pytest.hookimpl(wrapper=True, tryfirst=True)
+def pytest_runtest_makereport(
+    item: pytest.Item, call: pytest.CallInfo[None]
+) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    """Keep the devnet of a failed test. pytest does not pass the test's exception to a fixture."""
+    report = yield
+    if report.failed and call.excinfo is not None and call.when != "teardown" and _DEVNET in item.stash:
+        report.sections.append(("devnet", item.stash[_DEVNET].report_error(call.excinfo.value)))
+    return report
 
 
 @pytest.fixture
@@ -30,4 +43,5 @@ def devnet(request: pytest.FixtureRequest) -> Iterator[Devnet]:
     marker = request.node.get_closest_marker("devnet")
     arguments, keywords = (marker.args, marker.kwargs) if marker else ((), {})
     with Devnet(*arguments, **{"profile": "development", **keywords}) as network:
+        request.node.stash[_DEVNET] = network
         yield network

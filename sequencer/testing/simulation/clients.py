@@ -79,6 +79,9 @@ class Clients(Observer):
         """The node that accepted each transaction that has not been ordered yet."""
         self._ordered: set[Digest] = set()
         self._closing_epoch = -1
+        self.submissions = 0
+        """The number of times that the clients have sent new transactions."""
+        self.max_submissions: int | None = None
 
     def start(self, nodes: Sequence[SimulatedNode], reliable: Container[int] = ()) -> None:
         """Schedule the first submission and the first retry. The `reliable` nodes never lose synced data."""
@@ -114,8 +117,7 @@ class Clients(Observer):
         """Report each valid transaction with its payer's next sequence number that never became final (I13)."""
         for bundle_id, (bundle, _) in self._unconfirmed.items():
             if bundle.sequence == self._get_next_sequence(bundle):
-                payer = bundle.payer.hex()[:8]
-                detail = f"sequence {bundle.sequence} of channel {bundle.channel} of {payer} never became final"
+                detail = f"bundle {bundle_id.hex()[:8]} never became final"
                 if bundle_id in self._accepted:
                     self._history.report("I22", 0, self._accepted[bundle_id], f"{detail} although it was accepted")
                 else:
@@ -126,8 +128,9 @@ class Clients(Observer):
         return self._reference.sequences.get((bundle.payer, bundle.channel), 0)
 
     def _submit_next(self) -> None:
-        if self._scheduler.now_us > STOP_US:
+        if self._scheduler.now_us > STOP_US or self.submissions == self.max_submissions:
             return
+        self.submissions += 1
         limit = MAX_SUBMISSION_ITEMS // (2 if self._history.genesis.item_rules.executor_sets else 1)
         items = tuple(self.make_item() for _ in range(self._rng.randint(1, limit)))
         self._submit(items)

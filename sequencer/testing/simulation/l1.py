@@ -113,7 +113,7 @@ class SimulatedL1(Observer):
         bridge = effect.change.l1_certificate.bridge
         covered = self.finalized_entries[: bridge.inbox_count]
         if (bridge.inbox_hash, bridge.ether_total) != (extend_inbox_hash(ZERO_DIGEST, covered), sum_deposits(covered)):
-            self._history.report_shared("B2", effect.change.epoch, "the contract would refuse this checkpoint")
+            self._history.report_shared("B2", effect.change.epoch, "the contract would refuse this checkpoint", "epoch")
 
     def _mine(self, node_count: int) -> None:
         now_us = self._scheduler.now_us

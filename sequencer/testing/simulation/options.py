@@ -108,6 +108,8 @@ class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
 
     plan: tuple[Fault, ...] | None = None
     """A fixed list of faults to inject. If None, each seed generates its own."""
+    max_submissions: int | None = None
+    """The ordinary clients send new transactions only this many times. The shrinker sets it."""
 
     def has_external(self, seed: int) -> bool:
         """Return whether the seed runs external rollups, which a fixed plan with executor faults implies."""

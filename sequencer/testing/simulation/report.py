@@ -1,40 +1,11 @@
-"""Format the report of a failing seed: its violations, faults and last actions, and a command that reproduces it."""
+"""Format the command that reproduces a seed."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 
-from sequencer.testing.simulation.faults.fault import Fault
 from sequencer.testing.simulation.faults.plan import ALL_FAULTS
 from sequencer.testing.simulation.options import SimulationOptions
-from sequencer.testing.simulation.simulator import SeedResult
-
-MAX_VIOLATIONS_SHOWN = 5
-
-
-def format_failure(result: SeedResult, options: SimulationOptions) -> list[str]:
-    """Return the lines of the full report, starting with the first violation."""
-    actions = [f"  {line}" for line in result.last_actions]
-    return [*format_violations(result), *format_faults(result.faults), "last actions:", *actions]
-
-
-def format_violations(result: SeedResult) -> list[str]:
-    """Return a line for each of the first violations."""
-    return [
-        f"seed {result.seed} violated {violation.rule} at {violation.number}: node {violation.node}, "
-        f"{violation.time_ms / 1_000:.3f} s: {violation.detail}"
-        for violation in result.violations[:MAX_VIOLATIONS_SHOWN]
-    ]
-
-
-def format_faults(faults: Iterable[Fault]) -> list[str]:
-    """Return one line for each fault."""
-    return [
-        f"  fault {fault.kind} {fault.number}: {fault.start_us / 1e6:.3f}..{fault.end_us / 1e6:.3f} s, "
-        f"nodes {_join(fault.nodes)}{f' to {_join(fault.targets)}' if fault.targets else ''}"
-        f"{f', magnitude {fault.magnitude}' if fault.magnitude else ''}"
-        for fault in faults
-    ]
 
 
 def format_command(seed: int, options: SimulationOptions, mutant: str | None = None) -> str:

@@ -18,6 +18,7 @@ from statistics import median
 
 from sequencer.testing.simulation.checkers.history import Violation
 from sequencer.testing.simulation.options import SimulationOptions
+from sequencer.testing.simulation.runtime.node import SimulatedNode
 from sequencer.testing.simulation.simulator import SeedResult, Simulation
 
 Mutate = Callable[[], AbstractContextManager[object]]
@@ -38,6 +39,7 @@ class Campaign:
     options: SimulationOptions
     workers: int = 1
     """The number of worker processes. With 1, the seeds run in the calling process."""
+    stops_at_failure: bool = False
 
 
 @dataclass(slots=True)
@@ -153,16 +155,19 @@ class CampaignResult:
 def run_seed(seed: int, options: SimulationOptions, mutate: Mutate | None = None) -> SeedResult:
     """Run one seed, optionally with a mutant applied. An exception is reported as a violation of rule `RAISED`."""
     with deferred_gc(), mutate() if mutate is not None else nullcontext():
-        return _run(Simulation(seed, options))
+        return run_simulation(Simulation(seed, options))
 
 
-def _run(simulation: Simulation) -> SeedResult:
+def run_simulation(simulation: Simulation) -> SeedResult:
+    """Like `run_seed`, for a simulation that has not started."""
     try:
         return simulation.run()
     except Exception as error:  # noqa: BLE001 - any exception must fail this seed and not the campaign
+        frames = (frame.f_locals.get("self") for frame, _ in traceback.walk_tb(error.__traceback__))
+        nodes = [f"node {each.index} raised " for each in frames if isinstance(each, SimulatedNode)]
         last = traceback.extract_tb(error.__traceback__)[-1]
         detail = f"{type(error).__name__}: {error} at {last.name}, line {last.lineno} of {last.filename}"
-        return simulation.stop("RAISED", detail)
+        return simulation.stop("RAISED", "".join(nodes[-1:]) + detail)
 
 
 @contextmanager
@@ -191,6 +196,8 @@ def simulate(campaign: Campaign, on_seed: Callable[[SeedResult], None] | None = 
         total.add(result, cpu_seconds)
         if on_seed is not None:
             on_seed(result)
+        if result.violations and campaign.stops_at_failure:
+            break
     return total
 
 
@@ -200,7 +207,7 @@ def _run_all(campaign: Campaign) -> Iterator[tuple[SeedResult, float]]:
         yield from (_run_timed(seed, campaign.options) for seed in seeds)
         return
     with ProcessPoolExecutor(campaign.workers) as pool:
-        yield from pool.map(_run_timed, seeds, [campaign.options] * len(seeds), chunksize=4)
+        yield from pool.map(_run_timed, seeds, [campaign.options] * len(seeds))
 
 
 def _run_timed(seed: int, options: SimulationOptions) -> tuple[SeedResult, float]:

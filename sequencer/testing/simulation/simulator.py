@@ -141,8 +141,9 @@ class SeedResult:
     """The faults that were injected."""
     enabled: tuple[str, ...]
     """The sorted names of the enabled faults and behaviours."""
-    last_actions: tuple[str, ...]
-    """The newest protocol actions; empty unless the seed failed."""
+    behaviours: tuple[str, ...]
+    """Those of the Byzantine validators."""
+    submissions: int
     external: dict[str, int]
     """How often each feature of external rollups was exercised; empty if the seed has none."""
     encrypted: dict[str, int]
@@ -326,6 +327,7 @@ class Simulation:
         self.clients = Clients(
             self.scheduler, clients_rng, workload, history, self._check_item, reference, self.encrypting
         )
+        self.clients.max_submissions = self.options.max_submissions
         self.execution = ExecutionChecker(history, reference, self._check_item)
         self.commitments = CommitmentChecker(history)
         self.atomicity = AtomicityChecker(
@@ -512,7 +514,8 @@ class Simulation:
             trace_hash=self.trace.get_hash(),
             faults=self.plan,
             enabled=self._get_enabled(),
-            last_actions=tuple(self.trace.format_last()) if self.history.violations else (),
+            behaviours=tuple(sorted({name for names in self.behaviours.values() for name in names})),
+            submissions=self.clients.submissions,
             external={"seeds": 1, **self.executors.checker.counts} if self._has_external else {},
             encrypted={} if self.decryption is None else self.decryption.count_outcomes(),
             evm={} if self.evm_checker is None else dict(self.evm_checker.counts),

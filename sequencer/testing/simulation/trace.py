@@ -7,7 +7,6 @@ and digests, so renaming a class or rewording an error does not change it.
 from __future__ import annotations
 
 import enum
-from collections import deque
 from collections.abc import Sequence
 from hashlib import sha256
 
@@ -25,14 +24,11 @@ from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import Scheduler
 from sequencer.testing.simulation.runtime.store import StoreRecord
 
-LAST_ACTIONS = 50
-"""The number of actions that a failure report shows."""
-
 _STATUS_NUMBERS = {status: number for number, status in enumerate(SubmissionStatus)}
 
 
 class Action(enum.IntEnum):
-    """The kinds of traced action. The values are hashed and the names are displayed."""
+    """The kinds of traced action. Their values are hashed."""
 
     BOOT = 1
     CRASH = 2
@@ -50,15 +46,14 @@ class Action(enum.IntEnum):
 
 
 class Trace:
-    """A running hash of all actions, and the most recent actions in readable form."""
+    """A running hash of all actions."""
 
-    def __init__(self, scheduler: Scheduler, last_actions: int = LAST_ACTIONS) -> None:
+    def __init__(self, scheduler: Scheduler) -> None:
         self._scheduler = scheduler
         self._hash = sha256()
-        self._last: deque[tuple[int, int, Action, int, bytes, str]] = deque(maxlen=last_actions)
         self.count = 0
 
-    def add(self, node: int, action: Action, number: int = 0, digest: bytes = b"", *codes: int, text: str = "") -> None:
+    def add(self, node: int, action: Action, number: int = 0, digest: bytes = b"", *codes: int) -> None:
         """Record an action at the current virtual time.
 
         Args:
@@ -66,12 +61,10 @@ class Trace:
             action: The kind of action.
             number: The view, height or position that the action concerns.
             digest: The digest of the object that the action concerns.
-            codes: Further details, which are hashed but not displayed.
-            text: The same details in words, which are displayed but not hashed.
+            codes: Further details.
         """
         now_us = self._scheduler.now_us
         self.count += 1
-        self._last.append((now_us, node, action, number, digest, text))
         numbers = (now_us, node, action, number, *codes, len(digest))
         self._hash.update(b"%d," * len(numbers) % numbers + b";" + digest)
 
@@ -79,19 +72,14 @@ class Trace:
         """Return the hash of all actions so far as 64 hexadecimal digits."""
         return self._hash.hexdigest()
 
-    def format_last(self) -> list[str]:
-        """Return one line for each recent action, oldest first."""
-        return [
-            f"{time_us / 1e6:10.6f} s  node {node}  {action.name.lower()} {number} {digest[:6].hex()} {text}".rstrip()
-            for time_us, node, action, number, digest, text in self._last
-        ]
-
 
 class Recorder(Observer):
     """An observer that adds every action of every node to a trace."""
 
     def __init__(self, trace: Trace) -> None:
         self._add = trace.add
+        self.listener = Observer()
+        """Also hears of each message that is sent and each block that is executed."""
 
     def on_boot(self, node: SimulatedNode) -> None:
         self._add(node.index, Action.BOOT, len(node.store.vote_log))
@@ -101,23 +89,23 @@ class Recorder(Observer):
 
     def on_durable(self, node: SimulatedNode, votes: Sequence[VoteRecord], records: Sequence[StoreRecord]) -> None:
         for vote in votes:
-            self._add(node.index, Action.LOG_VOTE, vote.number, vote.digest, vote.kind, text=vote.kind.name.lower())
+            self._add(node.index, Action.LOG_VOTE, vote.number, vote.digest, vote.kind)
         for record in records:
             if isinstance(record, FinalizedBlock):
                 self._add(node.index, Action.STORE_BLOCK, record.header.height, record.header.digest)
             elif isinstance(record, Batch):
                 header = record.header
-                self._add(node.index, Action.STORE_BATCH, header.position, record.digest, text=f"lane {header.lane}")
+                self._add(node.index, Action.STORE_BATCH, header.position, record.digest)
 
     def on_sent(self, node: SimulatedNode, peer: int | None, message: PeerMessage) -> None:
+        self.listener.on_sent(node, peer, message)
         codes = [MESSAGE_NUMBERS[type(message)], -1 if peer is None else peer]
-        text = f"{type(message).__name__} to {'all' if peer is None else peer}"
         if isinstance(message, Vote | Certificate):
             codes.append(message.kind)
-            text = f"{message.kind.name.lower()} {text}"
-        self._add(node.index, Action.SEND, *_identify(message), *codes, text=text)
+        self._add(node.index, Action.SEND, *_identify(message), *codes)
 
     def on_executed(self, node: SimulatedNode, block: ExecutedBlock) -> None:
+        self.listener.on_executed(node, block)
         self._add(node.index, Action.EXECUTE, block.header.height, block.commitment.digest)
 
     def on_certified(self, node: SimulatedNode, certificate: CommitmentCertificate) -> None:
@@ -125,22 +113,21 @@ class Recorder(Observer):
 
     def on_evidence(self, node: SimulatedNode, evidence: Evidence) -> None:
         codes = (evidence.kind, evidence.signer)
-        text = f"{evidence.kind.rule} against {evidence.signer}"
-        self._add(node.index, Action.STORE_EVIDENCE, evidence.number, evidence.digests[-1], *codes, text=text)
+        self._add(node.index, Action.STORE_EVIDENCE, evidence.number, evidence.digests[-1], *codes)
 
     def on_response(self, node: SimulatedNode, response: RespondToSubmission) -> None:
         for submission in response.submissions:
-            code, text = _STATUS_NUMBERS[submission.status], submission.status.value
-            self._add(node.index, Action.RESPOND, response.request, submission.item_id, code, text=text)
+            code = _STATUS_NUMBERS[submission.status]
+            self._add(node.index, Action.RESPOND, response.request, submission.item_id, code)
 
     def on_banned(self, node: SimulatedNode, peer: int, reason: str) -> None:
-        self._add(node.index, Action.BAN, peer, text=reason)
+        self._add(node.index, Action.BAN, peer)
 
     def on_alarm(self, node: SimulatedNode, reason: str) -> None:
-        self._add(node.index, Action.ALARM, text=reason)
+        self._add(node.index, Action.ALARM)
 
     def on_error(self, node: SimulatedNode, error: SequencerError) -> None:
-        self._add(node.index, Action.STOP, text=str(error))
+        self._add(node.index, Action.STOP)
 
 
 def _identify(message: PeerMessage) -> tuple[int, bytes]:

@@ -46,6 +46,7 @@ from sequencer.testing.devnet.process import (
 from sequencer.testing.devnet.supervision.blocks import BlockSummary
 from sequencer.testing.devnet.supervision.dashboard import Dashboard
 from sequencer.testing.devnet.supervision.reports import REPORT_DECODER, CallReport
+from sequencer.testing.devnet.supervision.timeline import Timeline
 
 EXIT_POLL_SECONDS = 0.5
 REQUEST_TIMEOUT_SECONDS = 2.0
@@ -116,6 +117,7 @@ class Supervisor:
     """The number of nodes that `node_add` started. The ready file does not list them."""
     _ready: dict[str, Any] = field(default_factory=dict)
     """Contents of the ready file, once it has been written."""
+    _timeline: Timeline = field(default_factory=Timeline)
     _totals: Totals = field(default_factory=Totals)
     _height: int = 0
     """Height of the last reported block."""
@@ -142,11 +144,10 @@ class Supervisor:
             await self._call_controls()
             async with trio.open_nursery() as nursery:
                 start_node, add_node = partial(self._start_node, nursery), partial(self._add_node, nursery)
-                faults = FaultController(
-                    self.homes, self.children, start_node, add_node, self.reporter.on_fault, provider
-                )
+                faults = FaultController(self.homes, self.children, start_node, add_node, self._on_fault, provider)
                 dashboard = Dashboard(genesis, self.children)
                 endpoints: dict[str, Invoke] = {"/control": partial(invoke, faults), **dashboard.make_endpoints()}
+                endpoints["/timeline"], self._timeline.list_faults = self._timeline.serve, lambda: faults.faults
                 server = JsonRpcServer(CONTROL_CONFIG, endpoints, dashboard.make_routes())
                 self._control_url = await server.start(nursery)
                 if self.l1 is not None and self.l1.pid is not None:
@@ -214,10 +215,11 @@ class Supervisor:
 
     async def _watch(self, home: Home, child: NodeProcess) -> None:
         """Pass on the node's reports, and then its exit unless it has been restarted. A shutdown cancels this first."""
-        await child.read_reports(self._on_report)
+        await child.read_reports(partial(self._on_report, child.name))
         await child.wait(EXIT_POLL_SECONDS)
         if child not in self.children:
             return
+        self._timeline.add_event({"kind": "exit", "nodes": [child.name]})
         rollup = home.config.executor.rollup
         remaining, has_quorum = self._check_executors(rollup) if rollup else await self._check_validators()
         message = f"{child.describe_exit()}; {remaining} running, quorum {'intact' if has_quorum else 'lost'}"
@@ -244,12 +246,18 @@ class Supervisor:
         count = sum(child.is_running for home, child in nodes if home.config.executor.rollup == name)
         return f"{count} of {len(rollup.executors)} {name} executors", count >= rollup.executor_threshold
 
-    def _on_report(self, line: bytes) -> None:
+    def _on_fault(self, event: Mapping[str, Any]) -> None:
+        self._timeline.add_event(event)
+        self.reporter.on_fault(event)
+
+    def _on_report(self, node: str, line: bytes) -> None:
         """Pass on a node's report. All nodes report each block, and the first one counts."""
         report = REPORT_DECODER.decode(line)
         if isinstance(report, CallReport):
             self.reporter.on_call(report)
-        elif report.height > self._height:
+            return
+        self._timeline.add_height(node, report.height)
+        if report.height > self._height:
             self._height = report.height
             self._totals.add(report)
             self.reporter.on_block(report)

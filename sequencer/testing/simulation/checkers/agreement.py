@@ -65,7 +65,7 @@ class CertificateChecker(Observer):
             if known == header.digest:
                 return
             if known is not None:
-                self._history.report("I1", header.height, node, "two finalized blocks at one height")
+                self._history.report("I1", header.height, node, "two finalized blocks at one height", "height")
                 return
             self._finalized[header.height] = header.digest
             self._check_skipped(header, node)
@@ -84,9 +84,9 @@ class CertificateChecker(Observer):
                 continue
             known = self._finalized.get(height)
             if known is not None and known != block.header.digest:
-                self._history.report("I1", height, -1, "a delivered block is not the finalized one")
+                self._history.report("I1", height, -1, "a delivered block is not the finalized one", "height")
             if known is None:
-                self._history.report("I7", height, -1, "a delivered block was never finalized")
+                self._history.report("I7", height, -1, "a delivered block was never finalized", "height")
 
 
 class OrderChecker(Observer):

@@ -45,7 +45,7 @@ class AssetChecker(LogObserver):
                     self._apply_leg(leg)
             if min(self._held.values()) < 0:
                 (rollup, asset), amount = self._held.most_common()[-1]
-                detail = f"rollup {rollup} exported {-amount} {asset} more than it held"
+                detail = f"bundle {decision.item_id.hex()[:8]} overdrew the {asset} of rollup {rollup} by {-amount}"
                 self._history.report_shared("I17", self._height, detail)
                 return
 
@@ -64,6 +64,7 @@ class AssetChecker(LogObserver):
         for rollup, asset, keys, _ in self._conserved:
             if rollup in engine.local_rollups:
                 total = self._held[rollup, asset] - self._in_outbox[rollup, asset]
-                if sum(int(engine.get_state_value(rollup, key) or 0) for key in keys) != total:
-                    detail = f"supply of {asset} on rollup {rollup} is not {total}"
+                if (actual := sum(int(engine.get_state_value(rollup, key) or 0) for key in keys)) != total:
+                    name = engine.genesis.get_rollup(rollup).name
+                    detail = f"the supply of {asset} on {name} should be {total}, but is {actual}"
                     self._history.report_shared("A20", engine.height, detail)

@@ -34,7 +34,7 @@ class BoundsChecker:
         """Check one replica's tables, given as a map from name to (size, bound)."""
         for name, (size, bound) in bounds.items():
             if size > bound:
-                self._history.report("I11", size, node, f"table {name} has size {size}, limit {bound}")
+                self._history.report("I11", size, node, f"table {name} has size {size}, limit {bound}", "")
             seen, limit = self.largest[name]
             if size * limit >= seen * bound:
                 self.largest[name] = (size, bound)

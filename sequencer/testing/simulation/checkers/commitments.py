@@ -125,7 +125,7 @@ class CheckpointSigningChecker(Observer):
         signed = {message.height for message in broadcasts if isinstance(message, CommitmentVote)}
         unsigned = [height for height in due if height in new and height not in signed]
         if unsigned and not self._may_be_catching_up(unsigned[-1]) and _can_sign(node):
-            self._history.report("E2", unsigned[-1], node.index, "executed a checkpoint without signing it")
+            self._history.report("E2", unsigned[-1], node.index, "executed a checkpoint without signing it", "height")
 
     def _may_be_catching_up(self, height: Height) -> bool:
         newest = max(self._history.log, default=0)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
+from enum import Enum
 from typing import TYPE_CHECKING, Protocol
 
 from sequencer.protocol.chain.batch import Batch, BatchHeader
@@ -53,7 +54,7 @@ class Run(Protocol):
     @property
     def now_us(self) -> int: ...
 
-    def report(self, rule: str, number: int, node: int, detail: str) -> None: ...
+    def report(self, rule: str, number: int, node: int, detail: str, unit: str, epoch: int) -> None: ...
 
     def report_shared(self, rule: str, number: int, detail: str) -> None: ...
 
@@ -114,10 +115,10 @@ class EpochHistory(Observer):
             self._faulty = len(nodes), frozenset(index for index, node in enumerate(self.nodes) if node in nodes)
         return self._faulty[1]
 
-    def report(self, rule: str, number: int, index: int, detail: str) -> None:
+    def report(self, rule: str, number: int, index: int, detail: str, unit: str = "view") -> None:
         """Record a violation by the member `index`, or by no single one if that is -1."""
         detail = f"{detail} (epoch {self.number})" if self.number else detail
-        self._run.report(rule, number, self.nodes[index] if index >= 0 else -1, detail)
+        self._run.report(rule, number, self.nodes[index] if index >= 0 else -1, detail, unit, self.number)
 
     def get_flags(self, header: BlockHeader, parent: BlockHeader) -> int:
         """Return the flags that a block must have (E3, E4)."""
@@ -221,3 +222,8 @@ class EpochHistory(Observer):
             self.certificates.setdefault((kind, view), []).append(digest)
             for listener in self._certificate_listeners:
                 listener(kind, view, digest, -1 if node in self.faulty else node)
+
+
+def get_unit(kind: Enum) -> str:
+    """Return the `Violation.unit` of the number in a signature or a vote record of this kind."""
+    return "view" if kind.name in ("PROPOSAL", *VoteKind.__members__) else "number"

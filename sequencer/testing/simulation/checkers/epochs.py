@@ -71,7 +71,7 @@ class EpochChecker(Observer):
             case PersistVote(record) if record.kind is not RecordKind.ROLLBACK:
                 if record.epoch != state.epoch or state.is_late:
                     detail = f"signed a {record.kind.name.lower()} record in epoch {record.epoch}, which is over"
-                    self._history.report("I21", record.number, node.index, detail)
+                    self._history.report("I21", record.number, node.index, detail, "number")
             case PersistBlock(block):
                 state.height = block.header.height
                 self._check_block(node.index, block.header)
@@ -94,11 +94,13 @@ class EpochChecker(Observer):
     def _check_change(self, node: int, change: EpochChange) -> None:
         state, report = self._states[node], self._history.report
         if change.epoch != state.proofs:
-            report("E5", change.epoch, node, f"stored the end of this epoch after {state.proofs} others")
+            report("E5", change.epoch, node, f"stored the end of this epoch after {state.proofs} others", "epoch")
         elif change.commitment != self._closing.get(change.epoch):
-            report("I20", change.epoch, node, "stored an epoch change for a block that does not close the epoch")
+            report(
+                "I20", change.epoch, node, "stored an epoch change for a block that does not close the epoch", "epoch"
+            )
         elif change.get_next_committee() != self._history.get_committee(change.epoch + 1):
-            report("I20", change.epoch, node, "stored an epoch change with another committee")
+            report("I20", change.epoch, node, "stored an epoch change with another committee", "epoch")
         state.proofs += 1
 
     def _on_membership(self, node: SimulatedNode, membership: Membership) -> None:
@@ -108,26 +110,38 @@ class EpochChecker(Observer):
         state.epoch, state.is_late = number, number < max(state.proofs, node.store.durable.epoch)
         epoch = self._history.epochs.get(number)
         if epoch is None or state.height < epoch.base.height or state.proofs < number:
-            report("E5", number, node.index, "entered this epoch without the closing block and the proof of the last")
+            report(
+                "E5",
+                number,
+                node.index,
+                "entered this epoch without the closing block and the proof of the last",
+                "epoch",
+            )
         elif membership.committee != epoch.node_committee:
-            report("I20", number, node.index, "has another committee for this epoch")
+            report("I20", number, node.index, "has another committee for this epoch", "epoch")
         elif membership.index != (epoch.nodes.index(node.index) if node.index in epoch.nodes else None):
-            report("I20", number, node.index, f"takes itself for member {membership.index}")
+            report("I20", number, node.index, f"takes itself for member {membership.index}", "epoch")
         elif epoch.is_weak_quorum(epoch.faulty) and not self._history.is_beyond_fault_power:
-            self._history.report_shared("G1", number, "the run has elected a committee with too much faulty power")
+            self._history.report_shared(
+                "G1", number, "the run has elected a committee with too much faulty power", "epoch"
+            )
 
     def on_durable(self, node: SimulatedNode, votes: Sequence[VoteRecord], records: Sequence[StoreRecord]) -> None:
         durable = node.store.durable
         for record in votes:
             if record.epoch != durable.epoch and record.kind is not RecordKind.ROLLBACK:
                 detail = f"wrote a record of epoch {record.epoch} to the vote log of epoch {durable.epoch}"
-                self._history.report("I21", record.number, node.index, detail)
+                self._history.report("I21", record.number, node.index, detail, "number")
         if durable.epoch > len(durable.epoch_changes):
-            self._history.report("I21", durable.epoch, node.index, "discarded a vote log before its epoch change")
+            self._history.report(
+                "I21", durable.epoch, node.index, "discarded a vote log before its epoch change", "epoch"
+            )
         elif durable.epoch and PersistEpoch(durable.epoch) in records and not node.store.is_corrupted:
             closing = durable.epoch_changes[durable.epoch - 1].commitment
             if durable.height < closing.height:
-                self._history.report("I21", durable.epoch, node.index, "discarded a vote log before its closing block")
+                self._history.report(
+                    "I21", durable.epoch, node.index, "discarded a vote log before its closing block", "epoch"
+                )
 
     def on_handled(self, node: SimulatedNode, event: Event | None, effects: tuple[Effect, ...]) -> None:
         state = self._states[node.index]
@@ -149,14 +163,16 @@ class EpochChecker(Observer):
         epoch = self._history.epochs[number]
         is_greeted = any(isinstance(e, Send) and e.peer == peer and isinstance(e.message, Hello) for e in effects)
         if not is_greeted and node in epoch.nodes and peer in epoch.node_committee.indices:
-            self._history.report("E6", number, node, f"did not greet validator {peer} when it entered this epoch")
+            self._history.report(
+                "E6", number, node, f"did not greet validator {peer} when it entered this epoch", "epoch"
+            )
 
     def check_end(self, nodes: Sequence[SimulatedNode]) -> None:
         """Check that epochs still end on time and that every node follows (I23)."""
         history, newest = self._history, max(self._history.epochs)
         age_ms = history.genesis.time_ms + history.now_us // 1_000 - history.epochs[newest].base.time_ms
         if age_ms > history.genesis.parameters.epoch_ms + MAX_OVERRUN_MS:
-            history.report_shared("I23", newest, f"this epoch has lasted for {age_ms} ms")
+            history.report_shared("I23", newest, f"this epoch has lasted for {age_ms} ms", "epoch")
         for node in nodes:
             if node.store.durable.epoch < newest - 1:
-                history.report("I23", newest, node.index, f"is still in epoch {node.store.durable.epoch}")
+                history.report("I23", newest, node.index, f"is still in epoch {node.store.durable.epoch}", "epoch")

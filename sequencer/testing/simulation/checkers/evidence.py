@@ -84,9 +84,11 @@ class EvidenceChecker(Observer):
         try:
             decode_evidence(encode_evidence(evidence)).verify(self._history.genesis, self._verifier, self._history)
         except (DecodeError, VerificationError) as error:
-            self._history.report(rule, evidence.number, node.index, f"stored invalid evidence: {error}")
+            self._history.report(rule, evidence.number, node.index, f"stored invalid evidence: {error}", "number")
         if signer not in self._history.faulty:
-            self._history.report(rule, evidence.number, node.index, f"has evidence against honest validator {signer}")
+            self._history.report(
+                rule, evidence.number, node.index, f"has evidence against honest validator {signer}", "number"
+            )
 
 
 class EquivocationChecker(Observer):
@@ -130,7 +132,7 @@ class EquivocationChecker(Observer):
         for (node, peer, rules), numbers in self._offences.items():
             if len(numbers) >= MIN_EQUIVOCATIONS and not self._evidence.is_proven(self._history.nodes[peer], rules):
                 detail = f"received {len(numbers)} equivocations by validator {peer}, but no node has evidence"
-                self._history.report(rules[0], min(numbers), node, detail)
+                self._history.report(rules[0], min(numbers), node, detail, "number")
 
     def _is_signed(self, signer: int, message: SignedMessage) -> bool:
         genesis = self._history.genesis

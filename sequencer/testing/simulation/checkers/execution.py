@@ -10,10 +10,10 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
-from itertools import count
-from typing import TYPE_CHECKING
+from itertools import count, zip_longest
+from typing import TYPE_CHECKING, Any
 
-from msgspec.structs import astuple
+from msgspec.structs import asdict, astuple
 
 from sequencer.execution.staking.genesis import map_genesis_bonds
 from sequencer.execution.staking.ledger import read_amount, read_stake
@@ -28,7 +28,7 @@ from sequencer.protocol.items.outcome import ItemResult, Status
 from sequencer.protocol.primitives import Digest, Height
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.simulation.checkers.assets import AssetChecker
-from sequencer.testing.simulation.checkers.history import RunHistory
+from sequencer.testing.simulation.checkers.history import RunHistory, format_value
 from sequencer.testing.simulation.log_fuzzer.checks import find_markers
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.runtime.node import Observer
@@ -40,6 +40,11 @@ if TYPE_CHECKING:
 
 _RULE_BY_REASON = {"DEP:": "A16", "ACCESS@": "A7", "SEQUENCE_": "A6", "UNFUNDED": "A17"}
 """Attributes a wrong result to a rule, by a substring of its actual or expected reason."""
+_WRONG_WRITES = {
+    Status.COMMIT: "has committed, but its writes are missing from",
+    Status.ABORT: "has aborted, but its writes are in",
+    Status.PENDING: "is undecided, but its writes are already in",
+}
 
 
 class ExecutionChecker(Observer):
@@ -60,9 +65,11 @@ class ExecutionChecker(Observer):
         height = block.header.height
         first = self._executed.setdefault(height, block)
         if first.commitment.digest != block.commitment.digest:
-            self._history.report("E2", height, node.index, "commitment differs from another node's")
+            own, other = asdict(block.commitment), asdict(first.commitment)
+            fields = " and ".join(name for name in own if own[name] != other[name])
+            self._history.report("E2", height, node.index, f"its commitment differs from another node's in {fields}")
         if first.results != block.results:
-            self._history.report("A8", height, node.index, "results differ from another node's")
+            self._history.report("A8", height, node.index, _describe_difference(block.results, first.results)[1])
         if first is block:
             self._check_first(block)
         engine = None if node.replica is None else node.replica.engine
@@ -102,7 +109,7 @@ class ExecutionChecker(Observer):
             rule, detail = _describe_difference(block.results, expected)
             self._history.report_shared(rule, height, detail)
         elif [astuple(decision)[:6] for decision in block.decisions] != list(map(tuple, self._reference.decisions)):
-            self._history.report_shared("A8", height, "decisions differ from the reference interpreter's")
+            self._history.report_shared("A8", height, _describe_decisions(block, self._reference.decisions))
         elif block.commitment.claims_root != self._reference.claims_root:
             self._history.report_shared("S2", height, "claims differ from the reference interpreter's")
 
@@ -118,7 +125,9 @@ class ExecutionChecker(Observer):
 
     def _count(self, item_id: Digest, height: Height) -> None:
         if item_id in self._decided:
-            self._history.report_shared("A6", height, f"already decided at height {self._decided[item_id]}")
+            self._history.report_shared(
+                "A6", height, f"bundle {item_id.hex()[:8]} was already decided at height {self._decided[item_id]}"
+            )
         self._decided[item_id] = height
         self.counts["final"] += 1
 
@@ -136,8 +145,9 @@ class ExecutionChecker(Observer):
     def _compare_states(self, node: int, engine: ExecutionEngine) -> None:
         for rollup in sorted(self._reference.network.item_rules.embedded_rollups):
             for key, value in self._reference.get_state(rollup, None).items():
-                if engine.get_state_value(rollup, key) != value:
-                    self._history.report("A11", engine.height, node, f"{key} of rollup {rollup} differs")
+                if (actual := engine.get_state_value(rollup, key)) != value:
+                    detail = f"{key} of rollup {rollup} should be {format_value(value)}, but is {format_value(actual)}"
+                    self._history.report("A11", engine.height, node, detail)
                     return
 
 
@@ -165,6 +175,7 @@ class AtomicityChecker(Observer):
         self._initial_fee_total += genesis.committee.total_power * genesis.parameters.stake_unit
         self._initial_fee_total += sum(map_genesis_bonds(genesis).values())
         self._accounts = {*dict(genesis.fee_balances), *(each.account for each in genesis.committee.validators)}
+        self._pending: list[Digest] = []
         self._fees: dict[Digest, int] = {}
         """The fee that each item has burned or, while it is pending, reserved."""
 
@@ -175,6 +186,9 @@ class AtomicityChecker(Observer):
             self._fees.update((result.item_id, result.fee) for result in block.results if result.fee)
             self._fees.update((decision.item_id, decision.fee) for decision in block.decisions)
             self._count_bundles(block)
+            self._pending += [result.item_id for result in block.results if result.status is Status.PENDING]
+            decided = {decision.item_id for decision in block.decisions}
+            self._pending = [item_id for item_id in self._pending if item_id not in decided]
             if node.replica is not None and node.replica.engine.height == height:
                 self._check_results(node.replica.engine, block)
                 if block.results:  # Skipping empty blocks saves time, and the next check would still find an error.
@@ -188,16 +202,20 @@ class AtomicityChecker(Observer):
                 self._counts[name] += 1
 
     def _check_results(self, engine: ExecutionEngine, block: ExecutedBlock) -> None:
-        for result in block.decisions:
-            marker = self._get_marker(result.item_id)
-            if marker is None:
+        statuses = dict.fromkeys(self._pending, Status.PENDING) | {
+            each.item_id: each.status for each in block.decisions
+        }
+        for item_id, status in statuses.items():
+            if (marker := self._get_marker(item_id)) is None:
                 continue
-            rollups = [
-                rollup for rollup, _ in find_markers(self._bundles[result.item_id]) if rollup in engine.local_rollups
-            ]
-            marked = [engine.get_state_value(rollup, marker) is not None for rollup in rollups]
-            if marked != [result.status is Status.COMMIT] * len(marked):
-                self._history.report_shared("A11", engine.height, f"{result.status.name} with markers {marked}")
+            for rollup, _ in find_markers(self._bundles[item_id]):
+                if rollup in engine.local_rollups and (engine.get_state_value(rollup, marker) is None) == (
+                    status is Status.COMMIT
+                ):
+                    detail = (
+                        f"bundle {item_id.hex()[:8]} {_WRONG_WRITES[status]} {engine.genesis.get_rollup(rollup).name}"
+                    )
+                    self._history.report_shared("A11", engine.height, detail)
 
     def _check_sums(self, engine: ExecutionEngine) -> None:
         self._assets.check_balances(engine)
@@ -213,8 +231,9 @@ class AtomicityChecker(Observer):
             if not isinstance(listing := read(make_listing_key(rollup)), bytes):
                 break
             fee_total += decode(listing, Listing, "listing").request.compute_deposit(genesis.parameters)
-        if fee_total + sum(self._fees.values()) != self._initial_fee_total:
-            self._history.report_shared("A17", engine.height, "fee balances, stakes and burned fees do not add up")
+        if (total := fee_total + sum(self._fees.values())) != self._initial_fee_total:
+            detail = f"fee balances, stakes and burned fees should add up to {self._initial_fee_total}, not {total}"
+            self._history.report_shared("A17", engine.height, detail)
 
     def check_end(self, nodes: Sequence[SimulatedNode]) -> None:
         """Check the asset and fee totals on each up-to-date node."""
@@ -231,8 +250,19 @@ def _describe_difference(actual: Sequence[ItemResult], expected: Sequence[ItemRe
             rule = next(
                 (rule for substring, rule in _RULE_BY_REASON.items() if any(substring in r for r in reasons)), "A8"
             )
-            return (
-                rule,
-                f"item {index} is {left.status.name} {left.reason}, should be {right.status.name} {right.reason}",
-            )
+            wanted, found = (_describe_outcome(each.status, each.reason, each.fee) for each in (right, left))
+            return rule, f"item {left.item_id.hex()[:8]} at index {index} should be {wanted}, but is {found}"
     return "A8", f"{len(actual)} results instead of {len(expected)}"
+
+
+def _describe_decisions(block: ExecutedBlock, expected: Sequence[Sequence[Any]]) -> str:
+    pairs = zip_longest(map(tuple, expected), (astuple(each)[:6] for each in block.decisions))
+    wanted, found = (
+        "absent" if each is None else f"{_describe_outcome(*each[3:])} for bundle {each[0].hex()[:8]}"
+        for each in next(pair for pair in pairs if pair[0] != pair[1])
+    )
+    return f"the block's next decision should be {wanted}, but is {found}"
+
+
+def _describe_outcome(status: Status, reason: str, fee: int) -> str:
+    return f"{status.name}{f' ({reason})' if reason else ''} with a fee of {fee}"

@@ -5,7 +5,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
@@ -18,7 +18,7 @@ from sequencer.protocol.errors import UnknownEpochError
 from sequencer.protocol.host.effects import Effect, StoreExecution
 from sequencer.protocol.host.peer_messages import BlockHeaders, PeerMessage
 from sequencer.protocol.host.recovery import VoteRecord
-from sequencer.protocol.primitives import Digest, Epoch, Height
+from sequencer.protocol.primitives import Digest, Epoch, Height, StateValue
 from sequencer.testing.simulation.checkers.epoch_history import EpochHistory
 from sequencer.testing.simulation.runtime.node import Observer
 from sequencer.testing.simulation.runtime.scheduler import Scheduler
@@ -35,12 +35,30 @@ class Violation:
     rule: str
     """The id of the rule or invariant, such as "V6" or "I1"."""
     number: int
-    """The height, view or lane position concerned, depending on the rule."""
+    """What `unit` names, or 0 if the violation has no such place."""
     node: int
     """The responsible validator, or -1 if there is no single one."""
     time_ms: int
     """Simulated time since the start of the run."""
     detail: str
+    """It names an item by the first eight hex digits of its id, which lets the report add that item's history."""
+    unit: str = "height"
+    """That or "view", "epoch", "position" in a lane, the "number" of a signature, or empty for a mere amount."""
+    epoch: Epoch = 0
+    """The epoch of a view."""
+
+
+def format_value(value: StateValue | None) -> str:
+    """Return a value of a state as text for a report."""
+    if isinstance(value, bytes):
+        return f"0x{value[:72].hex()}{'…' * (len(value) > 72)}"
+    return "absent" if value is None else str(value)
+
+
+def describe_difference(expected: Mapping[str, StateValue], actual: Mapping[str, StateValue]) -> str:
+    """Describe the first key in which two different states differ."""
+    key = min(key for key in {*expected, *actual} if expected.get(key) != actual.get(key))
+    return f"{key} should be {format_value(expected.get(key))}, but is {format_value(actual.get(key))}"
 
 
 class RunHistory(Observer):
@@ -78,18 +96,18 @@ class RunHistory(Observer):
         """Simulated time since the start of the run."""
         return self._scheduler.now_us
 
-    def report(self, rule: str, number: int, node: int, detail: str) -> None:
+    def report(self, rule: str, number: int, node: int, detail: str, unit: str = "height", epoch: Epoch = 0) -> None:
         """Record a violation, unless `node` is faulty. See `Violation` for the arguments."""
         if node in self.faulty:
             return
-        self.violations.append(Violation(rule, number, node, self._scheduler.now_us // 1_000, detail))
+        self.violations.append(Violation(rule, number, node, self._scheduler.now_us // 1_000, detail, unit, epoch))
         self.has_failed |= rule in ("I1", "RAISED", "STOPPED") or not self.is_beyond_fault_power
         if self.has_failed and self.on_failure is not None:
             self.on_failure()
 
-    def report_shared(self, rule: str, number: int, detail: str) -> None:
+    def report_shared(self, rule: str, number: int, detail: str, unit: str = "height") -> None:
         """Record a violation in a result that all nodes compute, even if a faulty node computed it first."""
-        self.report(rule, number, -1, detail)
+        self.report(rule, number, -1, detail, unit)
 
     def get_items(self, height: Height) -> list[bytes]:
         """Return the encoded items of a delivered block, in order."""

@@ -93,7 +93,7 @@ class InclusionChecker(Observer):
             )
             position = newest[lane].position if newest else 0
             if has_batch and position < required and not self._is_draining(lane):
-                self._history.report("I13", position, lane, f"own batch {required} was never delivered")
+                self._history.report("I13", position, lane, f"own batch {required} was never delivered", "position")
 
     def _is_draining(self, lane: int) -> bool:
         """Return whether the lane is advancing at half the maximum rate or more, so that it is merely backlogged."""

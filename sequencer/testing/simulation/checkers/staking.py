@@ -38,10 +38,12 @@ class StakingChecker(Observer):
             return
         digests = {self._history.epochs[header.epoch + 1].committee.digest, block.commitment.next_validators_hash}
         if digests != {reference.epochs.committees[header.epoch + 1].digest}:
-            self._history.report_shared("I20", header.epoch + 1, "the committee is not the one that the stakes elect")
+            self._history.report_shared(
+                "I20", header.epoch + 1, "the committee is not the one that the stakes elect", "epoch"
+            )
         members = [each.account for each in reference.epochs.committees[header.epoch + 2].validators]
         if not self._list_slashed().isdisjoint(members) and not self._history.is_beyond_fault_power:
-            self._history.report_shared("I24", header.epoch + 2, "a slashed validator was elected")
+            self._history.report_shared("I24", header.epoch + 2, "a slashed validator was elected", "epoch")
         if header.epoch > self._checked_epoch:
             self._checked_epoch = header.epoch
             self.check_jailing(header.epoch, members)
@@ -51,12 +53,14 @@ class StakingChecker(Observer):
         history, services = self._history, self._reference.staking.services
         jailed = {account for account, service in services.items() if service.is_jailed}
         if not jailed.isdisjoint(elected):
-            history.report_shared("K5", epoch + 2, "a jailed validator was elected")
+            history.report_shared("K5", epoch + 2, "a jailed validator was elected", "epoch")
         new, min_size = jailed - self._jailed, min(MIN_COMMITTEE_SIZE, history.genesis.committee.size)
         if new and len(elected) < min_size and not self._list_slashed():
-            history.report_shared("K5", epoch + 2, f"jailing left only {len(elected)} validators")
+            history.report_shared("K5", epoch + 2, f"jailing left only {len(elected)} validators", "epoch")
         for account in sorted(new - self._list_skipped_leaders()):
-            history.report_shared("K5", epoch, f"validator {account.hex()[:8]} was jailed although it missed no view")
+            history.report_shared(
+                "K5", epoch, f"validator {account.hex()[:8]} was jailed although it missed no view", "epoch"
+            )
         self._jail_counts.update(validator_jailed=len(new), validator_unjailed=len(self._jailed - jailed))
         self._jailed = jailed
 

@@ -59,7 +59,9 @@ class SubmissionChecker(Observer):
         after_transaction = dropwhile(lambda item: not isinstance(item, ClientItem), items)
         has_room = len(batch.payload) < self._history.genesis.parameters.max_batch_bytes // 4
         if has_room and any(isinstance(item, ExecutorCertificate) for item in after_transaction):
-            self._history.report("A14", batch.header.position, node.index, "put a certificate behind a transaction")
+            self._history.report(
+                "A14", batch.header.position, node.index, "put a certificate behind a transaction", "position"
+            )
 
     def _list_ids(self, batch: Batch) -> list[Digest]:
         return [compute_item_id(item, self._check_item(item)) for item in decode_payload(batch.payload)]
@@ -69,7 +71,7 @@ class SubmissionChecker(Observer):
             error = self._find_error(node, submission)
             if error:
                 name = submission.item_id.hex()[:8]
-                self._history.report("O5", response.request, node.index, f"reported {name} to a client as {error}")
+                self._history.report("O5", response.request, node.index, f"reported {name} to a client as {error}", "")
 
     def _find_error(self, node: SimulatedNode, submission: SubmissionResult) -> str:
         """Describe a false response. Return an empty string if the response is true or cannot be checked."""

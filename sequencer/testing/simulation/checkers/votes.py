@@ -16,7 +16,7 @@ from sequencer.protocol.host.effects import Effect, PersistVote
 from sequencer.protocol.host.peer_messages import Hello, PeerMessage
 from sequencer.protocol.host.recovery import RecordKind, VoteRecord
 from sequencer.protocol.primitives import Digest, Epoch, View
-from sequencer.testing.simulation.checkers.epoch_history import EpochHistory
+from sequencer.testing.simulation.checkers.epoch_history import EpochHistory, get_unit
 from sequencer.testing.simulation.runtime.node import Observer
 from sequencer_spec.consensus import voting
 
@@ -58,7 +58,13 @@ class DoubleSignChecker(Observer):
         for record in votes:
             before = self._recorded[node.index].setdefault((record.kind, record.number), record.digest)
             if before != record.digest:
-                self._history.report("I9", record.number, node.index, f"logged conflicting {_name(record)} records")
+                self._history.report(
+                    "I9",
+                    record.number,
+                    node.index,
+                    f"logged conflicting {_name(record)} records",
+                    get_unit(record.kind),
+                )
 
     def on_sent(self, node: SimulatedNode, peer: int | None, message: PeerMessage) -> None:
         if isinstance(message, Vote):
@@ -76,16 +82,22 @@ class DoubleSignChecker(Observer):
             self._record_signature(node, RecordKind.OWN_BATCH, message.header.position, message.digest)
             header = message.header
             if message.digest not in node.store.durable.batches:
-                self._history.report("L1", header.position, node.index, "own batch sent before it is durable")
+                self._history.report(
+                    "L1", header.position, node.index, "own batch sent before it is durable", "position"
+                )
             record = VoteRecord(RecordKind.OWN_BATCH, header.epoch, header.position, message.digest)
             if record not in node.store.durable.votes:
-                self._history.report("D1", header.position, node.index, "own batch sent before its record is durable")
+                self._history.report(
+                    "D1", header.position, node.index, "own batch sent before its record is durable", "position"
+                )
 
     def _on_signed_message(
         self, node: SimulatedNode, kind: RecordKind, epoch: Epoch, number: int, digest: Digest
     ) -> None:
         if VoteRecord(kind, epoch, number, digest) not in node.store.durable.votes:
-            self._history.report("D1", number, node.index, f"{kind.name.lower()} sent before it is durable")
+            self._history.report(
+                "D1", number, node.index, f"{kind.name.lower()} sent before it is durable", get_unit(kind)
+            )
         self._record_signature(node, kind, number, digest)
 
     def _on_vote(self, node: SimulatedNode, vote: Vote) -> None:
@@ -113,7 +125,9 @@ class DoubleSignChecker(Observer):
     def _record_signature(self, node: SimulatedNode, kind: RecordKind, number: int, digest: Digest) -> None:
         before = self._signed[node.index].setdefault((kind, number), digest)
         if before != digest:
-            self._history.report("I9", number, node.index, f"signed conflicting {kind.name.lower()} messages")
+            self._history.report(
+                "I9", number, node.index, f"signed conflicting {kind.name.lower()} messages", get_unit(kind)
+            )
 
 
 class VotingRulesChecker(Observer):
@@ -156,10 +170,13 @@ class VotingRulesChecker(Observer):
     def _check_parent(self, node: int, header: BlockHeader) -> None:
         has, report, view = self._history.has_certificate, self._history.report, header.view
         if not header.parent_view < view or not has(VoteKind.NOTARIZE, header.parent_view, header.parent_digest):
-            report("V3", view, node, "the parent is not notarized")
+            notarized = self._history.certificates.get((VoteKind.NOTARIZE, header.parent_view), ())
+            actual = notarized[0].hex()[:8] if notarized else "no block"
+            parent = f"{header.parent_digest.hex()[:8]} of view {header.parent_view}"
+            report("V3", view, node, f"it voted for a block with the parent {parent}, but that view notarized {actual}")
         for skipped in voting.list_skipped_views(view, header.parent_view):
             if not has(VoteKind.NULLIFY, skipped):
-                report("V3", view, node, f"skipped view {skipped} is not nullified")
+                report("V3", view, node, f"it voted for a block that skips view {skipped}, which is not nullified")
 
     def _check_header(self, node: SimulatedNode, header: BlockHeader) -> None:
         report, view = self._history.report, header.view
@@ -180,7 +197,8 @@ class VotingRulesChecker(Observer):
         if not voting.is_time_valid(header, parent) or voting.compute_vote_delay(
             header, parent, wall_ms, self._drift_ms
         ):
-            report("V7", view, node.index, "the block time is outside the voter's allowed range")
+            allowed = f"{parent.time_ms + 1} to {wall_ms + self._drift_ms}"
+            report("V7", view, node.index, f"it voted for the block time {header.time_ms}, but may accept {allowed}")
 
 
 def _name(record: VoteRecord) -> str:

@@ -35,7 +35,7 @@ class EvmChecker(Observer):
         self._debts: Counter[BudgetId] = Counter()
         """In thousandths of a gas. Refunds and rounding make the real debts at least as large."""
         self._burned: Counter[RollupId] = Counter()
-        self._markers: list[tuple[RollupId, bytes, int, bool]] = []
+        self._markers: list[tuple[bytes, RollupId, bytes, int, bool]] = []
         """The rollup, address and slot of each unchecked marker, and whether it must be set."""
         self._unexplained: set[SystemTransaction] = set()
         """The system transactions of the current height whose legs have not been found."""
@@ -91,21 +91,24 @@ class EvmChecker(Observer):
 
     def _expect(self, legs: _Legs, is_committed: bool) -> None:
         if any(included.is_success != is_committed for _, included in legs):
-            self._history.report_shared("A32", self._height, "the status of a leg differs from its item's outcome")
+            detail = f"the status of a leg of bundle {legs[0][1].item_id.hex()[:8]} differs from its outcome"
+            self._history.report_shared("A32", self._height, detail)
         for rollup, included in legs:
             leg = decode_transaction(included.raw, included.sender)
             self.counts["delegations"] += bool(leg.authorizations)
             if leg.to == CALLS_ADDRESS:
-                self._expect_call(leg, is_committed)
+                self._expect_call(included.item_id, leg, is_committed)
             elif leg.data and leg.to != MAILBOX_ADDRESS:
-                self._markers.append((rollup, leg.to, int.from_bytes(leg.data[:MARKER_BYTES]), is_committed))
+                self._markers.append(
+                    (included.item_id, rollup, leg.to, int.from_bytes(leg.data[:MARKER_BYTES]), is_committed)
+                )
         kind = "bundles" if len(legs) > 1 else "transactions"
         self.counts[f"{kind}_{'committed' if is_committed else 'aborted'}"] += 1
 
-    def _expect_call(self, leg: Transaction, is_committed: bool) -> None:
+    def _expect_call(self, item_id: bytes, leg: Transaction, is_committed: bool) -> None:
         chain_id, marker = int.from_bytes(leg.data[:32]), int.from_bytes(leg.data[HEADER_BYTES:][:MARKER_BYTES])
         rollup = self._history.genesis.item_rules.evm_rollups[chain_id]
-        self._markers.append((rollup, MARKER_CONTRACT, marker, is_committed))
+        self._markers.append((item_id, rollup, MARKER_CONTRACT, marker, is_committed))
         self.counts[f"calls_{'committed' if is_committed else 'aborted'}"] += 1
         if is_committed:
             if (system := SystemTransaction(chain_id, leg.chain_id or 0, leg.hash)) not in self._unexplained:
@@ -114,10 +117,11 @@ class EvmChecker(Observer):
 
     def _check_state(self, engine: ExecutionEngine) -> None:
         markers, self._markers = self._markers, []
-        for rollup, address, slot, is_committed in markers:
+        for item_id, rollup, address, slot, is_committed in markers:
             if bool(read_storage(engine.get_state(rollup), address, slot)) != is_committed:
-                problem = "a committed item lacks" if is_committed else "an aborted item has left"
-                self._history.report_shared("A32", self._height, f"{problem} its marker on rollup {rollup}")
+                problem = "committed, but lacks" if is_committed else "aborted, but has left"
+                detail = f"bundle {item_id.hex()[:8]} {problem} its writes on {engine.genesis.get_rollup(rollup).name}"
+                self._history.report_shared("A32", self._height, detail)
         supply = (len(FUNDED_KEYS) + (self._history.genesis.l1 is not None)) * BALANCE
         if self._history.genesis.l1 is not None and not engine.get_system_value(INBOX_COUNT_KEY):
             supply = 0  # An idle rollup can seal a block before the first deposits arrive.

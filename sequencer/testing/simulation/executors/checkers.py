@@ -13,7 +13,7 @@ from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, Height, RollupId
 from sequencer.protocol.results.executed import Decision, ExecutedBlock
-from sequencer.testing.simulation.checkers.history import RunHistory
+from sequencer.testing.simulation.checkers.history import RunHistory, describe_difference
 from sequencer.testing.simulation.clients import RETRY_US, Clients
 from sequencer.testing.simulation.executors.behaviours import Executor
 from sequencer.testing.simulation.executors.workload import make_marked_leg
@@ -95,10 +95,18 @@ class ExecutorChecker(Observer):
         self.counts["executor_states_checked"] += 1
         if rollup not in expected.states:
             report("A12", height, node.index, f"still executes rollup {rollup} after a false verdict")
-        elif {key for key in state if key.startswith(MARKER)} != {key for at, key in expected.markers if at == rollup}:
-            report("I16", height, node.index, f"rollup {rollup} has not applied exactly the committed bundles")
+        elif wrong := {key for key in state if key.startswith(MARKER)} ^ {
+            key for at, key in expected.markers if at == rollup
+        }:
+            ids = (key.hex()[:8] for key, each in self._bundles.items() if (rollup, min(wrong)) in find_markers(each))
+            problem = (
+                "has the writes of the uncommitted" if min(wrong) in state else "lacks the writes of the committed"
+            )
+            report("I16", height, node.index, f"its state {problem} bundle {next(ids, min(wrong))}")
         elif state != expected.states[rollup]:
-            report("I16", height, node.index, f"rollup {rollup} differs from the reference interpreter")
+            report(
+                "I16", height, node.index, f"on rollup {rollup}, {describe_difference(expected.states[rollup], state)}"
+            )
 
     def _classify(self, decision: Decision, height: Height) -> Iterator[str]:
         """Yield the names of the counters to which a decision contributes."""

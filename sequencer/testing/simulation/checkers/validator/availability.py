@@ -72,12 +72,18 @@ class HaveChecker(Observer):
         report, position = self._history.report, entry.position
         before = self._announced[node.index].setdefault((entry.lane, position), entry.digest)
         if before != entry.digest:
-            report("L4", position, node.index, f"sent conflicting HAVEs for lane {entry.lane}")
+            report("L4", position, node.index, f"sent conflicting HAVEs for lane {entry.lane}", "position")
         chain = self._history.get_chain(entry.digest, delivered + 1)
         if len(chain) < position - delivered:
-            report("L4", position, node.index, f"sent a HAVE across a gap in lane {entry.lane}")
+            report("L4", position, node.index, f"sent a HAVE across a gap in lane {entry.lane}", "position")
         if any(header.digest not in node.store.durable.batches for header in chain):
-            report("L4", position, node.index, f"sent a HAVE before the batches of lane {entry.lane} were durable")
+            report(
+                "L4",
+                position,
+                node.index,
+                f"sent a HAVE before the batches of lane {entry.lane} were durable",
+                "position",
+            )
 
 
 class VoteAvailabilityChecker(Observer):

@@ -18,7 +18,7 @@ from sequencer.protocol.host.events import Event
 from sequencer.protocol.host.peer_messages import Hello, PeerMessage
 from sequencer.protocol.host.recovery import RecordKind
 from sequencer.protocol.primitives import View
-from sequencer.testing.simulation.checkers.epoch_history import EpochHistory
+from sequencer.testing.simulation.checkers.epoch_history import EpochHistory, get_unit
 from sequencer.testing.simulation.checkers.validator.knowledge import DecisionMonitor, ValidatorModel, is_view_record
 from sequencer_spec.consensus import voting
 
@@ -95,7 +95,7 @@ class VoteMonitor(DecisionMonitor):
                 key = _get_record_key(effect.message)
                 if key is not None and key not in written and any(_writes(later, key) for later in effects[index:]):
                     detail = f"sent {key[0].name.lower()} before logging it"
-                    self._history.report(_PERSIST_RULES[key[0]], key[1], node.index, detail)
+                    self._history.report(_PERSIST_RULES[key[0]], key[1], node.index, detail, get_unit(key[0]))
 
     def _check_start(self, node: SimulatedNode, model: ValidatorModel) -> None:
         """Check that a validator restarts in the view that its vote log implies (R1)."""

@@ -89,10 +89,14 @@ class LaneMonitor(DecisionMonitor):
             is_next = header.position == tip.position + 1 and (header.parent == tip.digest or tip.position == 0)
             if not is_next and not header.position - 1 == floor > tip.position:
                 report(
-                    "L1", header.position, node.index, f"created a batch that does not extend position {tip.position}"
+                    "L1",
+                    header.position,
+                    node.index,
+                    f"created a batch that does not extend position {tip.position}",
+                    "position",
                 )
             if header.position > self._get_floor(model, node.index) + self._parameters.lane_window:
-                report("L1", header.position, node.index, "created a batch beyond the lane window")
+                report("L1", header.position, node.index, "created a batch beyond the lane window", "position")
         self._tips[node.index] = Tip(header.position, batch.digest)
 
     def _check_stored(self, node: int, model: ValidatorModel, batch: Batch, event: Event | None) -> None:
@@ -111,7 +115,9 @@ class LaneMonitor(DecisionMonitor):
             header.lane, header.compute_signing_bytes(self._history.genesis.chain_id), batch.signature
         )
         if not (is_intact and is_signed and header.position <= limit):
-            self._history.report("L3", header.position, node, f"stored an invalid batch of lane {header.lane}")
+            self._history.report(
+                "L3", header.position, node, f"stored an invalid batch of lane {header.lane}", "position"
+            )
 
     def on_push(self, node: SimulatedNode, model: ValidatorModel, peer: int, batch: Batch) -> None:
         """Check that batches are pushed to each peer in order and within that peer's window (L2)."""
@@ -120,9 +126,11 @@ class LaneMonitor(DecisionMonitor):
         position, pushed = batch.header.position, self._pushed[node.index]
         delivered, held = model.reported.get(peer, (0, 0))
         if position > max(pushed.get(peer, 0), held, delivered, self._get_floor(model, node.index)) + 1:
-            self._history.report("L2", position, node.index, f"pushed out of order to validator {peer}")
+            self._history.report("L2", position, node.index, f"pushed out of order to validator {peer}", "position")
         if position > delivered + self._parameters.lane_window:
-            self._history.report("L2", position, node.index, f"pushed beyond the window of validator {peer}")
+            self._history.report(
+                "L2", position, node.index, f"pushed beyond the window of validator {peer}", "position"
+            )
         pushed[peer] = max(position, pushed.get(peer, 0))
 
     def _check_resent(self, node: SimulatedNode, model: ValidatorModel, peer: int, effects: tuple[Effect, ...]) -> None:
@@ -145,7 +153,7 @@ class LaneMonitor(DecisionMonitor):
         sent = [effect.message for effect in effects if isinstance(effect, Send) and effect.peer == peer]
         if not any(isinstance(message, Batch) and message.header.position == following for message in sent):
             detail = f"did not resend a missing batch to validator {peer}"
-            self._history.report("L2b", following, node.index, detail)
+            self._history.report("L2b", following, node.index, detail, "position")
 
     def on_fetch(self, node: SimulatedNode, model: ValidatorModel, peer: int, request: GetBatches) -> None:
         """Check that a batch is fetched only if a block or a child batch references it (L6)."""
@@ -153,7 +161,7 @@ class LaneMonitor(DecisionMonitor):
             self._index_references()
             if request.tip_digest not in self._referenced:
                 detail = f"fetched an unreferenced batch of lane {request.lane}"
-                self._history.report("L6", request.high, node.index, detail)
+                self._history.report("L6", request.high, node.index, detail, "position")
 
     def _index_references(self) -> None:
         history = self._history

@@ -61,7 +61,7 @@ class SignatureValidityChecker(Observer):
             return
         self._checked.add(signature)
         if not self._is_signature(signer, epoch, kind, number, digest, signature):
-            self._history.report("G2", number, signer, "signature does not cover the specified bytes")
+            self._history.report("G2", number, signer, "signature does not cover the specified bytes", "number")
 
     def _is_signature(self, signer: int, epoch: int, kind: int, number: int, digest: Digest, signature: bytes) -> bool:
         message = _LAYOUT.pack(b"SSQ1", self._history.genesis.chain_id, epoch, kind, number, digest)

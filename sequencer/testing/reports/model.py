@@ -1,0 +1,104 @@
+"""The contents of a report. All times are in seconds since the start of the run."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+MAX_FINDINGS_PRINTED = 3
+MAX_VALUES_PRINTED = 3
+
+
+class Finding(NamedTuple):
+    """A violated rule, or another reason for which a run failed."""
+
+    rule: str
+    """Its id and title."""
+    place: str
+    """A phrase such as "on val2 at height 7"."""
+    detail: str
+
+    def __str__(self) -> str:
+        return f"{' '.join(filter(None, (self.rule, 'failed', self.place)))}: {self.detail.removesuffix('.')}."
+
+
+class Span(NamedTuple):
+    """A fault and the time for which it lasted."""
+
+    start: float
+    end: float
+    label: str
+
+
+@dataclass(slots=True)
+class NodeHistory:
+    """What happened to one node."""
+
+    name: str
+    role: str = ""
+    heights: list[tuple[float, int]] = field(default_factory=list)
+    """The times at which its executed height changed, with the new height."""
+    faults: list[Span] = field(default_factory=list)
+
+
+class Message(NamedTuple):
+    """A message of consensus, and the time at which each node first received it."""
+
+    sent_at: float
+    sender: str
+    label: str
+    arrivals: Mapping[str, float]
+
+
+class Value(NamedTuple):
+    """Something that a checker compared."""
+
+    subject: str
+    expected: str
+    actual: str
+
+
+class Latency(NamedTuple):
+    """The time at which a bundle for a group of rollups was first sent, and the seconds until its decision was seen."""
+
+    group: str
+    sent_at: float
+    seconds: float
+
+
+@dataclass(slots=True)
+class Report:
+    """A run, and why it failed if it did. The parts that a tool cannot know stay empty."""
+
+    title: str
+    seconds: float
+    nodes: Sequence[NodeHistory] = ()
+    findings: Sequence[Finding] = ()
+    """The first is the one that the other fields explain."""
+    bundle_id: str = ""
+    bundle_history: Sequence[str] = ()
+    """Sentences in the order of events."""
+    values: Sequence[Value] = ()
+    view: str = ""
+    """A phrase such as "view 4 of epoch 0"."""
+    messages: Sequence[Message] = ()
+    notes: list[str] = field(default_factory=list)
+    """Sentences about the run and how to repeat it."""
+    counts: Mapping[str, int] = field(default_factory=dict)
+    latencies: Sequence[Latency] = ()
+
+    def summarize(self) -> str:
+        """Return a few sentences for a terminal, with one finding for each rule."""
+        first: dict[str, Finding] = {}
+        for finding in self.findings:
+            first.setdefault(finding.rule, finding)
+        lines = list(map(str, first.values()))[:MAX_FINDINGS_PRINTED]
+        if self.bundle_id:
+            lines += [
+                f"This is the history of bundle {self.bundle_id}:",
+                *(f"  {each}" for each in self.bundle_history),
+            ]
+        wrong = [each for each in self.values if each.expected != each.actual][:MAX_VALUES_PRINTED]
+        lines += [f"{subject} should be {expected}, but is {actual}." for subject, expected, actual in wrong]
+        return "\n".join([*lines, *self.notes])

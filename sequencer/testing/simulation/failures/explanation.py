@@ -1,0 +1,197 @@
+"""Run a seed with a transcript, and build the report that explains its first violation."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from functools import cache
+from pathlib import Path
+
+from sequencer.api.errors import explain_abort
+from sequencer.protocol.chain.block import Proposal
+from sequencer.protocol.chain.vote import Vote, VoteKind
+from sequencer.protocol.items.attestation import ExecutorCertificate, VerdictAttestation
+from sequencer.protocol.items.item import ItemKind, decode_certificate_item
+from sequencer.protocol.items.leaves import get_envelope_kind
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.primitives import SYSTEM_NAME, Digest, Epoch, RollupId, View
+from sequencer.protocol.results.block_layout import list_block_items
+from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.testing.reports.model import Finding, Message, NodeHistory, Report, Span, Value
+from sequencer.testing.simulation.checkers.history import Violation, format_value
+from sequencer.testing.simulation.failures.transcript import ConsensusMessage, Transcript, get_view
+from sequencer.testing.simulation.options import SimulationOptions
+from sequencer.testing.simulation.runner import deferred_gc, run_simulation
+from sequencer.testing.simulation.runtime.scheduler import SECOND
+from sequencer.testing.simulation.simulator import SeedResult, Simulation
+
+MAX_FINDINGS = 20
+MAX_VALUES = 20
+_PACKAGED = Path(__file__).with_name("coverage.md")
+_RULE_INDEX = _PACKAGED if _PACKAGED.exists() else Path(__file__).parents[4] / "specs" / "coverage.md"
+
+
+def explain_seed(seed: int, options: SimulationOptions) -> tuple[SeedResult, Report]:
+    """Run a seed, and return its result and its report."""
+    with deferred_gc():
+        simulation = Simulation(seed, options)
+        transcript = Transcript(simulation)
+        result = run_simulation(simulation)
+        return result, _Explanation(simulation, transcript).make_report()
+
+
+@cache
+def read_rule_titles() -> dict[str, str]:
+    """Return a name such as `I1 ("Agreement", specs/invariants.md)` for each rule of the specification."""
+    rows = re.findall(r"^\| (\w+) \| \[(.+?)\]\(([^#)]+)", _RULE_INDEX.read_text(encoding="utf-8"), re.MULTILINE)
+    return {rule: f'{rule} ("{title}", specs/{page})' for rule, title, page in rows}
+
+
+class _Explanation:
+    def __init__(self, simulation: Simulation, transcript: Transcript) -> None:
+        self._simulation, self._transcript, self._history = simulation, transcript, simulation.history
+        self._rollups = {each.id: each.name for each in simulation.reference.network.rollups}
+        self._nodes = [NodeHistory(f"val{node.index}", self._describe_role(node.index)) for node in simulation.nodes]
+        for node in simulation.executors.nodes:
+            self._nodes.append(NodeHistory(f"node{node.index}", f"executor of {self._name(node.identity.rollup)}"))
+
+    def _name(self, rollup: RollupId) -> str:
+        return self._rollups.get(rollup, f"rollup {rollup}") if rollup else SYSTEM_NAME
+
+    def _describe_role(self, node: int) -> str:
+        if node in self._simulation.behaviours:
+            return "Byzantine validator"
+        return "validator" if node < len(self._history.genesis.validators) else "candidate"
+
+    def make_report(self) -> Report:
+        simulation, seconds = self._simulation, self._transcript.seconds
+        report = Report(f"The simulation of seed {simulation.seed}", seconds, self._nodes)
+        for index, node in enumerate(self._nodes):
+            node.heights = self._transcript.heights[index]
+        self._add_faults()
+        report.notes = [f"val{node} is Byzantine: {', '.join(each)}." for node, each in simulation.behaviours.items()]
+        if violations := self._history.violations[:MAX_FINDINGS]:
+            report.findings = list(dict.fromkeys(map(self._make_finding, violations)))
+            self._add_bundle(report, violations)
+            self._add_messages(report, *self._find_view(violations[0]))
+        return report
+
+    def _add_faults(self) -> None:
+        names = dict(enumerate(node.name for node in self._nodes))
+        for fault in self._simulation.plan:
+            sides = [[node for node in side if node in names] for side in (fault.nodes, fault.targets) if side]
+            label = f"{fault.kind} {' | '.join(','.join(names[node] for node in side) for side in sides)}"
+            label += f", magnitude {fault.magnitude}" * bool(fault.magnitude)
+            for node in sides[0] if sides and fault.start_us <= self._history.now_us else ():
+                self._nodes[node].faults.append(Span(fault.start_us / SECOND, fault.end_us / SECOND, label))
+
+    def _make_finding(self, violation: Violation) -> Finding:
+        if violation.node >= 0:
+            place = f"on {self._nodes[violation.node].name}"
+        elif violation.unit == "height" and violation.number in self._transcript.blocks:
+            place = f"on the common chain, first executed by val{self._transcript.blocks[violation.number][1]},"
+        else:
+            place = "on the network as a whole"
+        if violation.unit and violation.number:
+            place += f" {'in' if violation.unit in ('view', 'epoch') else 'at'} {violation.unit} {violation.number}"
+        title = read_rule_titles().get(violation.rule)
+        rule = f"Rule {title}" if title else "The run"
+        return Finding(rule, f"{place}, after {violation.time_ms / 1_000:.3f} s", violation.detail)
+
+    def _find_view(self, violation: Violation) -> tuple[Epoch, View]:
+        """Return the view that a violation names, or that of its block, or else the last one with a correct vote."""
+        if violation.unit == "view" and violation.number:
+            return violation.epoch, violation.number
+        if (
+            violation.unit == "height"
+            and violation.rule != "I12"
+            and (block := self._history.log.get(violation.number))
+        ):
+            return block.header.epoch, block.header.view
+        correct = (message for node, message in self._transcript.sent if node not in self._history.faulty)
+        return max(map(get_view, correct), default=(0, 0))
+
+    def _add_messages(self, report: Report, epoch: Epoch, view: View) -> None:
+        report.view = f"view {view} of epoch {epoch}"
+        report.messages = [
+            Message(
+                sent_at,
+                self._nodes[sender].name,
+                _describe_message(message),
+                {self._nodes[node].name: seconds for node, seconds in arrivals.items()},
+            )
+            for (sender, message), (sent_at, arrivals) in self._transcript.sent.items()
+            if get_view(message) == (epoch, view)
+        ]
+
+    def _add_bundle(self, report: Report, violations: list[Violation]) -> None:
+        """Describe the first item that a violation names, or else one whose marker has a wrong value."""
+        transcript, clients = self._transcript, self._simulation.clients
+        report.values = [
+            Value(f"After block {height}, {key} on {self._name(rollup)}", format_value(expected), format_value(actual))
+            for height, rollup, key, expected, actual in transcript.differences[:MAX_VALUES]
+        ]
+        ordered = (result.item_id for _, _, block in transcript.blocks.values() for result in block.results)
+        known = {each.hex()[:8]: each for each in (*clients.bundles, *transcript.submissions, *ordered) if any(each)}
+        words = (word for each in violations for word in re.findall(r"\b[0-9a-f]{8}\b", each.detail))
+        wrong_keys = {each.key for each in transcript.differences}
+        found = [known[word] for word in words if word in known]
+        found += [each for each in clients.bundles if clients.get_marker(each) in wrong_keys]
+        if found:
+            report.bundle_id, report.bundle_history = found[0].hex()[:8], list(self._list_steps(found[0]))
+
+    def _list_steps(self, item_id: Digest) -> Iterator[str]:
+        transcript, clients = self._transcript, self._simulation.clients
+        if bundle := clients.bundles.get(item_id):
+            legs = (f"{self._name(leg.rollup)} ({', '.join(op.name for op in leg.operations)})" for leg in bundle.legs)
+            yield f"It runs on {' and '.join(legs)}."
+        if item_id in transcript.submissions:
+            seconds, node, status = transcript.submissions[item_id]
+            yield f"At {seconds:.3f} s, val{node} reported it to its client as {status}."
+        marker, is_decided = clients.get_marker(item_id), False
+        for height, (seconds, _, block) in sorted(transcript.blocks.items()):
+            events = list(self._list_events(item_id, block))
+            for each in transcript.differences:
+                if (each.height, each.key) == (height, marker):
+                    verb = "did not apply" if each.actual is None else "wrongly left"
+                    events.append(f"{verb} its writes on {self._name(each.rollup)}")
+            yield from (f"At {seconds:.3f} s, block {height} {event}." for event in events)
+            is_decided |= any(each.item_id == item_id for each in block.decisions)
+        if not is_decided:
+            yield "No block had decided it when the run ended."
+
+    def _list_events(self, item_id: Digest, block: ExecutedBlock) -> Iterator[str]:
+        for result in block.results:
+            if result.item_id == item_id:
+                states = {
+                    Status.PENDING: ", and it had to wait",
+                    Status.INADMISSIBLE: f", and refused it: {result.reason}",
+                }
+                yield f"ordered it as item {result.index}{states.get(result.status, '')}"
+            elif result.status is Status.COMMIT and (certificate := self._read_verdict(block, result.index)):
+                verdict = certificate.attestation
+                if isinstance(verdict, VerdictAttestation) and verdict.bundle_id == item_id:
+                    yield f"ordered the verdict {verdict.verdict.name} of the executors of {self._name(verdict.rollup)}"
+        for each in block.decisions:
+            if each.item_id == item_id:
+                yield (
+                    "committed it"
+                    if each.status is Status.COMMIT
+                    else f"aborted it: {explain_abort(each.reason).removesuffix('.')}"
+                )
+
+    def _read_verdict(self, block: ExecutedBlock, index: int) -> ExecutorCertificate | None:
+        height = block.header.height
+        is_logged = height in self._history.log and self._history.log[height].header == block.header
+        if not is_logged or get_envelope_kind(block.namespaces[0].leaves[index]) != ItemKind.VERDICTS:
+            return None
+        return decode_certificate_item(list_block_items(block, self._history.get_items(height))[index])
+
+
+def _describe_message(message: ConsensusMessage) -> str:
+    if isinstance(message, Proposal):
+        header = message.header
+        parent = f"parent {header.parent_digest.hex()[:8]} of view {header.parent_view}"
+        return f"proposal {header.digest.hex()[:8]}: height {header.height}, {parent}"
+    label = f"{message.kind.name.lower()} {'vote' if isinstance(message, Vote) else 'certificate'}"
+    return label if message.kind is VoteKind.NULLIFY else f"{label} for {message.digest.hex()[:8]}"

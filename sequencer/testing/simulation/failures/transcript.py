@@ -1,0 +1,100 @@
+"""Record everything that the report of a run may need. Recording does not change the run."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Iterator
+from typing import NamedTuple
+
+from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.protocol.chain.block import Proposal
+from sequencer.protocol.chain.vote import Certificate, Vote
+from sequencer.protocol.host.effects import RespondToSubmission
+from sequencer.protocol.host.peer_messages import PeerMessage
+from sequencer.protocol.primitives import Digest, Epoch, Height, RollupId, StateValue, View
+from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
+from sequencer.testing.simulation.runtime.scheduler import SECOND
+from sequencer.testing.simulation.simulator import Simulation
+
+ConsensusMessage = Proposal | Vote | Certificate
+
+
+class Difference(NamedTuple):
+    """A key whose value after a block is not that of the reference interpreter."""
+
+    height: Height
+    rollup: RollupId
+    key: str
+    expected: StateValue | None
+    actual: StateValue | None
+
+
+class Transcript(Observer):
+    """Observes a simulation that has not started. Nodes are numbers, and times are simulated seconds."""
+
+    received_types = (Proposal, Vote, Certificate)
+
+    def __init__(self, simulation: Simulation) -> None:
+        self._simulation = simulation
+        self.heights: defaultdict[int, list[tuple[float, Height]]] = defaultdict(list)
+        self.sent: dict[tuple[int, ConsensusMessage], tuple[float, dict[int, float]]] = {}
+        """For each sender and message, when it was first sent and when each correct validator first received it."""
+        self.blocks: dict[Height, tuple[float, int, ExecutedBlock]] = {}
+        """The first execution of each height, with its time and node."""
+        self.submissions: dict[Digest, tuple[float, int, str]] = {}
+        """The time, the node and the status of the first answer to each item."""
+        self.differences: list[Difference] = []
+        """Those after the first block at which an embedded rollup was seen to have any."""
+        simulation.observers.add(self)
+        simulation.recorder.listener = _Listener(self._record_action)
+
+    @property
+    def seconds(self) -> float:
+        return self._simulation.scheduler.now_us / SECOND
+
+    def _record_action(self, node: SimulatedNode, message: PeerMessage | None) -> None:
+        points = self.heights[node.index]
+        if node.replica is not None and (not points or points[-1][1] != node.replica.engine.height):
+            points.append((self.seconds, node.replica.engine.height))
+        if isinstance(message, ConsensusMessage):
+            self.sent.setdefault((node.index, message), (self.seconds, {}))
+
+    def on_received(self, node: SimulatedNode, peer: int, message: PeerMessage) -> None:
+        if isinstance(message, ConsensusMessage):
+            self.sent.setdefault((peer, message), (self.seconds, {}))[1].setdefault(node.index, self.seconds)
+
+    def on_response(self, node: SimulatedNode, response: RespondToSubmission) -> None:
+        for each in response.submissions:
+            self.submissions.setdefault(each.item_id, (self.seconds, node.index, each.status.value))
+
+    def on_executed(self, node: SimulatedNode, block: ExecutedBlock) -> None:
+        self.blocks.setdefault(block.header.height, (self.seconds, node.index, block))
+        if node.replica and node.replica.engine.height == self._simulation.reference.height and not self.differences:
+            self.differences = list(self._compare(node.replica.engine))
+
+    def _compare(self, engine: ExecutionEngine) -> Iterator[Difference]:
+        reference = self._simulation.reference
+        for rollup in sorted(reference.network.item_rules.embedded_rollups.intersection(engine.local_rollups)):
+            expected, actual = reference.get_state(rollup, None), dict(engine.get_state(rollup).get_entries())
+            for key in sorted({key for key, _ in expected.items() ^ actual.items()}):
+                yield Difference(engine.height, rollup, key, expected.get(key), actual.get(key))
+
+
+class _Listener(Observer):
+    """Hears the trace's recorder, which also sees executors and Byzantine validators."""
+
+    def __init__(self, record: Callable[[SimulatedNode, PeerMessage | None], None]) -> None:
+        self._record = record
+
+    def on_sent(self, node: SimulatedNode, peer: int | None, message: PeerMessage) -> None:
+        self._record(node, message)
+
+    def on_executed(self, node: SimulatedNode, block: ExecutedBlock) -> None:
+        self._record(node, None)
+
+
+def get_view(message: ConsensusMessage) -> tuple[Epoch, View]:
+    """Return the epoch and the view to which a message belongs."""
+    fields = message.header if isinstance(message, Proposal) else message
+    return fields.epoch, fields.view
