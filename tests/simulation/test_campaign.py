@@ -7,12 +7,10 @@ from contextlib import AbstractContextManager
 
 import pytest
 
-from sequencer.testing.simulation.mutants.catalogue import MUTANTS
 from sequencer.testing.simulation.options import SimulationOptions
-from sequencer.testing.simulation.report import format_command, format_failure
+from sequencer.testing.simulation.report import format_failure
 from sequencer.testing.simulation.runner import Campaign, CampaignResult, run_seed, simulate
 from sequencer.testing.simulation.simulator import compute_event_limit
-from sequencer.testing.simulation.trace import LAST_ACTIONS
 
 
 def run_campaign(validators: int, first_seed: int, end_seed: int, powers: tuple[int, ...] = ()) -> CampaignResult:
@@ -38,19 +36,6 @@ def test_four_validators_make_progress_without_a_violation() -> None:
 )
 def test_other_committee_sizes_and_unequal_powers_cause_no_violation(validators: int, powers: tuple[int, ...]) -> None:
     run_campaign(validators, 0, 3, powers)
-
-
-@pytest.mark.slow
-def test_failure_report_is_reproducible_and_lists_the_rule_faults_and_last_actions() -> None:
-    mutant = MUTANTS["fee_not_burned"]
-    first, second = (run_seed(0, mutant.options, mutant.apply) for _ in range(2))
-    assert first.violations
-    assert first.trace_hash == second.trace_hash
-    lines = format_failure(first, mutant.options)
-    assert {"0", "A17"} <= set(lines[0].split())
-    assert len([line for line in lines if line.startswith("  fault ")]) == len(first.faults)
-    assert 0 < len(lines[lines.index("last actions:") + 1 :]) <= LAST_ACTIONS
-    assert "--seeds 0:1 --validators 4 --faults all" in format_command(0, mutant.options)
 
 
 @pytest.mark.slow

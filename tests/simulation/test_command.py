@@ -7,11 +7,11 @@ from dataclasses import fields
 from pathlib import Path
 
 import pytest
-from sequencer.testing.simulation.replay import Replay, write_replay
 
 from sequencer.cli.common import ExitCode
 from sequencer.cli.main import main
 from sequencer.cli.testing.simulate import NetworkFlags
+from sequencer.testing.simulation.failures.replay import Replay, write_replay
 from sequencer.testing.simulation.mutants.catalogue import MUTANTS
 from sequencer.testing.simulation.options import SIMULATION_PARAMETERS, SimulationOptions
 from sequencer.testing.simulation.report import format_command
@@ -42,6 +42,7 @@ FIELDS = {
     "seeds_enabled",
     "seeds_fired",
     "ineffective",
+    "unreached_refusals",
     "trace_hash",
 }
 
@@ -65,13 +66,15 @@ def test_violation_exits_1_and_prints_a_replay_command_that_reproduces_it(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.chdir(tmp_path)
-    status = main(["simulate", "--seeds", "0:1", "--mutant", "fee_not_burned", "--json"])
+    status = main(["simulate", "--seeds", "0:3", "--mutant", "fee_not_burned", "--json"])
     captured = capsys.readouterr()
-    violation = json.loads(captured.out)["violations"][0]
+    violation = json.loads(captured.out)["violations"][-1]
     assert (status, violation["seed"], violation["rule"]) == (ExitCode.CHECK_FAILED, 0, "A17")
     assert "sequencer simulate --seeds 0:1" in captured.err
     assert "--mutant fee_not_burned\n" in captured.err
-    path = captured.err.splitlines()[-1].partition("sequencer simulate --replay ")[2]
+    path = captured.err.splitlines()[-2].partition("sequencer simulate --replay ")[2]
+    kept = {each.name for each in Path(path).parent.iterdir()}
+    assert kept == {"replay.json", "report.html", "shrunk.json", "shrunk.html"}
     status = main(["simulate", "--replay", path, "--json"])
     captured = capsys.readouterr()
     result = json.loads(captured.out)

@@ -162,7 +162,7 @@ def devnet(
         list[str] | None,
         Option(
             metavar="NAME=BEHAVIOUR",
-            help="Make a validator or an executor Byzantine. Repeatable.",
+            help="Make a validator or an executor Byzantine. A validator also takes a module:Class. Repeatable.",
             rich_help_panel=TESTING,
         ),
     ] = None,

@@ -56,7 +56,7 @@ class KeptFailure:
         again, report = explain_seed(first.seed, self._shrinker.options)
         if again.trace_hash != first.trace_hash:
             report.notes.append(
-                f"The first run differed from this one, and broke {first.violations[0].rule}: {first.violations[0].detail}."
+                f"A first run differed, and broke {first.violations[0].rule}: {first.violations[0].detail}."
             )
             report.notes.append("A behaviour must take its time and randomness from self.now and self.rng.")
         report.notes.append(f"The run has {self._shrinker.describe()}.")

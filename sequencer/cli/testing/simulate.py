@@ -36,7 +36,9 @@ def simulate(
     powers: Annotated[str | None, Option(metavar="LIST", help="Voting power of each validator (default 1).")] = None,
     faults: Annotated[str | None, Option(metavar="all|none|LIST", help="Faults to inject (default all).")] = None,
     byzantine: Annotated[int | None, Option(metavar="N", help="Number of Byzantine validators (default 0).")] = None,
-    behaviours: Annotated[str | None, Option(metavar="all|LIST", help="Byzantine behaviours (default all).")] = None,
+    behaviours: Annotated[
+        str | None, Option(metavar="all|LIST", help="Byzantine behaviours, by name or as module:Class (default all).")
+    ] = None,
     external: Annotated[
         Literal["never", "mixed", "always"] | None,
         Option(help="Which seeds run external rollups with faulty executors (default mixed: the odd seeds)."),
@@ -132,7 +134,6 @@ class NetworkFlags:
     def to_options(self, defaults: SimulationOptions | None) -> SimulationOptions:
         """Apply the flags on top of a mutant's options, or the standard ones, and validate the result."""
         from sequencer.protocol import native
-        from sequencer.testing.simulation.byzantine.registry import BEHAVIOURS
         from sequencer.testing.simulation.faults.disk import CORRUPTING_FAULTS
         from sequencer.testing.simulation.faults.plan import ALL_FAULTS
         from sequencer.testing.simulation.options import SimulationOptions
@@ -150,7 +151,7 @@ class NetworkFlags:
             faults = ALL_FAULTS if self.faults == "all" else _parse_names(self.faults, ALL_FAULTS, "--faults")
         if self.behaviours is not None:
             # The simulator treats an empty tuple as all behaviours.
-            behaviours = () if self.behaviours == "all" else _parse_names(self.behaviours, BEHAVIOURS, "--behaviours")
+            behaviours = () if self.behaviours == "all" else tuple(self.behaviours.split(","))
         options = SimulationOptions(
             validators=(len(powers) or base.validators) if self.validators is None else self.validators,
             powers=powers or (base.powers if self.validators is None else ()),

@@ -136,6 +136,7 @@ def check_parent_certified(
     else:
         record = get_record(header.parent_view)
         notarization = record.get_certificate(VoteKind.NOTARIZE) if record else None
+        # mutant: parent_digest_unchecked
         if notarization is None or notarization.digest != header.parent_digest:
             return Wait("notarization of the parent")
     for skipped in range(header.parent_view + 1, header.view):
@@ -157,8 +158,6 @@ def check_epoch_end(header: BlockHeader, parent: BlockHeader, closing_time_ms: i
 
 def check_cut(cut: Cut, parent: Cut, max_advance: int) -> RuleResult:
     """Reject a cut that moves a lane back, changes a digest in place, or advances a lane too far (V5)."""
-    if len(cut) != len(parent):
-        return Reject("V2")
     for tip, before in zip(cut, parent, strict=True):
         # mutant: lane_advance_unbounded.2
         if not before.position <= tip.position <= before.position + max_advance:

@@ -16,17 +16,20 @@ from sequencer.node.home.home import Home
 from sequencer.node.home.identity import find_executor_identity
 from sequencer.node.node import NodeHooks
 from sequencer.node.runtime.driver import Core
+from sequencer.protocol.errors import LocalError
 from sequencer.replica.replica import Replica
 from sequencer.testing.byzantine.core import ByzantineCore
 from sequencer.testing.byzantine.faulty_executor import FORGERIES, falsify_votes
-from sequencer.testing.byzantine.registry import VALIDATOR_BEHAVIOURS
+from sequencer.testing.byzantine.registry import find_behaviour
 
 
 def check_behaviours(faults: DevnetFaultsConfig) -> None:
     """Raise `ConfigError` if the settings name a behaviour that does not exist."""
     for name in faults.behaviours:
-        if name not in VALIDATOR_BEHAVIOURS:
-            raise ConfigError("devnet.behaviours", f"expected any of {', '.join(VALIDATOR_BEHAVIOURS)}, got {name!r}")
+        try:
+            find_behaviour(name)
+        except LocalError as error:
+            raise ConfigError("devnet.behaviours", str(error)) from error
 
 
 def add_behaviours(hooks: NodeHooks, home: Home) -> NodeHooks:
@@ -43,7 +46,7 @@ def add_behaviours(hooks: NodeHooks, home: Home) -> NodeHooks:
 def _wrap_replica(faults: DevnetFaultsConfig, replica: Replica, registry: CollectorRegistry) -> Core:
     validators = replica.config.genesis.validators
     accomplices = frozenset(index for index, each in enumerate(validators) if each.name in faults.accomplices)
-    core = ByzantineCore(replica, [VALIDATOR_BEHAVIOURS[name] for name in faults.behaviours], accomplices)
+    core = ByzantineCore(replica, [find_behaviour(name) for name in faults.behaviours], accomplices)
     registry.register(_FiredCollector(core))
     return core
 

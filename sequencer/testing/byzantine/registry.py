@@ -2,22 +2,26 @@
 
 from __future__ import annotations
 
+import importlib
+import sys
+from collections.abc import Mapping
+from functools import cache
+from pathlib import Path
+
+from sequencer.protocol.errors import LocalError
 from sequencer.testing.byzantine.behaviour import Behaviour
 from sequencer.testing.byzantine.closing_withholder import ClosingWithholder
 from sequencer.testing.byzantine.epoch_forger import EpochForger
+from sequencer.testing.byzantine.field_mutator import FieldMutator
 from sequencer.testing.byzantine.flooding_peer import FloodingPeer
 from sequencer.testing.byzantine.forging_certifier import ForgingCertifier
 from sequencer.testing.byzantine.forging_server import ForgingServer
 from sequencer.testing.byzantine.lanes import FalseHave, ForkingLane, UnscreenedLane, WithholdingLane
 from sequencer.testing.byzantine.leaders import (
-    BoundaryLeader,
     CensoringLeader,
     EquivocatingLeader,
     LateProposer,
-    OutOfTurnProposer,
     SilentLeader,
-    TimestampManipulator,
-    WrongParentLeader,
 )
 from sequencer.testing.byzantine.sandwiching_validator import SandwichingValidator
 from sequencer.testing.byzantine.shares import FalseShares, FloodingShares, ForgingShareServer, WithheldShares
@@ -40,10 +44,7 @@ VALIDATOR_BEHAVIOURS: dict[str, type[Behaviour]] = {
         CensoringLeader,
         FloodingPeer,
         ForgingServer,
-        TimestampManipulator,
-        WrongParentLeader,
-        OutOfTurnProposer,
-        BoundaryLeader,
+        FieldMutator,
         ClosingWithholder,
         EpochForger,
         FalseShares,
@@ -56,3 +57,32 @@ VALIDATOR_BEHAVIOURS: dict[str, type[Behaviour]] = {
     )
 }
 """Add new entries at the end, because their order determines the behaviours that each seed of the simulator draws."""
+
+
+def find_behaviour(name: str, known: Mapping[str, type[Behaviour]] = VALIDATOR_BEHAVIOURS) -> type[Behaviour]:
+    """Return a known behaviour, or import a user's `module:Class`. The module may be in the working directory.
+
+    Raises:
+        LocalError: The name is unknown, the import fails, or the class is not a `Behaviour`.
+    """
+    if name in known:
+        return known[name]
+    if ":" not in name:
+        raise LocalError(f"unknown behaviour {name!r}; give a module:Class, or one of {', '.join(known)}")
+    return _import_behaviour(name)
+
+
+@cache
+def _import_behaviour(name: str) -> type[Behaviour]:
+    module, _, attribute = name.partition(":")
+    if str(Path.cwd()) not in sys.path:
+        sys.path.append(str(Path.cwd()))
+    try:
+        found = getattr(importlib.import_module(module), attribute, None)
+    except ModuleNotFoundError as error:
+        raise LocalError(f"{name}: {error}; name a module in the working directory or on PYTHONPATH") from error
+    except Exception as error:
+        raise LocalError(f"{name}: the import raised {type(error).__name__}: {error}") from error
+    if not (isinstance(found, type) and issubclass(found, Behaviour)):
+        raise LocalError(f"{name}: expected {attribute!r} to be a subclass of {Behaviour.__module__}.Behaviour")
+    return type(found.__name__, (found,), {"name": name})  # Counters and reports use the name that the user gave.

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 import math
+import os
 import shutil
 import signal
 import subprocess
@@ -71,7 +72,7 @@ class Devnet:
 
         Args:
             rollups: The value of `--rollups`, such as "alpha,evm-a:evm".
-            byzantine: The behaviour of each Byzantine node, as for `--misbehave`.
+            byzantine: The behaviour of each Byzantine node, as for `--misbehave`. It may be a `module:Class`.
             options: Further arguments of `sequencer devnet`.
             profile: The value of `--profile`. The default differs from that of the command, because an experiment
                 with faults needs the limits and the genesis of a real network.
@@ -512,8 +513,13 @@ class Devnet:
         command = [sys.executable, "-m", "sequencer", "devnet", "--port", "0"]
         command += ["--home", str(self.directory / "home"), "--ready-file", str(ready_file), *self._arguments]
         command.append("--stop-when-stdin-closes")  # The pipe closes when this process exits, even by SIGKILL.
+        environment = dict(os.environ)
+        if any(":" in each for each in self.byzantine.values()):  # The nodes must find the modules that we can import.
+            environment["PYTHONPATH"] = os.pathsep.join(sys.path)
         with (self.directory / "devnet.log").open("ab") as log:
-            process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=log, stderr=log, start_new_session=True)
+            process = subprocess.Popen(
+                command, stdin=subprocess.PIPE, stdout=log, stderr=log, env=environment, start_new_session=True
+            )
         assert process.stdin is not None
         self._resources.enter_context(process.stdin)
         self._devnet = process

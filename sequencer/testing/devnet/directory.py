@@ -32,7 +32,7 @@ from sequencer.node.home.home import STATE_FILE, Home, get_p2p_addresses, read_h
 from sequencer.node.http.config import RpcConfig
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.errors import LocalError
-from sequencer.testing.byzantine.registry import VALIDATOR_BEHAVIOURS
+from sequencer.testing.byzantine.registry import find_behaviour
 from sequencer.testing.devnet.configs import get_public_addresses, make_configs, write_homes
 from sequencer.testing.devnet.errors import DevnetError
 from sequencer.testing.devnet.genesis.evm_genesis import FundedAccounts
@@ -413,10 +413,14 @@ def parse_behaviours(entries: Sequence[str], genesis: Genesis) -> dict[str, dict
         name, _, listed = entry.partition("=")
         if name not in validators and name not in executors:
             raise LocalError(f"--misbehave {entry}: unknown node; choose from {', '.join([*validators, *executors])}")
-        allowed = VALIDATOR_BEHAVIOURS if name in validators else BEHAVIOURS
         behaviours = listed.split(",")
-        if not set(behaviours) <= set(allowed):
-            raise LocalError(f"--misbehave {entry}: expected NAME=BEHAVIOUR with one of {', '.join(allowed)}")
+        if name in executors and not set(behaviours) <= set(BEHAVIOURS):
+            raise LocalError(f"--misbehave {entry}: expected NAME=BEHAVIOUR with one of {', '.join(BEHAVIOURS)}")
+        try:
+            for behaviour in behaviours if name in validators else ():
+                find_behaviour(behaviour)
+        except LocalError as error:
+            raise LocalError(f"--misbehave {entry}: {error}") from error
         chosen[name] = tuple(dict.fromkeys((*chosen.get(name, ()), *behaviours)))
     settings: dict[str, dict[str, object]] = {}
     for name, names in chosen.items():

@@ -13,7 +13,7 @@ from sequencer.protocol.codec import U32_MAX
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.parameters import MAX_COMMITTEE_SIZE, Parameters
 from sequencer.testing.simulation.allocation import CANDIDATE_COUNT, EXECUTOR_COUNT, NEWCOMER_COUNT
-from sequencer.testing.simulation.byzantine.registry import BEHAVIOURS
+from sequencer.testing.simulation.byzantine.registry import get_behaviour
 from sequencer.testing.simulation.evm.allocation import EXTERNAL_EVM_ROLLUPS
 from sequencer.testing.simulation.faults.fault import Fault
 from sequencer.testing.simulation.faults.plan import ALL_FAULTS, CATALOGUE
@@ -111,6 +111,11 @@ class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
     max_submissions: int | None = None
     """The ordinary clients send new transactions only this many times. The shrinker sets it."""
 
+    def list_features(self, seed: int) -> tuple[str, ...]:
+        """Return the names of the options that are enabled in a seed."""
+        names = "external", "epochs", "encrypted", "evm", "optimistic", "validity"
+        return tuple(name for name in names if getattr(self, f"has_{name}")(seed))
+
     def has_external(self, seed: int) -> bool:
         """Return whether the seed runs external rollups, which a fixed plan with executor faults implies."""
         is_planned = any(CATALOGUE[fault.kind].targets_executors for fault in self.plan or ())
@@ -128,7 +133,7 @@ class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
     def has_epochs(self, seed: int) -> bool:
         """Return whether the seed ends epochs, which a planned fault or chosen behaviour at their end implies."""
         is_planned = any(CATALOGUE[fault.kind].needs_epochs for fault in self.plan or ())
-        is_chosen = any(BEHAVIOURS[name].needs_epochs for name in self.behaviours)
+        is_chosen = any(get_behaviour(name).needs_epochs for name in self.behaviours)
         return is_planned or is_chosen or self.epochs == "always" or (self.epochs == "mixed" and seed % 3 == 2)
 
     def has_jailing(self, seed: int) -> bool:
@@ -142,7 +147,7 @@ class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
 
     def has_encrypted(self, seed: int) -> bool:
         """Return whether the seed has encrypted bundles, which a chosen behaviour that needs them implies."""
-        is_chosen = any(BEHAVIOURS[name].needs_encrypted for name in self.behaviours)
+        is_chosen = any(get_behaviour(name).needs_encrypted for name in self.behaviours)
         return is_chosen or self.encrypted == "always" or (self.encrypted == "mixed" and seed % 5 >= 3)
 
     def has_evm(self, seed: int) -> bool:
@@ -197,8 +202,10 @@ class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
         if not 0 <= self.byzantine <= self.validators:
             raise LocalError(f"byzantine: must be 0..{self.validators}, got {self.byzantine}")
         for name in self.behaviours:
-            if name not in BEHAVIOURS:
-                raise LocalError(f"behaviours: {name!r} is not one of {', '.join(BEHAVIOURS)}")
+            try:
+                get_behaviour(name)
+            except LocalError as error:
+                raise LocalError(f"behaviours: {error}") from error
         for fault in self.plan or ():
             size = (
                 self.count_nodes(2)

@@ -18,6 +18,7 @@ from statistics import median
 
 from sequencer.testing.simulation.checkers.history import Violation
 from sequencer.testing.simulation.options import SimulationOptions
+from sequencer.testing.simulation.refusals import count_refusals, list_refusals
 from sequencer.testing.simulation.runtime.node import SimulatedNode
 from sequencer.testing.simulation.simulator import SeedResult, Simulation
 
@@ -76,6 +77,8 @@ class CampaignResult:
     """For each fault and behaviour, the number of seeds that enabled it."""
     seeds_fired: Counter[str] = field(default_factory=Counter)
     """For each fault and behaviour, the number of seeds in which it affected a correct validator."""
+    seeds_refusing: Counter[str] = field(default_factory=Counter)
+    """For each refusal of `voting_rules.py`, the number of seeds in which it ran."""
     failures: list[SeedResult] = field(default_factory=list)
     """The results of the seeds with violations."""
     _hashes: list[str] = field(default_factory=list)
@@ -103,6 +106,7 @@ class CampaignResult:
         self.validity.update(result.validity)
         self.seeds_enabled.update(result.enabled)
         self.seeds_fired.update(kind for kind in result.enabled if result.fired.get(kind))
+        self.seeds_refusing.update(result.refusals.keys())
         self._hashes.append(result.trace_hash)
         if result.violations:
             self.failures.append(result)
@@ -148,6 +152,7 @@ class CampaignResult:
             "seeds_enabled": dict(sorted(self.seeds_enabled.items())),
             "seeds_fired": dict(sorted(self.seeds_fired.items())),
             "ineffective": self.get_ineffective(),
+            "unreached_refusals": [name for name in list_refusals().values() if name not in self.seeds_refusing],
             "trace_hash": self.get_trace_hash(),
         }
 
@@ -161,7 +166,8 @@ def run_seed(seed: int, options: SimulationOptions, mutate: Mutate | None = None
 def run_simulation(simulation: Simulation) -> SeedResult:
     """Like `run_seed`, for a simulation that has not started."""
     try:
-        return simulation.run()
+        with count_refusals(simulation.refusals):
+            return simulation.run()
     except Exception as error:  # noqa: BLE001 - any exception must fail this seed and not the campaign
         frames = (frame.f_locals.get("self") for frame, _ in traceback.walk_tb(error.__traceback__))
         nodes = [f"node {each.index} raised " for each in frames if isinstance(each, SimulatedNode)]

@@ -28,7 +28,7 @@ from sequencer.testing.simulated_proofs import accept_simulated_proofs
 from sequencer.testing.simulation.allocation import ACCOUNTS, FEE_BALANCE, GenesisAllocation
 from sequencer.testing.simulation.byzantine.adversary import ByzantineObserver, RecordingSigner, SimulatedAdversary
 from sequencer.testing.simulation.byzantine.node import ByzantineNode
-from sequencer.testing.simulation.byzantine.registry import BEHAVIOURS, draw_behaviours
+from sequencer.testing.simulation.byzantine.registry import draw_behaviours, get_behaviour
 from sequencer.testing.simulation.checkers.agreement import CertificateChecker, OrderChecker, PrefixChecker
 from sequencer.testing.simulation.checkers.amplification import AmplificationChecker
 from sequencer.testing.simulation.checkers.assets import AssetChecker
@@ -144,6 +144,8 @@ class SeedResult:
     behaviours: tuple[str, ...]
     """Those of the Byzantine validators."""
     submissions: int
+    refusals: dict[str, int]
+    """How often each refusal of `voting_rules.py` ran."""
     external: dict[str, int]
     """How often each feature of external rollups was exercised; empty if the seed has none."""
     encrypted: dict[str, int]
@@ -176,6 +178,7 @@ class Simulation:
         self.seed = seed
         self.options = options
         self.scheduler = Scheduler()
+        self.refusals: Counter[str] = Counter()
         self._rng = random.Random(f"{seed}/run")
         scheme = SimulatedScheme()
         self._verifier = scheme.make_verifier()
@@ -400,7 +403,7 @@ class Simulation:
         environment = replace(environment, observer=ByzantineObserver(self.history, self.recorder))
         config = replace(config, keys=(replace(keys, signer=recording_signer),))
         node = ByzantineNode(environment, config, index, offset_ms, self.adversary)
-        node.set_behaviours(tuple(BEHAVIOURS[name] for name in self.behaviours[index]), f"{self.seed}/byzantine")
+        node.set_behaviours(tuple(get_behaviour(name) for name in self.behaviours[index]), f"{self.seed}/byzantine")
         return node
 
     def _gossip(self, origin: int, event: ItemsGossiped | ExecutorVotesReceived) -> None:
@@ -516,6 +519,7 @@ class Simulation:
             enabled=self._get_enabled(),
             behaviours=tuple(sorted({name for names in self.behaviours.values() for name in names})),
             submissions=self.clients.submissions,
+            refusals=dict(self.refusals),
             external={"seeds": 1, **self.executors.checker.counts} if self._has_external else {},
             encrypted={} if self.decryption is None else self.decryption.count_outcomes(),
             evm={} if self.evm_checker is None else dict(self.evm_checker.counts),

@@ -7,28 +7,24 @@ import random
 from sequencer.protocol.committee import Committee
 from sequencer.protocol.primitives import ValidatorIndex
 from sequencer.testing.byzantine.behaviour import Behaviour
-from sequencer.testing.byzantine.flooding_peer import FloodingPeer
-from sequencer.testing.byzantine.leaders import (
-    TimestampManipulator,
-)
-from sequencer.testing.byzantine.registry import VALIDATOR_BEHAVIOURS
+from sequencer.testing.byzantine.field_mutator import FieldMutator
+from sequencer.testing.byzantine.registry import VALIDATOR_BEHAVIOURS, find_behaviour
 from sequencer.testing.simulation.byzantine.slow_reader import SlowReader
 from sequencer.testing.simulation.byzantine.twins import Twins
 
-_SIMULATOR_ONLY: dict[type[Behaviour], list[type[Behaviour]]] = {
-    FloodingPeer: [SlowReader],
-    TimestampManipulator: [Twins],
-}
-"""The behaviours that need a simulated disk or network, each under the one that precedes it in `BEHAVIOURS`."""
 BEHAVIOURS: dict[str, type[Behaviour]] = {
-    behaviour.name: behaviour
-    for shared in VALIDATOR_BEHAVIOURS.values()
-    if shared.is_simulated
-    for behaviour in (shared, *_SIMULATOR_ONLY.get(shared, ()))
+    each.name: each for each in (*VALIDATOR_BEHAVIOURS.values(), SlowReader, Twins) if each.is_simulated
 }
 """Every behaviour of the simulator by its command-line name."""
 MAX_BEHAVIOURS_PER_VALIDATOR = 2
 """A small limit prevents behaviours from masking each other."""
+MUTATOR_SHARE = 0.35
+"""The probability of choosing the general adversary, which has far more attacks than any other behaviour."""
+
+
+def get_behaviour(name: str) -> type[Behaviour]:
+    """Return one of `BEHAVIOURS` or a user's `module:Class`, or raise `LocalError`."""
+    return find_behaviour(name, BEHAVIOURS)
 
 
 def draw_behaviours(
@@ -56,4 +52,6 @@ def draw_behaviours(
 def _draw_names(rng: random.Random, names: tuple[str, ...]) -> tuple[str, ...]:
     """Return one or two of the names, in catalogue order."""
     drawn = rng.sample(names, rng.randint(1, min(MAX_BEHAVIOURS_PER_VALIDATOR, len(names))))
-    return tuple(name for name in BEHAVIOURS if name in drawn)
+    if FieldMutator.name in names and rng.random() < MUTATOR_SHARE:
+        drawn[0] = FieldMutator.name
+    return tuple(name for name in dict.fromkeys((*BEHAVIOURS, *names)) if name in drawn)

@@ -19,6 +19,8 @@ from sequencer.testing.simulation.mutants.edits import ALWAYS, DROP, NEVER, Edit
 from sequencer.testing.simulation.mutants.runner import HALT, Mutant
 from sequencer.testing.simulation.options import SIMULATION_PARAMETERS, SimulationOptions
 
+_MUTATED_EPOCHS = SimulationOptions(byzantine=1, behaviours=("field_mutator",), epochs="always")
+
 
 def _byzantine(behaviour: str) -> SimulationOptions:
     return SimulationOptions(byzantine=1, behaviours=(behaviour,))
@@ -59,17 +61,18 @@ _AGREEMENT = (
     Mutant("pace_ignored", "P4", Edit("$_ + $_", "0")),
     Mutant("second_proposal", "R1", Edit("$_.PROPOSAL not in $_", "True"), killed_by=("R1", "I9"), seed=4),
     Mutant("block_time_ignores_clock", "P5", Edit("max($EARLIEST, $_)", "$EARLIEST")),
-    Mutant("non_leader_proposal", "V2", (NEVER, NEVER), seed=2, options=_byzantine("out_of_turn_proposer")),
+    Mutant("non_leader_proposal", "V2", (NEVER, NEVER), seed=2, options=_byzantine("field_mutator")),
     Mutant("notarize_twice", "V1", Edit("$_.NOTARIZE not in $_", "True")),
     Mutant(
         "skipped_nullification",
         "V3",
         NEVER,
         seed=8,
-        options=_byzantine("wrong_parent_leader"),
+        options=_byzantine("field_mutator"),
         scenario=scenarios.skipped_view,
     ),
-    Mutant("unknown_flags", "V9", NEVER, options=_byzantine("wrong_parent_leader")),
+    Mutant("parent_digest_unchecked", "V3", Edit("$_.digest != $_", "False"), options=_byzantine("field_mutator")),
+    Mutant("unknown_flags", "V9", NEVER, options=_byzantine("field_mutator")),
     Mutant("height_skipped", "V4", (NEVER, Edit("$HEIGHT + 1", "$HEIGHT + 2"))),
     Mutant(
         "lane_advance_unbounded",
@@ -79,7 +82,7 @@ _AGREEMENT = (
     ),
     Mutant("availability_unchecked", "V6", Edit("$_ if $_ else $ACCEPT", "$ACCEPT"), killed_by=("V6", "I8")),
     Mutant("weak_quorum_of_one", "V6", Edit("$_ + 1", "1"), killed_by=("V6", "I8"), seed=0),
-    Mutant("early_block_accepted", "V7", NEVER, options=_byzantine("timestamp_manipulator")),
+    Mutant("early_block_accepted", "V7", NEVER, options=_byzantine("field_mutator")),
     Mutant("vote_before_persist", "V10", Edit("$EFFECTS.append($A)", "$EFFECTS.insert(-1, $A)")),
     Mutant("notarize_after_nullify", "V11", Edit("$_.NULLIFY not in $_", "True"), killed_by=("V11", "I9")),
     # The second edit drops the logged certificate, which would otherwise move the validator to the next view.
@@ -383,8 +386,8 @@ _RESERVES = (
 
 _WITH_EPOCHS = SimulationOptions(epochs="always")
 _EPOCHS = (
-    Mutant("closing_flag_unchecked", "E3", NEVER, options=_byzantine("boundary_leader")),
-    Mutant("suffix_batches_accepted", "E4", Edit("$_ != $_", "False"), options=_byzantine("boundary_leader"), seed=1),
+    Mutant("closing_flag_unchecked", "E3", NEVER, options=_MUTATED_EPOCHS),
+    Mutant("suffix_batches_accepted", "E4", Edit("$_ != $_", "False"), options=_MUTATED_EPOCHS, seed=1),
     # The engine would refuse the block and stop the node, so its check is removed too.
     Mutant("suffix_executed", "E4", (ALWAYS, NEVER), options=_WITH_EPOCHS, seed=0),
     Mutant("epoch_entered_early", "E5", Edit("$_ and $_ and $_", "self.is_closed"), options=_WITH_EPOCHS),

@@ -31,13 +31,6 @@ def test_scheduler_returns_early_on_stop_or_at_the_event_limit() -> None:
         assert scheduler.now_us < 3
 
 
-def test_trace_shows_only_its_latest_actions_in_order() -> None:
-    trace = Trace(Scheduler(), last_actions=2)
-    for view in range(5):
-        trace.add(0, Action.SEND, view)
-    assert [line.split()[-1] for line in trace.format_last()] == ["3", "4"]
-
-
 def hash_action(
     *,
     time_us: int = 0,
@@ -46,12 +39,11 @@ def hash_action(
     number: int = 0,
     digest: bytes = b"",
     code: int = 0,
-    text: str = "",
 ) -> str:
     scheduler = Scheduler()
     scheduler.now_us = time_us
     trace = Trace(scheduler)
-    trace.add(node, action, number, digest, code, text=text)
+    trace.add(node, action, number, digest, code)
     return trace.get_hash()
 
 
@@ -66,10 +58,6 @@ def test_I15_trace_hash_changes_with_every_number_and_digest() -> None:
         hash_action(code=1),
     ]
     assert len(set(hashes)) == len(hashes)
-
-
-def test_I15_trace_hash_ignores_names_and_messages() -> None:
-    assert hash_action(text="invalid vote") == hash_action(text="the vote is invalid")
 
 
 def test_signature_verifies_only_for_its_key_and_message() -> None:

@@ -1,4 +1,4 @@
-"""Minimising the fault plan of a failing seed, and saving it as a replay file."""
+"""Shrinking a failing seed, and saving it as a replay file."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from sequencer.testing.simulation.minimiser import MAX_RUNS, minimise
-from sequencer.testing.simulation.replay import Replay, read_replay, write_replay
 
 from sequencer.protocol.errors import LocalError
 from sequencer.testing.simulation.checkers.history import Violation
+from sequencer.testing.simulation.failures.replay import Replay, read_replay, write_replay
+from sequencer.testing.simulation.failures.shrinker import Run, Shrinker
 from sequencer.testing.simulation.faults.fault import Fault
 from sequencer.testing.simulation.options import SIMULATION_PARAMETERS, SimulationOptions
 from sequencer.testing.simulation.runner import run_seed
@@ -19,12 +19,29 @@ from sequencer.testing.simulation.runtime.scheduler import HEAL_US
 from sequencer.testing.simulation.simulator import SeedResult
 
 PLAN = tuple(Fault("crash", number, number, number + 1, (number % 4,)) for number in range(20))
-CLEAN = run_seed(3, SimulationOptions(plan=()))
+CLEAN = replace(run_seed(3, SimulationOptions(plan=())), submissions=0)
 VIOLATION = Violation("I1", 1, 0, 1, "example")
 
 
+def shrink(failure: SeedResult, options: SimulationOptions, run: Run) -> Shrinker:
+    shrinker = Shrinker(failure, options, run)
+    assert len(list(shrinker.search())) < 100
+    return shrinker
+
+
+def test_shrinker_keeps_only_the_feature_the_behaviour_and_the_traffic_that_the_failure_needs() -> None:
+    def run(seed: int, options: SimulationOptions) -> SeedResult:
+        count = 40 if options.max_submissions is None else options.max_submissions
+        fails = options.encrypted == "always" and "twins" in options.behaviours and count >= 7
+        return replace(CLEAN, behaviours=options.behaviours, submissions=count, violations=(VIOLATION,) * fails)
+
+    options = SimulationOptions(byzantine=1, behaviours=("silent_leader", "twins"), epochs="always", encrypted="always")
+    found = shrink(run(3, options), options, run)
+    assert found.describe() == "features: encrypted; behaviours: twins; faults: 0; submissions: 7"
+
+
 @pytest.mark.parametrize("needed", [(), (7,), (0, 19), (3, 4, 11)])
-def test_minimiser_keeps_exactly_the_faults_that_the_failure_needs(needed: tuple[int, ...]) -> None:
+def test_shrinker_keeps_exactly_the_faults_that_the_failure_needs(needed: tuple[int, ...]) -> None:
     failure = replace(CLEAN, faults=PLAN, violations=(VIOLATION,))
 
     def run(seed: int, options: SimulationOptions) -> SeedResult:
@@ -32,13 +49,11 @@ def test_minimiser_keeps_exactly_the_faults_that_the_failure_needs(needed: tuple
         fails = set(needed) <= {fault.number for fault in plan}
         return replace(CLEAN, faults=plan, violations=(VIOLATION,) if fails else ())
 
-    found = minimise(failure, SimulationOptions(), run)
+    found = shrink(failure, SimulationOptions(), run)
     assert {fault.number for fault in found.options.plan or ()} == set(needed)
-    assert found.is_minimal
-    assert found.runs < MAX_RUNS
 
 
-def test_minimiser_rejects_a_smaller_plan_that_violates_a_different_rule() -> None:
+def test_shrinker_rejects_a_smaller_plan_that_violates_a_different_rule() -> None:
     failure = replace(CLEAN, faults=PLAN, violations=(VIOLATION,))
 
     def run(seed: int, options: SimulationOptions) -> SeedResult:
@@ -46,7 +61,7 @@ def test_minimiser_rejects_a_smaller_plan_that_violates_a_different_rule() -> No
         is_same = 7 in {fault.number for fault in plan}
         return replace(CLEAN, faults=plan, violations=(VIOLATION if is_same else replace(VIOLATION, rule="I12"),))
 
-    found = minimise(failure, SimulationOptions(), run)
+    found = shrink(failure, SimulationOptions(), run)
     assert ([fault.number for fault in found.result.faults], found.result.violations) == ([7], (VIOLATION,))
 
 
