@@ -16,7 +16,7 @@ from sequencer.testing.byzantine.registry import VALIDATOR_BEHAVIOURS
 from sequencer.testing.simulation import byzantine as simulated_byzantine
 from sequencer.testing.simulation.byzantine.registry import BEHAVIOURS, MAX_BEHAVIOURS_PER_VALIDATOR, draw_behaviours
 from sequencer.testing.simulation.options import SimulationOptions
-from sequencer.testing.simulation.runner import run_seed
+from sequencer.testing.simulation.runner import CampaignResult, run_seed
 from sequencer.testing.simulation.simulator import Simulation
 from tests.unit.specs.markdown import get_section, read_document, read_tables
 
@@ -93,3 +93,11 @@ def test_unknown_behaviour_exits_2_and_lists_the_valid_names(capsys: pytest.Capt
 def test_specification_lists_every_behaviour_in_order() -> None:
     (table,) = read_tables(get_section(read_document("specs/threats.md"), "Behaviours in the simulator"))
     assert [row[0] for row in table] == list(BEHAVIOURS)
+
+
+def test_campaign_lists_the_refusals_that_only_an_adversary_reaches_until_it_has_one() -> None:
+    total, unreached = CampaignResult(), []
+    for options in (SimulationOptions(plan=()), SimulationOptions(byzantine=1, behaviours=("field_mutator",), plan=())):
+        total.add(run_seed(0, options), 0)
+        unreached.append(str(total.to_json()["unreached_refusals"]).count("check_parent_certified"))
+    assert unreached[0] > unreached[1]

@@ -93,6 +93,8 @@ class FieldMutator(RewritingLeader):
         newest = tuple(max(tip, self._tips.get(lane, tip)) for lane, tip in enumerate(header.cut))
         if newest != header.cut and (header.is_suffix or choice > 0.8):
             header = replace(header, cut=newest)
+        elif parent is not None and choice > 0.9:
+            header = replace(header, cut=tuple(tip._replace(position=tip.position + 2) for tip in parent.cut))
         elif grandparent is not None and choice < 0.3:
             header = self._move(header, grandparent)
         else:

@@ -56,7 +56,6 @@ VALIDATOR_BEHAVIOURS: dict[str, type[Behaviour]] = {
         SandwichingValidator,
     )
 }
-"""Add new entries at the end, because their order determines the behaviours that each seed of the simulator draws."""
 
 
 def find_behaviour(name: str, known: Mapping[str, type[Behaviour]] = VALIDATOR_BEHAVIOURS) -> type[Behaviour]:

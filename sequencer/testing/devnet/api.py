@@ -150,7 +150,7 @@ class Devnet:
             self._stop()
 
     def _keep_after(self, error: BaseException | None) -> None:
-        if isinstance(error, Exception) and not self._is_attached:
+        if isinstance(error, Exception) and not self._is_attached and f"{self._kept}/report" not in str(error):
             error.add_note(self.report_error(error))
 
     def make_report(self) -> Report:

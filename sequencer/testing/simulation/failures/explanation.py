@@ -144,7 +144,7 @@ class _Explanation:
         transcript, clients = self._transcript, self._simulation.clients
         if bundle := clients.bundles.get(item_id):
             legs = (f"{self._name(leg.rollup)} ({', '.join(op.name for op in leg.operations)})" for leg in bundle.legs)
-            yield f"It runs on {' and '.join(legs)}."
+            yield f"Its legs are: {'; '.join(legs)}."
         if item_id in transcript.submissions:
             seconds, node, status = transcript.submissions[item_id]
             yield f"At {seconds:.3f} s, val{node} reported it to its client as {status}."

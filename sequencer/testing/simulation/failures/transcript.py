@@ -14,7 +14,6 @@ from sequencer.protocol.host.peer_messages import PeerMessage
 from sequencer.protocol.primitives import Digest, Epoch, Height, RollupId, StateValue, View
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
-from sequencer.testing.simulation.runtime.scheduler import SECOND
 from sequencer.testing.simulation.simulator import Simulation
 
 ConsensusMessage = Proposal | Vote | Certificate
@@ -51,7 +50,7 @@ class Transcript(Observer):
 
     @property
     def seconds(self) -> float:
-        return self._simulation.scheduler.now_us / SECOND
+        return self._simulation.scheduler.now_us // 1_000 / 1_000
 
     def _record_action(self, node: SimulatedNode, message: PeerMessage | None) -> None:
         points = self.heights[node.index]

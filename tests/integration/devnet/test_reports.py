@@ -1,0 +1,111 @@
+"""What the simulator, `Checker`, `Devnet` and the pytest fixture keep and say after a failure."""
+
+from __future__ import annotations
+
+import json
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from sequencer.testing.chaos.checker import Checker, ViolationError
+from sequencer.testing.devnet import Devnet
+from sequencer.testing.reports.page import render_page
+from sequencer.testing.reports.storage import FAILURES_VARIABLE
+from sequencer.testing.simulation.failures.explanation import explain_seed, read_rule_titles
+from sequencer.testing.simulation.mutants.catalogue import MUTANTS
+from sequencer.testing.simulation.options import SimulationOptions
+from sequencer.testing.simulation.runner import run_seed
+from tests.support.tools import needs_chromium, needs_engine
+from tests.unit.specs.markdown import get_section, read_document
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture(autouse=True)
+def failures(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    monkeypatch.setenv(FAILURES_VARIABLE, str(tmp_path / "failures"))
+    return tmp_path / "failures"
+
+
+def run_python(directory: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
+    command = [sys.executable, *arguments]
+    return subprocess.run(command, cwd=directory, capture_output=True, text=True, timeout=180, check=False)
+
+
+def test_violation_keeps_the_logs_and_names_the_node_the_bundle_and_the_faults(failures: Path) -> None:
+    devnet = Devnet(validators=1, rollups="alpha,beta", options=["--mutant", "abort_skips_a_rollup"])
+    with pytest.raises(ViolationError) as raised, devnet, Checker(devnet) as checker:  # noqa: PT012
+        devnet.delay("val0", 7)
+        while not checker.violations:
+            checker.wait_for_commits()
+    for pattern in ("Atomicity failed on val0", r"Block \d+ aborted it", "on alpha should be absent, but is present"):
+        assert re.search(pattern, str(raised.value))
+    assert list(failures.iterdir()) == [devnet.directory]
+    assert (devnet.directory / "home/val0/node.log").exists()
+    assert "delay val0 milliseconds=7" in (devnet.directory / "report.html").read_text()
+
+
+def test_fixture_keeps_the_devnet_of_a_failed_test_and_of_no_other(tmp_path: Path, failures: Path) -> None:
+    marker = 'import pytest\npytestmark = pytest.mark.devnet(validators=1, rollups="alpha")\n'
+    tests = "def test_passes(devnet): pass\ndef test_fails(devnet): pytest.fail('<b>')\n"
+    (tmp_path / "test_user.py").write_text(marker + tests)
+    output = run_python(tmp_path, "-m", "pytest", "-q").stdout
+    (kept,) = failures.iterdir()
+    assert "1 failed, 1 passed" in output
+    assert f"The full report is {kept}/report.html" in output
+    assert "Failed: &lt;b&gt;" in (kept / "report.html").read_text()
+
+
+def test_behaviour_of_the_guide_runs_in_the_simulator_and_on_a_devnet(tmp_path: Path) -> None:
+    section = get_section(read_document("docs/guides/fault-injection.md"), "Write a behaviour")
+    behaviour, scenario = re.findall(r"```python\n(.*?)```", section, re.DOTALL)
+    (project := tmp_path / "project").mkdir()
+    (project / "slow_voter.py").write_text(behaviour)
+    (project / "scenario.py").write_text(scenario)
+    command = ["-m", "sequencer", "simulate", "--seeds", "0:1", "--byzantine", "1", "--json", "--behaviours"]
+    assert json.loads(run_python(project, *command, "slow_voter:SlowVoter").stdout)["fired"]["slow_voter:SlowVoter"]
+    for name, remedy in (("slow_voter:Send", "subclass"), ("missing:Class", "PYTHONPATH")):
+        refused = run_python(project, *command, name)
+        assert (refused.returncode, remedy in refused.stdout + refused.stderr) == (2, True)
+    finished = run_python(tmp_path, "project/scenario.py")
+    assert finished.returncode == 0, finished.stderr
+
+
+def test_every_rule_that_a_mutant_breaks_has_a_title() -> None:
+    assert {mutant.rule for mutant in MUTANTS.values()} <= read_rule_titles().keys()
+
+
+@needs_engine
+def test_transcript_changes_nothing_and_reports_only_real_differences() -> None:
+    options = SimulationOptions(byzantine=1, evm="always")
+    with MUTANTS["fee_not_burned"].apply():
+        result, report = explain_seed(0, options)
+        assert result.trace_hash == run_seed(0, options).trace_hash
+    assert ("A17" in report.findings[0].rule, report.values) == (True, [])
+
+
+@needs_chromium
+def test_pages_show_the_offending_view_and_bundle_without_loading_anything() -> None:
+    from playwright.sync_api import sync_playwright
+
+    with sync_playwright() as playwright:
+        page = playwright.chromium.launch(executable_path=shutil.which("chromium")).new_page()
+        page.set_viewport_size({"width": 400, "height": 800})
+        requests: list[str] = []
+        page.on("request", lambda request: requests.append(request.url))
+        for name, selector, pattern in (
+            ("parent_digest_unchecked", ".finding", r"The parent is justified.* on val\d in view \d+"),
+            ("abort_skips_a_rollup", "#bundle", r"(?s)ordered it.*aborted it.*wrongly left its writes"),
+        ):
+            with (mutant := MUTANTS[name]).apply():
+                _, report = explain_seed(mutant.seed, mutant.options)
+            page.set_content(render_page(report))
+            assert re.search(pattern, page.locator(selector).first.inner_text())
+            assert page.locator("#nodes .node").count() == len(report.nodes) >= 4
+            assert page.locator("#messages .message", has_text="proposal").first.is_visible()
+            assert page.evaluate("document.documentElement.scrollWidth") == 400
+        assert requests == []
