@@ -20,9 +20,9 @@ from sequencer.testing.simulation.mutants.catalogue import MUTANTS
 from sequencer.testing.simulation.options import SimulationOptions
 from sequencer.testing.simulation.runner import run_seed
 from tests.support.tools import needs_chromium, needs_engine
-from tests.unit.specs.markdown import get_section, read_document
 
 pytestmark = pytest.mark.slow
+GUIDE = Path(__file__).parents[3] / "docs/guides/fault-injection.md"
 
 
 @pytest.fixture(autouse=True)
@@ -61,7 +61,7 @@ def test_fixture_keeps_the_devnet_of_a_failed_test_and_of_no_other(tmp_path: Pat
 
 
 def test_behaviour_of_the_guide_runs_in_the_simulator_and_on_a_devnet(tmp_path: Path) -> None:
-    section = get_section(read_document("docs/guides/fault-injection.md"), "Write a behaviour")
+    section = GUIDE.read_text().partition("## Write a behaviour")[2].partition("\n## ")[0]
     behaviour, scenario = re.findall(r"```python\n(.*?)```", section, re.DOTALL)
     (project := tmp_path / "project").mkdir()
     (project / "slow_voter.py").write_text(behaviour)

@@ -12,9 +12,8 @@ from sequencer.testing.byzantine.registry import VALIDATOR_BEHAVIOURS, find_beha
 from sequencer.testing.simulation.byzantine.slow_reader import SlowReader
 from sequencer.testing.simulation.byzantine.twins import Twins
 
-BEHAVIOURS: dict[str, type[Behaviour]] = {
-    each.name: each for each in (*VALIDATOR_BEHAVIOURS.values(), SlowReader, Twins) if each.is_simulated
-}
+_ALL: list[type[Behaviour]] = [*VALIDATOR_BEHAVIOURS.values(), SlowReader, Twins]
+BEHAVIOURS: dict[str, type[Behaviour]] = {each.name: each for each in _ALL if each.is_simulated}
 """Every behaviour of the simulator by its command-line name."""
 MAX_BEHAVIOURS_PER_VALIDATOR = 2
 """A small limit prevents behaviours from masking each other."""

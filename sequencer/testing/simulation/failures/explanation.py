@@ -19,6 +19,7 @@ from sequencer.protocol.results.block_layout import list_block_items
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.reports.model import Finding, Message, NodeHistory, Report, Span, Value
 from sequencer.testing.simulation.checkers.history import Violation, format_value
+from sequencer.testing.simulation.executors.behaviours import Executor
 from sequencer.testing.simulation.failures.transcript import ConsensusMessage, Transcript, get_view
 from sequencer.testing.simulation.options import SimulationOptions
 from sequencer.testing.simulation.runner import deferred_gc, run_simulation
@@ -53,7 +54,8 @@ class _Explanation:
         self._rollups = {each.id: each.name for each in simulation.reference.network.rollups}
         self._nodes = [NodeHistory(f"val{node.index}", self._describe_role(node.index)) for node in simulation.nodes]
         for node in simulation.executors.nodes:
-            self._nodes.append(NodeHistory(f"node{node.index}", f"executor of {self._name(node.identity.rollup)}"))
+            role = f"{'faulty ' * (type(node) is not Executor)}executor of {self._name(node.identity.rollup)}"
+            self._nodes.append(NodeHistory(f"node{node.index}", role))
 
     def _name(self, rollup: RollupId) -> str:
         return self._rollups.get(rollup, f"rollup {rollup}") if rollup else SYSTEM_NAME
@@ -125,10 +127,14 @@ class _Explanation:
         ]
 
     def _add_bundle(self, report: Report, violations: list[Violation]) -> None:
-        """Describe the first item that a violation names, or else one whose marker has a wrong value."""
+        """Describe an item that a violation names. One with wrong writes comes first, since it can cause the others."""
         transcript, clients = self._transcript, self._simulation.clients
         report.values = [
-            Value(f"After block {height}, {key} on {self._name(rollup)}", format_value(expected), format_value(actual))
+            Value(
+                f"After block {height}, {_shorten(key)} on {self._name(rollup)}",
+                format_value(expected),
+                format_value(actual),
+            )
             for height, rollup, key, expected, actual in transcript.differences[:MAX_VALUES]
         ]
         ordered = (result.item_id for _, _, block in transcript.blocks.values() for result in block.results)
@@ -137,6 +143,7 @@ class _Explanation:
         wrong_keys = {each.key for each in transcript.differences}
         found = [known[word] for word in words if word in known]
         found += [each for each in clients.bundles if clients.get_marker(each) in wrong_keys]
+        found.sort(key=lambda each: clients.get_marker(each) not in wrong_keys)
         if found:
             report.bundle_id, report.bundle_history = found[0].hex()[:8], list(self._list_steps(found[0]))
 
@@ -195,3 +202,7 @@ def _describe_message(message: ConsensusMessage) -> str:
         return f"proposal {header.digest.hex()[:8]}: height {header.height}, {parent}"
     label = f"{message.kind.name.lower()} {'vote' if isinstance(message, Vote) else 'certificate'}"
     return label if message.kind is VoteKind.NULLIFY else f"{label} for {message.digest.hex()[:8]}"
+
+
+def _shorten(key: str) -> str:
+    return re.sub(r"([0-9a-f]{8})[0-9a-f]{28,}([0-9a-f]{4})", r"\1…\2", key)

@@ -36,7 +36,7 @@ CONFIG = DevnetConfig(2, "alpha", 1)
         (["--full-nodes", "1", "--disable-lane", "full0"], "--disable-lane full0"),
         (["--rollups", "alpha:amm:executors=x"], "executors=N"),
         (["--misbehave", "val0=false-attestations"], "equivocating_leader"),
-        (["--misbehave", "val0=silent_leader,twins"], "NAME=BEHAVIOUR"),
+        (["--misbehave", "val0=silent_leader,twins"], "unknown behaviour"),
         (["--mutant", "missing"], "--mutant: unknown name"),
         (["--misbehave", "gamma-0=false-attestations"], "--misbehave gamma-0"),
         (["--rollups", "alpha,gamma:executors=3", "--misbehave", "gamma-3=false-attestations"], "--misbehave gamma-3"),
