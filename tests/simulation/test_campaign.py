@@ -8,7 +8,6 @@ from contextlib import AbstractContextManager
 import pytest
 
 from sequencer.testing.simulation.options import SimulationOptions
-from sequencer.testing.simulation.report import format_failure
 from sequencer.testing.simulation.runner import Campaign, CampaignResult, run_seed, simulate
 from sequencer.testing.simulation.simulator import compute_event_limit
 
@@ -16,7 +15,7 @@ from sequencer.testing.simulation.simulator import compute_event_limit
 def run_campaign(validators: int, first_seed: int, end_seed: int, powers: tuple[int, ...] = ()) -> CampaignResult:
     options = SimulationOptions(validators, powers)
     result = simulate(Campaign(first_seed, end_seed, options))
-    assert result.failures == [], "\n".join(line for f in result.failures for line in format_failure(f, options))
+    assert result.violations == []
     return result
 
 
