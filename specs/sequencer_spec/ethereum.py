@@ -153,10 +153,13 @@ def sign_transaction(transaction: Transaction, private_key: bytes) -> Transactio
     return replace(transaction, v=parity + transaction.v_offset, r=r, s=s, sender=get_address(private_key))
 
 
-def decode_transaction(raw: bytes, is_osaka: bool = True, may_impersonate: bool = False) -> Transaction:
+def decode_transaction(
+    raw: bytes, is_osaka: bool = True, may_impersonate: bool = False, limits_initcode: bool = True
+) -> Transaction:
     """Return the transaction with its sender, or raise `DecodeError` if it fails step 1 of A29.
 
-    Client rollups omit the checks that are specific to Osaka (A36). A development network may impersonate (A43).
+    Client rollups omit the checks that are specific to Osaka (A36). A development network may impersonate, and
+    limits the initcode only at admission (A43).
     """
     kind, body = (raw[0], raw[1:]) if raw[:1] in (b"\1", b"\2", b"\4") else (0, raw)
     names = (*_UNSIGNED_FIELDS[kind], "v", "r", "s")
@@ -173,7 +176,7 @@ def decode_transaction(raw: bytes, is_osaka: bool = True, may_impersonate: bool 
     for condition, requirement in (
         (transaction.raw == raw, "the RLP must be canonical"),
         (all(value < 2**256 for value in values if isinstance(value, int)), "integers must fit in 256 bits"),
-        (transaction.to or len(transaction.data) <= 49_152, "the initcode is too long"),
+        (transaction.to or not limits_initcode or len(transaction.data) <= 49_152, "the initcode is too long"),
         (transaction.priority_fee <= transaction.max_fee, "the priority fee exceeds the maximum fee"),
         (transaction.nonce < U64_MAX, "the nonce is too large"),
         (transaction.intrinsic_gas <= transaction.gas <= U64_MAX, "the gas limit is out of range"),

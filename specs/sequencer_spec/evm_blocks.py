@@ -12,6 +12,7 @@ from trie.hexary import HexaryTrie
 
 from sequencer_spec.ethereum import MIN_BASE_FEE
 from sequencer_spec.evm_mailbox import Log
+from sequencer_spec.types.control import MAX_BASE_FEE
 from sequencer_spec.types.parameters import Parameters
 from sequencer_spec.types.primitives import Digest
 
@@ -130,6 +131,14 @@ def compute_base_fee(parent: Header, parameters: Parameters) -> int:
     target = (parameters.evm_gas_per_second + 1) // 2
     tolerance = parameters.evm_gas_burst + target
     return fake_exponential(MIN_BASE_FEE, max(0, parent.excess - tolerance), 16 * target)
+
+
+def compute_eip1559_base_fee(parent: Header) -> int:
+    """Return the base fee of the block after `parent` on a rollup whose base fee has been set (A43)."""
+    target = parent.gas_limit // 2
+    if parent.gas_used <= target:
+        return parent.base_fee - parent.base_fee * (target - parent.gas_used) // (8 * target)
+    return min(parent.base_fee + max(1, parent.base_fee * (parent.gas_used - target) // (8 * target)), MAX_BASE_FEE)
 
 
 def fake_exponential(factor: int, numerator: int, denominator: int) -> int:

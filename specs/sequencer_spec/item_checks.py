@@ -19,7 +19,16 @@ from sequencer_spec.types.attestation import (
     compute_attestation_signing_bytes,
 )
 from sequencer_spec.types.bundle import Bundle, HeightWindow, Leg, OutputReference, TimeWindow
-from sequencer_spec.types.control import EditAccount, RestoreSnapshot, TakeSnapshot, read_control
+from sequencer_spec.types.control import (
+    Control,
+    EditAccounts,
+    EditChain,
+    Part,
+    Reset,
+    RestoreSnapshot,
+    TakeSnapshot,
+    read_control,
+)
 from sequencer_spec.types.cross_rollup import MessageDelivery
 from sequencer_spec.types.directory import ExecutorKey, RollupRequest
 from sequencer_spec.types.encryption import compute_plaintext_marker, get_declared_gas
@@ -154,6 +163,15 @@ def check_forced_item(item: bytes, genesis: Genesis) -> SignedBundle | EvmBundle
     return checked
 
 
+def check_mined_item(item: bytes, genesis: Genesis) -> CheckedItem | None:
+    """Return an item that a control names, or None if it is left out of the block (A44)."""
+    try:
+        check(item[:2] == b"\x93\x07", Reason.UNKNOWN_KIND)
+        return _check_array(decode_value(item), genesis, None)
+    except (DecodeError, RejectedError):
+        return None
+
+
 def check_plaintext(item: bytes, encrypted: Bundle, genesis: Genesis) -> CheckedItem:
     """H5."""
     if item[:2] not in (b"\x93\x01", b"\x93\x07"):
@@ -274,12 +292,18 @@ def _check_control(bundle: Bundle, genesis: Genesis) -> None:
     """A44."""
     _check_system_item(bundle)
     check(genesis.is_development, Reason.UNKNOWN_KIND)
-    control = read_control(bundle)
-    if isinstance(control, TakeSnapshot | RestoreSnapshot | EditAccount):
+    check_control_rules(read_control(bundle), genesis)
+
+
+def check_control_rules(control: Control | Part, genesis: Genesis) -> None:
+    """Apply the checks of A44 that follow that of the form."""
+    if isinstance(control, TakeSnapshot | RestoreSnapshot | EditAccounts | Reset):
         check(genesis.l1 is None, Reason.UNKNOWN_KIND)
-    if isinstance(control, EditAccount):
+    if isinstance(control, EditAccounts | EditChain):
         evms = [rollup.id for rollup in genesis.rollups if rollup.vm == EVM_VM and not rollup.executors]
         check(control.rollup in evms, Reason.UNKNOWN_ROLLUP)
+    if isinstance(control, EditChain) and control.gas_limit is not None:
+        check(control.gas_limit <= genesis.parameters.evm_max_item_gas, Reason.OVERSIZE)
 
 
 def _check_system_item(bundle: Bundle) -> None:
@@ -334,7 +358,8 @@ def _check_wrapper(bundle: Bundle, genesis: Genesis) -> None:
     for _, rollup, leg, _ in wrapped:
         check(leg.chain_id == genesis.get_rollup(rollup).chain_id, Reason.WRONG_CHAIN)
         check(leg.sender != wrappers.COURIER, Reason.BAD_SIGNATURE)
-        check(leg.max_fee >= MIN_BASE_FEE or genesis.get_rollup(rollup).vm != EVM_VM, Reason.UNDERPRICED)
+        has_own_fees = genesis.get_rollup(rollup).vm != EVM_VM or (genesis.is_development and rollup in embedded)
+        check(leg.max_fee >= MIN_BASE_FEE or has_own_fees, Reason.UNDERPRICED)
         check(not leg.plaintext_markers and inbox.FORCED_ONLY_ADDRESS not in dict(leg.access_list), Reason.BAD_BINDING)
         check(not leg.markers if is_plain else leg.type != 4, Reason.BAD_BINDING)
     if not is_plain:
@@ -380,14 +405,17 @@ def check_transactions(raws: Sequence[bytes], terms: EvmTerms, genesis: Genesis)
     embedded = (rollup for rollup in genesis.rollups if rollup.vm == EVM_VM and not rollup.executors)
     rollups: dict[int | None, RollupId] = {rollup.chain_id: rollup.id for rollup in embedded}
     may_impersonate = genesis.is_development and genesis.l1 is None
-    legs = tuple(decode_transaction(raw, may_impersonate=may_impersonate) for raw in raws)
+    legs = tuple(
+        decode_transaction(raw, may_impersonate=may_impersonate, limits_initcode=not genesis.is_development)
+        for raw in raws
+    )
     chain_ids = [leg.chain_id for leg in legs]
     if genesis.is_development and terms.valid_until == 0 and terms.conditions:  # A43
         chain_ids = [terms.conditions[0].chain_id if each is None else each for each in chain_ids]
     for index, leg in enumerate(legs):
         check(chain_ids[index] in rollups, Reason.WRONG_CHAIN)
         check(sum(each.gas for each in legs[: index + 1]) <= genesis.parameters.evm_max_item_gas, Reason.OVERSIZE)
-        check(leg.max_fee >= MIN_BASE_FEE, Reason.UNDERPRICED)
+        check(leg.max_fee >= MIN_BASE_FEE or genesis.is_development, Reason.UNDERPRICED)
         check(leg.type != 4 or terms.valid_until == 0, Reason.BAD_BINDING)
     check(all(condition.chain_id in rollups for condition in terms.conditions), Reason.WRONG_CHAIN)
     _check_nonces(legs)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from sequencer_spec.continuation.states import States, decode_states, hash_states
 from sequencer_spec.encoding import U64_MAX, require
 from sequencer_spec.evm_blocks import decode_header
@@ -72,6 +74,7 @@ def seal_first_block(evm: EvmRollup, inherited: State) -> None:
         number=parent.number + 1,
         timestamp=max(parent.timestamp, block_zero.timestamp),
         extra_data=b"",
+        base_fee=replace(evm, state=inherited).first_base_fee,
     )
     inherited |= list_head_entries(header)
     evm.state = dict(inherited)

@@ -129,8 +129,8 @@ class ChainState:
     """The keys under `development/` (A44)."""
 
     # What only a development network needs during a block (A44)
-    has_control: bool = False
-    """Whether any item of the block's batches is a control that passes the stateless checks."""
+    excludes_transactions: bool = False
+    """Whether the block's batches have an exclusive control, and no control that mines items has committed."""
     has_inbox_item: bool = False
     control: Control | None = None
     """The control that has committed."""

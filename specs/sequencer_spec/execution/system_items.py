@@ -8,7 +8,7 @@ from sequencer_spec.execution import directory, staking
 from sequencer_spec.execution.admission import admit, check_admission, compute_max_fee
 from sequencer_spec.execution.decisions import decide, get_result
 from sequencer_spec.execution.entry import LogEntry
-from sequencer_spec.execution.evm.development import check_control
+from sequencer_spec.execution.evm.development import admit_control
 from sequencer_spec.execution.fees import FEE_BALANCE_BYTES, measure_growth
 from sequencer_spec.execution.legs import run_legs
 from sequencer_spec.execution.quotas import EXIT_OPERATIONS, SYSTEM
@@ -56,9 +56,7 @@ def apply_system_item(state: ChainState, entry: LogEntry, bundle: Bundle) -> Ite
     if not reason and bundle.is_upload:
         reason = apply_part(state, bundle)
     if not reason and bundle.is_control:
-        reason = check_control(state, read_control(bundle))
-        if not reason:
-            state.control = read_control(bundle)
+        reason = admit_control(state, read_control(bundle))
     decide(state, entry, Status.ABORT if reason else Status.COMMIT, reason)
     return get_result(state, entry)
 

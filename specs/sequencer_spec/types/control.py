@@ -1,15 +1,30 @@
 """The test controls of a development network (evm.md, A44)."""
 
 from dataclasses import dataclass
-from typing import Annotated, ClassVar, TypeAlias
+from enum import IntEnum
+from typing import Annotated, ClassVar, NamedTuple, TypeAlias
 
-from sequencer_spec.encoding import U32, U64, DecodeError, Range, convert, decode, require
+from sequencer_spec.encoding import MAX_ARRAY_LENGTH, U32, U64, DecodeError, Range, convert, decode, require
 from sequencer_spec.types.bundle import Bundle
 
 MAX_SECONDS = 2**40
+MAX_BASE_FEE = 2**63 - 1
 
 Seconds: TypeAlias = Annotated[int, Range(0, MAX_SECONDS)]
 Word: TypeAlias = Annotated[bytes, Range(32, 32)]
+EvmAddress: TypeAlias = Annotated[bytes, Range(20, 20)]
+GasLimit: TypeAlias = Annotated[int, Range(5_000, 2**63 - 1)]
+BaseFee: TypeAlias = Annotated[int, Range(0, MAX_BASE_FEE)]
+
+
+class ChainSettings(NamedTuple):
+    """The value of a rollup's key `settings` (A43)."""
+
+    coinbase: EvmAddress = bytes(20)
+    gas_limit: GasLimit | None = None
+    base_fee: tuple[U64, BaseFee] | None = None
+    """The number of a block, and its base fee."""
+    max_code_bytes: Annotated[int, Range(24_576, 524_288)] = 24_576
 
 
 @dataclass(frozen=True)
@@ -29,16 +44,23 @@ class RestoreSnapshot:
 
 
 @dataclass(frozen=True)
-class EditAccount:
-    """Change an account in the state of a rollup's latest block. None keeps a field."""
+class AccountEdit:
+    """The new values of an account. None keeps a field."""
+
+    address: EvmAddress
+    balance: Annotated[bytes, Range(30, 30)] | None = None
+    nonce: U64 | None = None
+    code: Annotated[bytes, Range(0, 524_288)] | None = None
+    storage: Annotated[tuple[tuple[Word, Word], ...], Range(0, MAX_ARRAY_LENGTH)] = ()
+
+
+@dataclass(frozen=True)
+class EditAccounts:
+    """Change accounts in the state of a rollup's latest block."""
 
     KIND: ClassVar = 3
     rollup: U32
-    address: Annotated[bytes, Range(20, 20)]
-    balance: Annotated[bytes, Range(30, 30)] | None = None
-    nonce: U64 | None = None
-    code: Annotated[bytes, Range(0, 49_152)] | None = None
-    storage: tuple[Word, Word] | None = None
+    edits: Annotated[tuple[AccountEdit, ...], Range(0, MAX_ARRAY_LENGTH)]
 
 
 @dataclass(frozen=True)
@@ -76,19 +98,78 @@ class SetMining:
     interval: Seconds
 
 
+class Trigger(IntEnum):
+    """The reason for mining, which determines the rollups that seal a block."""
+
+    AUTOMATIC = 0
+    MANUAL = 1
+    INTERVAL = 2
+
+
 @dataclass(frozen=True)
-class Release:
-    """Let the mempools pass on the transactions that they hold."""
+class MineItems:
+    """Run items of kind 7 as the last items of the block."""
 
     KIND: ClassVar = 8
+    items: Annotated[tuple[Annotated[bytes, Range(0, 2**20)], ...], Range(0, 16_384)]
+    trigger: Trigger
 
 
-Control: TypeAlias = TakeSnapshot | RestoreSnapshot | EditAccount | IncreaseTime | SetTime | Mine | SetMining | Release
+@dataclass(frozen=True)
+class SetStep:
+    """Make the clock advance by a step for each block. None lets it run again."""
+
+    KIND: ClassVar = 9
+    step: Seconds | None
 
 
-def read_control(bundle: Bundle) -> Control:
+@dataclass(frozen=True)
+class EditChain:
+    """Change a rollup's chain settings. None keeps a field."""
+
+    KIND: ClassVar = 10
+    rollup: U32
+    coinbase: EvmAddress | None = None
+    gas_limit: GasLimit | None = None
+    base_fee: BaseFee | None = None
+
+
+@dataclass(frozen=True)
+class Reset:
+    """Return every EVM rollup to block 0."""
+
+    KIND: ClassVar = 11
+
+
+@dataclass(frozen=True)
+class Part:
+    """A piece of a control's encoding."""
+
+    KIND: ClassVar = 12
+    id: U64
+    index: Annotated[int, Range(0, 511)]
+    is_last: bool
+    data: Annotated[bytes, Range(0, 61_440)]
+
+
+Control: TypeAlias = (
+    TakeSnapshot
+    | RestoreSnapshot
+    | EditAccounts
+    | IncreaseTime
+    | SetTime
+    | Mine
+    | SetMining
+    | MineItems
+    | SetStep
+    | EditChain
+    | Reset
+)
+
+
+def read_control(bundle: Bundle) -> Control | Part:
     """Return the control of a bundle for which `is_control` holds, or raise `DecodeError`."""
     require(not bundle.legs[0].operations[0].arguments, "a control has no arguments", DecodeError)
     (entry,) = convert(bundle.legs[0].entries, tuple[bytes])
-    control: Control = decode(entry, Control)
+    control: Control | Part = decode(entry, Control | Part)
     return control

@@ -12,7 +12,7 @@ from sequencer_spec.execution.claims import GWEI
 from sequencer_spec.execution.decisions import decide, get_result
 from sequencer_spec.execution.entry import LogEntry
 from sequencer_spec.execution.evm.budgets import ENCRYPTED_BUDGET, get_available_gas, spend_gas
-from sequencer_spec.execution.evm.development import read_clock
+from sequencer_spec.execution.evm.development import get_block_time, get_settings
 from sequencer_spec.execution.evm.rollup import EvmRollup, add_balance, seal_block
 from sequencer_spec.execution.evm.transactions import Execution, can_send, charge_aborted_leg, run_transaction
 from sequencer_spec.execution.legs import find_writes
@@ -62,10 +62,15 @@ def list_legs(state: ChainState, item: EvmBundle) -> list[tuple[EvmRollup, Trans
 
 
 def check_evm_admission(state: ChainState, entry: LogEntry, item: EvmBundle) -> str:
-    """Apply the five checks in order (A31, A44, B8)."""
+    """Apply the five checks in order (A31, A43, A44, B8)."""
     legs = list_legs(state, item)
     if not item.is_plain and item.terms.valid_until < state.block.time_ms // 1_000:
         return "EXPIRED"
+    limited = {evm: sum(leg.gas for other, leg in legs if other is evm) for evm, _ in legs if evm.has_controls}
+    if any(not leg.to and len(leg.data) > 2 * evm.settings.max_code_bytes for evm, leg in legs):
+        return "OVERSIZE"
+    if not entry.is_forced and any(gas > evm.gas_limit for evm, gas in limited.items()):
+        return "OVERSIZE"
     for index, (evm, leg) in enumerate(legs):
         if FORCED_ONLY_ADDRESS in dict(leg.access_list) and not entry.is_forced:
             return "BAD_BINDING"
@@ -80,7 +85,9 @@ def check_evm_admission(state: ChainState, entry: LogEntry, item: EvmBundle) -> 
         return "UNDERPRICED"
     if entry.is_decrypted:
         return ""
-    if state.has_control or any(get_available_gas(state, rollup) <= 0 for rollup in item.rollups):
+    if state.excludes_transactions or any(get_available_gas(state, rollup) <= 0 for rollup in item.rollups):
+        return "GAS_FULL"
+    if any(gas + sum(each.gas_used for each in evm.included) > evm.gas_limit for evm, gas in limited.items()):
         return "GAS_FULL"
     return ""
 
@@ -163,7 +170,7 @@ def apply_evm_deposit(state: ChainState, message: CrossRollupMessage) -> None:
 
 def get_timestamp(state: ChainState, evm: EvmRollup) -> int:
     """Return the timestamp of the block that the rollup would seal at this height (A31, A43)."""
-    return max(evm.head.timestamp, read_clock(state) // 1_000)
+    return max(evm.head.timestamp, get_block_time(state, get_settings(state)) // 1_000)
 
 
 def seal_blocks(state: ChainState) -> None:

@@ -8,9 +8,20 @@ from typing import NamedTuple
 import rlp
 from eth_hash.auto import keccak
 
-from sequencer_spec.evm_blocks import Header, Receipt, SealedBlock, compute_base_fee, decode_header, make_header
+from sequencer_spec.encoding import DecodeError, decode
+from sequencer_spec.ethereum import MIN_BASE_FEE
+from sequencer_spec.evm_blocks import (
+    Header,
+    Receipt,
+    SealedBlock,
+    compute_base_fee,
+    compute_eip1559_base_fee,
+    decode_header,
+    make_header,
+)
 from sequencer_spec.execution.vm import State, write_all
 from sequencer_spec.state_tree import compute_state_root
+from sequencer_spec.types.control import ChainSettings
 from sequencer_spec.types.genesis import Genesis, Rollup
 from sequencer_spec.types.inbox import MAX_FORCED_GAS, MAX_FORCED_ITEMS
 from sequencer_spec.types.parameters import Parameters
@@ -42,6 +53,26 @@ class EvmRollup:
     """The other rollups that this one can call, by chain id (A45)."""
     included: list[Receipt] = field(default_factory=list)
     has_deposits: bool = False
+    has_controls: bool = False
+    """Whether this is an embedded rollup of a development network."""
+
+    @property
+    def settings(self) -> ChainSettings:
+        """The chain settings, which are the defaults unless a well-formed value replaces them (A43)."""
+        try:
+            return decode(self.read("settings"), ChainSettings) if self.has_controls else ChainSettings()
+        except DecodeError:
+            return ChainSettings()
+
+    @property
+    def gas_limit(self) -> int:
+        """The gas limit of the next block (A33, A43)."""
+        return self.settings.gas_limit or self.head.gas_limit
+
+    @property
+    def first_base_fee(self) -> int:
+        """The base fee of the block with which a network starts from this state (A33, A43)."""
+        return MIN_BASE_FEE if self.settings.base_fee is None else self.settings.base_fee[1]
 
     @property
     def head(self) -> Header:
@@ -50,8 +81,11 @@ class EvmRollup:
 
     @property
     def base_fee(self) -> int:
-        """The base fee of the next block (A42)."""
-        return compute_base_fee(self.head, self.parameters)
+        """The base fee of the next block (A42, A43)."""
+        if self.settings.base_fee is None:
+            return compute_base_fee(self.head, self.parameters)
+        number, fee = self.settings.base_fee
+        return fee if number == self.head.number + 1 else compute_eip1559_base_fee(self.head)
 
     def read(self, key: str) -> bytes:
         value = self.state.get(key)
@@ -70,16 +104,19 @@ def get_gas_parameters(rollup: Rollup, genesis: Genesis) -> Parameters:
 
 
 def make_evm_rollup(rollup: Rollup, genesis: Genesis) -> EvmRollup:
-    """Return a rollup that has sealed block 0 (A33, B8)."""
+    """Return a rollup that has sealed block 0 (A33, A43, B8)."""
     evm = EvmRollup(rollup.name, rollup.chain_id, get_gas_parameters(rollup, genesis), dict(rollup.state))
     gas_limit = 3 * (evm.parameters.evm_gas_burst + evm.parameters.evm_max_item_gas)
     if genesis.l1 is not None:
         gas_limit += MAX_FORCED_ITEMS * MAX_FORCED_GAS
+    if genesis.is_development and not rollup.executors:
+        evm.has_controls, gas_limit = True, evm.parameters.evm_max_item_gas
     header = Header(
         state_root=compute_state_root(evm.state),
         gas_limit=gas_limit,
         timestamp=genesis.time_ms // 1_000,
         extra_data=genesis.chain_id[:24] + rollup.chain_id.to_bytes(8),
+        base_fee=evm.first_base_fee,
     )
     evm.state |= list_head_entries(header)
     return evm
@@ -106,6 +143,7 @@ def seal_block(evm: EvmRollup, timestamp: int) -> SealedBlock:
     """Seal the next block over the current state (A33)."""
     receipts, evm.included, evm.has_deposits = tuple(evm.included), [], False
     header = make_header(evm.head, receipts, timestamp, compute_state_root(evm.state), evm.parameters)
+    header = header._replace(coinbase=evm.settings.coinbase, gas_limit=evm.gas_limit, base_fee=evm.base_fee)
     evm.state |= list_head_entries(header)
     return SealedBlock(header, receipts)
 

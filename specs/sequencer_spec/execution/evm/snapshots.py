@@ -84,10 +84,10 @@ def record_overwritten_values(state: ChainState) -> None:
 def discard_snapshots(state: ChainState, first_id: int) -> tuple[Clock, dict[RollupId, State]]:
     """Remove the snapshots from this id on. Return the oldest one's clock, and the writes that restore it (A44)."""
     log, deletions = get_log(state), State()
-    newest_id = log.newest_id
+    newest_id, snapshot = log.newest_id, Snapshot(log.chunks, Clock(), 0)
     while newest_id >= first_id:
         key = f"development/snapshot/{newest_id}"
-        snapshot: Snapshot = decode(bytes(state.development[key]), Snapshot)
+        snapshot = decode(bytes(state.development[key]), Snapshot)
         deletions[key], newest_id = 0, snapshot.previous_id
     records = msgpack.Unpacker()
     for number in range(snapshot.chunks, log.chunks):

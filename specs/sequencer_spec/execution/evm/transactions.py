@@ -11,7 +11,6 @@ from eth_hash.auto import keccak
 
 from sequencer_spec.encoding import U64_MAX
 from sequencer_spec.ethereum import DELEGATION_PREFIX, Authorization, Transaction, is_delegation
-from sequencer_spec.evm_blocks import COINBASE
 from sequencer_spec.evm_mailbox import Log
 from sequencer_spec.execution.evm.rollup import (
     EMPTY_CODE_HASH,
@@ -125,7 +124,7 @@ def pay_for_gas(evm: EvmRollup, leg: Transaction, gas: int) -> None:
     burned = min(evm.base_fee, leg.max_fee)
     priority_fee = min(leg.priority_fee, leg.max_fee - burned)
     add_balance(evm, leg.sender, -gas * (burned + priority_fee))
-    add_balance(evm, COINBASE, gas * priority_fee)
+    add_balance(evm, evm.settings.coinbase, gas * priority_fee)
 
 
 def charge_aborted_leg(evm: EvmRollup, leg: Transaction, gas: int) -> None:

@@ -68,7 +68,7 @@ def run_wrapper(
     first = next(leg for leg in legs if leg.rollup in evms)
     if time_ms // 1_000 > get_valid_until(bundle):
         return executions, Failure(first.rollup, f"OUTSIDE_TIMES@legs[{first.position}].conditions[0]")
-    if state.has_control and first.rollup in state.evms:
+    if state.excludes_transactions and first.rollup in state.evms:
         return executions, Failure(first.rollup, f"BUSY@legs[{first.position}]")
     destinations = {evm.chain_id: rollup for rollup, evm in evms.items()}
     untaken: dict[Digest, Failure] = {}

@@ -6,24 +6,32 @@ from dataclasses import replace
 from typing import Any
 
 from sequencer_spec.encoding import encode
-from sequencer_spec.ethereum import EvmCondition, Transaction
+from sequencer_spec.ethereum import MIN_BASE_FEE, PLAINTEXT_MARKER_ADDRESS, EvmCondition, EvmTerms, Transaction
 from sequencer_spec.generators.evm_programs import MARKER_CONTRACT
 from sequencer_spec.generators.execution.devnet import bind, make_devnet_genesis, mark, transact
 from sequencer_spec.generators.execution.network import ALICE, ALPHA, BOB
 from sequencer_spec.generators.execution.scenario import Scenario, Suite, leg, op, put
 from sequencer_spec.generators.execution.wrappers import ONE, TWO, pay, wrap
 from sequencer_spec.generators.inbox import deposit
-from sequencer_spec.generators.samples import fill
+from sequencer_spec.generators.samples import fill, sign_as_sender
 from sequencer_spec.types.control import (
+    MAX_BASE_FEE,
     MAX_SECONDS,
-    EditAccount,
+    AccountEdit,
+    ChainSettings,
+    EditAccounts,
+    EditChain,
     IncreaseTime,
     Mine,
-    Release,
+    MineItems,
+    Part,
+    Reset,
     RestoreSnapshot,
     SetMining,
+    SetStep,
     SetTime,
     TakeSnapshot,
+    Trigger,
 )
 from sequencer_spec.types.primitives import RollupId
 
@@ -32,9 +40,25 @@ ADDRESS = b"\xee" * 20
 
 
 def _control(s: Scenario, control: object, expect: str = "COMMIT") -> None:
-    if expect in ("COMMIT", "BUSY", "NO_SNAPSHOT"):
-        s.state.has_control = True
     s.bundle(leg(0, op("control"), entries=[encode(control)]), expect=expect)
+
+
+def _edit(rollup: RollupId, *fields: Any, **named: Any) -> EditAccounts:
+    return EditAccounts(rollup, (AccountEdit(*fields, **named),))
+
+
+def _encode_plain(transaction: Transaction) -> bytes:
+    return encode((7, EvmTerms(0), [sign_as_sender(transaction).raw]))
+
+
+def _name(*transactions: Transaction) -> MineItems:
+    return MineItems(tuple(map(_encode_plain, transactions)), Trigger.AUTOMATIC)
+
+
+def _split(control: object, size: int) -> list[Part]:
+    data = encode(control)
+    starts = range(0, len(data), size)
+    return [Part(7, index, start == starts[-1], data[start : start + size]) for index, start in enumerate(starts)]
 
 
 def _apply(s: Scenario, *controls: object) -> None:
@@ -61,7 +85,7 @@ def _impersonate(sender: bytes, **changes: Any) -> Transaction:
 @DEVELOPMENT.case("an idle rollup seals blocks only at a mining interval", "A43.1")
 def _(s: Scenario) -> None:
     s.advance(4)
-    _apply(s, SetMining(False, 3), Release())
+    _apply(s, SetMining(False, 3), IncreaseTime(0))
     _expect_heads(s, (0, 0), (0, 0))
     transact(s, pay(ONE))
     s.advance(restart=True)
@@ -117,13 +141,13 @@ def _(s: Scenario) -> None:
     transact(s, _impersonate(alice, r=2**160 + int.from_bytes(alice)), expect="MALFORMED")
     transact(s, _impersonate(alice))
     s.advance()
-    _apply(s, EditAccount(ONE, MARKER_CONTRACT, (10**18).to_bytes(30)))
+    _apply(s, _edit(ONE, MARKER_CONTRACT, (10**18).to_bytes(30)))
     transact(s, _impersonate(MARKER_CONTRACT, nonce=1))
 
 
 @DEVELOPMENT.case("any other network refuses all of this", "A44.1 A43", is_development=False)
 def _(s: Scenario) -> None:
-    _control(s, Release(), "UNKNOWN_KIND")
+    _control(s, IncreaseTime(0), "UNKNOWN_KIND")
     s.bundle(leg(0, op("control")), expect="UNKNOWN_KIND")
     transact(s, _impersonate(pay(ONE).sender), expect="MALFORMED")
     _send_without_chain_id(s, "WRONG_CHAIN")
@@ -131,12 +155,13 @@ def _(s: Scenario) -> None:
 
 @DEVELOPMENT.case("a network with an L1 refuses snapshots, edits and impersonation", "A44.2 A43.4", has_l1=True)
 def _(s: Scenario) -> None:
-    for control in (TakeSnapshot(1), RestoreSnapshot(1), EditAccount(ONE, ADDRESS), EditAccount(ALPHA, ADDRESS)):
+    for control in (TakeSnapshot(1), RestoreSnapshot(1), Reset(), _edit(ONE, ADDRESS), _edit(ALPHA, ADDRESS)):
         _control(s, control, "UNKNOWN_KIND")
     transact(s, _impersonate(pay(ONE).sender), expect="MALFORMED")
+    _control(s, Part(1, 0, True, encode(Reset())), "BAD_CONTROL")
     _apply(s, Mine(1, 0))
     s.state.has_inbox_item = True
-    _control(s, Release(), "BUSY")
+    _control(s, IncreaseTime(0), "BUSY")
     with s.segment():
         s.entry(deposit(ONE, pay(ONE).sender, 10**9), "deposit to alice")
         transact(s, pay(ONE))
@@ -144,7 +169,7 @@ def _(s: Scenario) -> None:
 
 @DEVELOPMENT.case("the stateless checks of a control", "A44.3")
 def _(s: Scenario) -> None:
-    valid = leg(0, op("control"), entries=[encode(Release())])
+    valid = leg(0, op("control"), entries=[encode(IncreaseTime(0))])
     s.bundle(valid, put(ALPHA), expect="MALFORMED")
     for changes in ({"entries": ()}, {"entries": valid.entries * 2}, {"operations": (op("control", 1),)}):
         s.bundle(replace(valid, **changes), expect="MALFORMED")
@@ -160,26 +185,36 @@ def _(s: Scenario) -> None:
         IncreaseTime(MAX_SECONDS + 1),
         SetTime(MAX_SECONDS + 1, False),
         SetMining(True, MAX_SECONDS + 1),
-        EditAccount(ONE, ADDRESS[1:]),
-        EditAccount(ONE, ADDRESS, bytes(32)),
-        EditAccount(ONE, ADDRESS, storage=(fill(1), b"\1")),
+        _edit(ONE, ADDRESS[1:]),
+        _edit(ONE, ADDRESS, bytes(32)),
+        _edit(ONE, ADDRESS, storage=((fill(1), b"\1"),)),
+        (8, (), 3),
+        (13,),
+        SetStep(MAX_SECONDS + 1),
+        EditChain(ONE, ADDRESS[1:]),
+        EditChain(ONE, gas_limit=4_999),
+        EditChain(ONE, base_fee=MAX_BASE_FEE + 1),
+        Part(1, 512, False, b""),
     ):
         _control(s, control, "MALFORMED")
     for rollup in (0, ALPHA, 99):
-        _control(s, EditAccount(rollup, ADDRESS), "UNKNOWN_ROLLUP")
+        _control(s, _edit(rollup, ADDRESS), "UNKNOWN_ROLLUP")
+        _control(s, EditChain(rollup, gas_limit=2**40), "UNKNOWN_ROLLUP")
+    _control(s, EditChain(ONE, gas_limit=s.genesis.parameters.evm_max_item_gas + 1), "OVERSIZE")
     transact(s, pay(ONE))
 
 
-@DEVELOPMENT.case("a block has one control, and no Ethereum transaction before or after it", "A44.4")
+@DEVELOPMENT.case("an exclusive control admits no other control and no Ethereum transaction", "A44.4")
 def _(s: Scenario) -> None:
-    s.state.has_control = True
+    s.state.excludes_transactions = True
     transact(s, pay(ONE), expect="GAS_FULL")
     _control(s, Mine(1, 0))
     bind(s, pay(ONE), pay(TWO), expect="GAS_FULL")
     wrap(s, pay(TWO), put(ALPHA), expect="NO:evm-b:BUSY@legs[0]")
-    _control(s, Release(), "BUSY")
+    _control(s, IncreaseTime(0), "BUSY")
     s.bundle(put(ALPHA))
     s.advance()
+    s.state.excludes_transactions = True
     _control(s, TakeSnapshot(2), "BUSY")
     transact(s, pay(ONE, 1), expect="SEQUENCE_GAP")
     transact(s, pay(ONE), expect="GAS_FULL")
@@ -188,13 +223,16 @@ def _(s: Scenario) -> None:
 @DEVELOPMENT.case("mining seals blocks on every rollup, and the last one is the receipt root", "A44.6")
 def _(s: Scenario) -> None:
     _apply(s, Mine(3, 10), Mine(2, 0))
-    _expect_heads(s, (5, 22), (5, 22))
+    _expect_heads(s, (5, 32), (5, 32))
 
 
 @DEVELOPMENT.case("an edit changes the state and its size but seals no block, even without room", "A44", is_full=True)
 def _(s: Scenario) -> None:
-    _apply(s, EditAccount(ONE, ADDRESS, (5).to_bytes(30), 7, b"\0" * 1_025, (fill(1), (9).to_bytes(32))))
-    _apply(s, EditAccount(ONE, ADDRESS, bytes(30), 0, b"", (fill(1), bytes(32))))
+    _apply(
+        s, _edit(ONE, ADDRESS, (5).to_bytes(30), 7, b"\0" * 1_025, ((fill(1), (9).to_bytes(32)), (fill(2), fill(3))))
+    )
+    _apply(s, _edit(ONE, ADDRESS, bytes(30), 0, b"", ((fill(1), bytes(32)),)))
+    _apply(s, EditAccounts(TWO, (AccountEdit(ADDRESS, nonce=1, code=b"a"), AccountEdit(ADDRESS, nonce=2))))
     _expect_heads(s, (0, 0), (0, 0))
 
 
@@ -223,3 +261,181 @@ def _(s: Scenario) -> None:
     _apply(s, Mine(1, 0))
     _control(s, RestoreSnapshot(2), "NO_SNAPSHOT")
     s.bundle(leg(0, op("pay", BOB, 1), signer=ALICE))
+
+
+@DEVELOPMENT.case("mined items run last and in their order, and invalid ones are left out", "A44.8 A44.9")
+def _(s: Scenario) -> None:
+    marked = pay(ONE, 2, access_list=((PLAINTEXT_MARKER_ADDRESS, (fill(1),)),))
+    invalid = b"", b"junk", encode((1, (), ())), *_name(pay(ONE, chain_id=1), marked).items
+    valid = _name(pay(ONE, 3), pay(ONE, 2), pay(ONE, 2), pay(ONE, 3)).items
+    transact(s, pay(ONE))
+    _control(s, MineItems((*invalid, *valid), Trigger.AUTOMATIC))
+    _control(s, _name(pay(TWO)), "BUSY")
+    transact(s, pay(ONE, 1))
+    s.apply_mined("SEQUENCE_GAP", "COMMIT", "SEQUENCE_USED", "COMMIT")
+    s.advance(restart=True)
+    _expect_heads(s, (1, 1), (0, 0))
+
+
+@DEVELOPMENT.case("a control that mines items ends the exclusion, unless it comes second", "A44.4 A44.8")
+def _(s: Scenario) -> None:
+    s.state.excludes_transactions = True
+    transact(s, pay(ONE), expect="GAS_FULL")
+    _control(s, _name(pay(ONE)))
+    _control(s, Mine(1, 0), "BUSY")
+    transact(s, pay(TWO))
+    s.apply_mined("COMMIT")
+    s.advance()
+    _control(s, Mine(1, 0))
+    _control(s, _name(pay(ONE, 1)), "BUSY")
+
+
+@DEVELOPMENT.case("mined items follow the inbox entries of their block", "A44.8", has_l1=True)
+def _(s: Scenario) -> None:
+    s.state.has_inbox_item = True
+    _control(s, _name(pay(ONE)))
+    with s.segment():
+        s.entry(deposit(ONE, pay(ONE).sender, 10**9), "deposit to alice")
+    s.apply_mined("COMMIT")
+
+
+@DEVELOPMENT.case("the trigger selects the rollups that seal a block, and can end one interval early", "A44.10")
+def _(s: Scenario) -> None:
+    _apply(s, *(MineItems((), trigger) for trigger in Trigger))
+    _expect_heads(s, (2, 3), (2, 3))
+    _apply(s, SetMining(False, 4), MineItems((), Trigger.INTERVAL), MineItems((), Trigger.INTERVAL))
+    s.advance(5)
+    _expect_heads(s, (4, 6), (4, 6))
+    _apply(s, _name())
+    _expect_heads(s, (5, 12), (5, 12))
+
+
+@DEVELOPMENT.case("with a step, the clock advances only when a block is sealed", "A43.2 A44")
+def _(s: Scenario) -> None:
+    _apply(s, Mine(1, 0), SetStep(10))
+    s.advance(3, restart=True)
+    transact(s, pay(ONE), _require_time(ONE, 12), expect="CONDITION_FAILED")
+    transact(s, pay(ONE), _require_time(ONE, 11))
+    s.advance()
+    _apply(s, Mine(2, 0), Mine(1, 3))
+    _expect_heads(s, (5, 34), (4, 34))
+    _apply(s, SetTime(100, True), SetStep(5), Mine(2, 0), SetStep(None), Mine(1, 0))
+    _expect_heads(s, (8, 106), (7, 106))
+
+
+@DEVELOPMENT.case("a reset returns to block 0, discards the snapshots and keeps the step", "A44.11")
+def _(s: Scenario) -> None:
+    _apply(s, Reset())
+    bind(s, mark(ONE, 1), pay(TWO))
+    s.advance()
+    _apply(s, TakeSnapshot(1), EditChain(ONE, ADDRESS), SetTime(500, True), Reset())
+    _control(s, RestoreSnapshot(1), "NO_SNAPSHOT")
+    _apply(s, Mine(1, 0))
+    _expect_heads(s, (1, 7), (1, 7))
+    _apply(s, SetStep(2), Reset(), Mine(1, 0))
+    _expect_heads(s, (1, 2), (1, 2))
+
+
+@DEVELOPMENT.case("the last part applies a control, and a first part replaces the stored ones", "A44.12 A44.13")
+def _(s: Scenario) -> None:
+    first, second, last = _split(_edit(ONE, ADDRESS, code=bytes(2_300)), 1_100)
+    _control(s, second, "BUSY")
+    _control(s, Part(1, 0, False, b"abandoned"))
+    _control(s, second, "BUSY")
+    _control(s, first)
+    transact(s, pay(ONE))
+    s.advance(restart=True)
+    _control(s, last, "BUSY")
+    _apply(s, second, last)
+    assert s.state.evms[ONE].read(f"a/{ADDRESS.hex()}")
+    s.state.excludes_transactions = True
+    transact(s, pay(TWO), expect="GAS_FULL")
+    for part in _split(_name(pay(TWO)), 100):
+        _control(s, part)
+    s.apply_mined("COMMIT")
+
+
+@DEVELOPMENT.case("a last part that aborts still deletes the stored parts", "A44.13")
+def _(s: Scenario) -> None:
+    for control in ((0,), Part(1, 0, True, encode(Reset())), EditChain(ALPHA), EditChain(ONE, gas_limit=2**40)):
+        _control(s, Part(1, 0, True, encode(control)), "BAD_CONTROL")
+    first, last = _split(RestoreSnapshot(1), 2)
+    _control(s, first)
+    _control(s, last, "NO_SNAPSHOT")
+    _control(s, last, "BUSY")
+
+
+@DEVELOPMENT.case("the coinbase gets the tips of commits and aborts, and a snapshot covers it", "A43.5")
+def _(s: Scenario) -> None:
+    _apply(s, TakeSnapshot(1), EditChain(ONE, ADDRESS), EditChain(ONE, gas_limit=10**6))
+    tipping = pay(ONE, max_fee=2 * MIN_BASE_FEE, priority_fee=1)
+    transact(s, tipping)
+    bind(s, tipping, pay(TWO, value=10**18), expect="NO:evm-b:INSUFFICIENT@legs[1]")
+    s.advance()
+    evm = s.state.evms[ONE]
+    assert evm.get_account(ADDRESS).balance == evm.head.gas_used
+    _apply(s, RestoreSnapshot(1), Mine(1, 0))
+    assert evm.head.coinbase == bytes(20)
+
+
+@DEVELOPMENT.case("a base fee that was set follows EIP-1559, and may be zero", "A43.6")
+def _(s: Scenario) -> None:
+    transact(s, pay(ONE, max_fee=0), expect="UNDERPRICED")
+    s.advance()
+    _apply(s, EditChain(ONE, gas_limit=60_000, base_fee=0), EditChain(TWO, base_fee=MAX_BASE_FEE))
+    transact(s, pay(ONE, max_fee=0))
+    wrap(s, pay(ONE, 1, max_fee=0), put(ALPHA))
+    transact(s, pay(TWO), expect="UNDERPRICED")
+    s.advance()
+    assert s.state.evms[ONE].base_fee == 1
+    _apply(s, EditChain(ONE, gas_limit=21_000, base_fee=800))
+    transact(s, pay(ONE, 2, gas=21_000))
+    s.advance()
+    _apply(s, Mine(2, 0))
+    assert s.state.evms[ONE].head.base_fee == 788
+
+
+@DEVELOPMENT.case("an item must fit in its block, unless it is a mixed bundle", "A43.7 A43.8")
+def _(s: Scenario) -> None:
+    _apply(s, EditChain(ONE, gas_limit=71_000))
+    transact(s, pay(ONE, 9, gas=71_001), expect="OVERSIZE")
+    bind(s, pay(ONE), pay(ONE), expect="OVERSIZE")
+    transact(s, pay(ONE, gas=71_000))
+    transact(s, pay(ONE, 1, gas=50_001), expect="GAS_FULL")
+    bind(s, pay(ONE), pay(TWO))
+    wrap(s, pay(ONE, 2, gas=100_000), put(ALPHA))
+    s.advance()
+    assert s.state.evms[ONE].head.gas_used > 71_000
+
+
+@DEVELOPMENT.case("neither the gas limit nor the base fee stops a forced transaction", "A43.6 A43.7 A43.8", has_l1=True)
+def _(s: Scenario) -> None:
+    _apply(s, EditChain(ONE, gas_limit=5_000, base_fee=MAX_BASE_FEE))
+    with s.segment():
+        s.entry(deposit(ONE, pay(ONE).sender, 10**9), "deposit to alice")
+        transact(s, pay(ONE))
+    s.advance()
+    _apply(s, Mine(1, 0))
+    assert s.state.evms[ONE].head.base_fee == MAX_BASE_FEE
+
+
+_SETTINGS = ChainSettings(ADDRESS, 10**6, (0, 800), 24_577)
+
+
+@DEVELOPMENT.case("a genesis can hold chain settings, which limit the initcode", "A43.5 A43.7", settings=_SETTINGS)
+def _(s: Scenario) -> None:
+    for size, expect in ((49_154, "SEQUENCE_GAP"), (49_155, "OVERSIZE")):
+        transact(s, pay(ONE, 1, to=b"", data=bytes(size), gas=10**6), expect=expect)
+    transact(s, pay(ONE, max_fee=700))
+
+
+def _expect_default_settings(s: Scenario) -> None:
+    transact(s, pay(ONE, gas=2 * 10**6))
+    s.advance()
+    assert s.state.evms[ONE].head.base_fee == MIN_BASE_FEE
+
+
+DEVELOPMENT.case("malformed chain settings are ignored", "A43.5", settings=_SETTINGS[:3])(_expect_default_settings)
+DEVELOPMENT.case("other networks ignore chain settings", "A43.5", settings=_SETTINGS, is_development=False)(
+    _expect_default_settings
+)

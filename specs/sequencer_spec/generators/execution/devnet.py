@@ -44,13 +44,17 @@ _CODE = PROGRAMS | {
 }
 
 
-def make_devnet_genesis(evms: int = 2, is_full: bool = False, is_development: bool = False, **options: Any) -> Genesis:
+def make_devnet_genesis(
+    evms: int = 2, is_full: bool = False, is_development: bool = False, settings: object = None, **options: Any
+) -> Genesis:
     """Return three built-in rollups, and EVM rollups in one call group on which Alice is rich unless there is an L1."""
     genesis, state = make_genesis(**options), State()
     for address, code in _CODE.items():
         state |= {f"a/{address.hex()}": Account(1, 0, keccak(code)).to_bytes(), f"c/{keccak(code).hex()}/0": code}
     if genesis.l1 is None:
         state[f"a/{pay(ONE).sender.hex()}"] = Account(0, 10**18).to_bytes()
+    if settings is not None:
+        state["settings"] = encode(settings)
     entries, quota = tuple(sorted(state.items())), measure(state) if is_full else 1 << 20
     rollups = [genesis.get_rollup(each) for each in (ALPHA, BETA, GAMMA)]
     for key, name in ((ONE, "evm-a"), (TWO, "evm-b"), (THREE, "evm-c"))[:evms]:

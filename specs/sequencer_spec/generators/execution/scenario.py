@@ -17,6 +17,7 @@ from sequencer_spec.encoding import decode, encode
 from sequencer_spec.execution.access import read_access
 from sequencer_spec.execution.block import apply_item, begin_block, end_block
 from sequencer_spec.execution.entry import LogEntry
+from sequencer_spec.execution.evm.development import list_mined_items
 from sequencer_spec.execution.evm.transactions import CodeResult
 from sequencer_spec.execution.executor import make_root_attestation
 from sequencer_spec.execution.genesis import make_genesis_state
@@ -231,6 +232,11 @@ class Scenario:
         self._entries |= {entry.item_id: entry for entry in self.state.entries + self.state.decided}
         self._expected.append((result, expect, at))
         return result.item_id
+
+    def apply_mined(self, *expected: str) -> None:
+        """Apply the items that the block's control names. No other item may follow in this block."""
+        for (item, checked), expect in zip(list_mined_items(self.state), expected, strict=True):
+            self._apply(item, checked, "mined item", expect, None)
 
     def repeat(self, item_id: Digest, expect: str = "COMMIT") -> Digest:
         """Add another copy of an item."""
