@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 import pytest
 from msgspec.structs import replace
 
@@ -11,11 +13,11 @@ from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.chain.l1 import L1Config
 from sequencer.protocol.ethereum.block import Header
 from sequencer.protocol.ethereum.state import read_head
-from sequencer.protocol.ethereum.transaction import LEGACY, impersonate
+from sequencer.protocol.ethereum.transaction import LEGACY, MAX_CODE_BYTES, impersonate
 from sequencer.protocol.items import control as controls
 from sequencer.protocol.items.bundle import Leg
 from sequencer.protocol.items.control import Control
-from sequencer.protocol.items.evm_bundle import ENCRYPTED_BUDGET, encode_evm_item, make_chain_condition
+from sequencer.protocol.items.evm_bundle import encode_evm_item, make_chain_condition
 from sequencer.protocol.items.inbox import Deposit
 from sequencer.protocol.items.outcome import Reason, Rejection, Status
 from sequencer.protocol.results.executed import ExecutedBlock
@@ -33,7 +35,7 @@ class Harness(EvmHarness):
     def encode_leg(self, leg: Leg) -> bytes:
         return self.check(self.make_bundle(leg))[0]
 
-    def encode_control(self, control: Control) -> bytes:
+    def encode_control(self, control: Control | controls.Part) -> bytes:
         return self.encode_leg(controls.make_control_leg(execution.ALICE, control))
 
     def apply(self, control: Control) -> ExecutedBlock:
@@ -54,6 +56,10 @@ def harness() -> Harness:
     return Harness(GENESIS)
 
 
+def edit(rollup: int, *fields: Any, **named: Any) -> Control:
+    return controls.EditAccounts(rollup, (controls.AccountEdit(*fields, **named),))
+
+
 def get_reason(harness: Harness, item: bytes) -> Reason | None:
     return checked.reason if isinstance(checked := harness.check_item(item), Rejection) else None
 
@@ -69,7 +75,7 @@ def test_A44_other_networks_admit_no_control_and_no_transaction_without_a_signat
 def test_A44_network_with_an_l1_admits_only_the_controls_that_cannot_create_ether() -> None:
     harness = Harness(GENESIS)
     harness.genesis = replace(GENESIS, l1=L1Config(1, bytes(20)))
-    for control in (controls.TakeSnapshot(1), controls.RevertToSnapshot(1), controls.EditAccount(A, BOB, nonce=1)):
+    for control in (controls.TakeSnapshot(1), controls.RevertToSnapshot(1), edit(A, BOB, nonce=1)):
         assert get_reason(harness, harness.encode_control(control)) is Reason.UNKNOWN_KIND
     assert get_reason(harness, encode_evm_item([impersonate(harness.make()).raw])) is Reason.MALFORMED
     assert get_reason(harness, harness.encode_control(controls.Mine(1))) is None
@@ -79,7 +85,7 @@ def test_A44_malformed_control_or_one_for_another_kind_of_rollup_is_rejected(har
     leg = controls.make_control_leg(execution.ALICE, controls.Mine(1))
     for entries in ((), (b"\x93\x06\x00\x00",), (b"junk",), leg.entries * 2):
         assert get_reason(harness, harness.encode_leg(replace(leg, entries=entries))) is Reason.MALFORMED
-    assert get_reason(harness, harness.encode_control(controls.EditAccount(1, BOB))) is Reason.UNKNOWN_ROLLUP
+    assert get_reason(harness, harness.encode_control(edit(1, BOB))) is Reason.UNKNOWN_ROLLUP
 
 
 def test_A43_idle_rollup_seals_a_block_only_at_the_mining_interval(harness: Harness) -> None:
@@ -104,7 +110,7 @@ def test_A43_transaction_without_a_chain_id_runs_on_each_rollup_that_its_item_na
 
 def test_A44_edit_changes_an_account_without_a_new_block(harness: Harness) -> None:
     address, word, size = bytes([9]) * 20, (5).to_bytes(32), harness.engine.get_state_bytes(A)
-    block = harness.apply(controls.EditAccount(A, address, (7).to_bytes(30), 3, bytes(2_000), (word, word)))
+    block = harness.apply(edit(A, address, (7).to_bytes(30), 3, bytes(2_000), ((word, word),)))
     assert block.evm_blocks == ()
     assert harness.get_account(CHAIN_A, address)[:2] == (3, 7)
     assert harness.get_storage(CHAIN_A, address, 5) == 5
@@ -139,7 +145,7 @@ def test_A44_revert_restores_all_rollups_and_the_clock_and_discards_later_snapsh
     )
     harness.run(harness.encode_bundle(harness.make(to=CONTRACT), harness.make(CHAIN_B, to=bytes([8]) * 20, value=1)))
     harness.apply(controls.TakeSnapshot(2))
-    harness.apply(controls.EditAccount(A, BOB, code=bytes(3_000)))
+    harness.apply(edit(A, BOB, code=bytes(3_000)))
     harness.apply(controls.Mine(256, 3_600))
     harness.apply(controls.RevertToSnapshot(1))
     assert harness.describe() == before
@@ -192,22 +198,36 @@ def test_A44_snapshots_are_discarded_when_their_log_exceeds_half_of_the_system_q
     assert harness.run(harness.encode_control(controls.RevertToSnapshot(1))).results[0].reason == "NO_SNAPSHOT"
 
 
-def test_A44_mempools_get_gas_without_automatic_mining_only_right_after_a_release(harness: Harness) -> None:
-    has_gas = []
-    for control in (
-        controls.SetMining(False),
-        controls.ReleaseTransactions(),
-        controls.Mine(1),
-        controls.SetMining(True),
-    ):
-        harness.apply(control)
-        has_gas.append(harness.engine.get_available_gas(A) > 0)
-    assert has_gas == [False, True, False, True]
+def test_A44_mined_items_run_last_in_their_order_and_an_invalid_one_is_skipped(harness: Harness) -> None:
+    ordinary, first, second = (encode_plain(harness.make(nonce=nonce)) for nonce in range(3))
+    control = controls.MineItems((first, b"junk", second), controls.Trigger.MANUAL)
+    block = harness.run(harness.encode_control(control), ordinary)
+    assert (block.mined, [len(each.transactions) for each in block.evm_blocks]) == ((first, second), [3, 0])
+    assert matches_commitment(block)
 
 
-def test_A44_encrypted_bundles_do_not_wait_for_a_release(harness: Harness) -> None:
-    harness.apply(controls.SetMining(False))
-    assert harness.engine.get_available_gas(ENCRYPTED_BUDGET) > 0
+def test_A44_parts_of_a_control_survive_a_restart(harness: Harness) -> None:
+    for part in controls.split_control(edit(A, BOB, nonce=5, code=bytes(150_000)), 1):
+        assert harness.get_account(CHAIN_A, BOB).nonce == 0
+        harness.run(harness.encode_control(part))
+        harness.engine = ExecutionEngine.restore(GENESIS, harness.engine.take_snapshot(), harness.engine.header)
+    assert harness.get_account(CHAIN_A, BOB).nonce == 5
+
+
+@pytest.mark.parametrize("code", [b"", b"\xef", b"\xef\x00", b"\xef\x01", b"\xef\x01\x00" + BOB, b"\xef\x01\x01" + BOB])
+def test_A44_transactions_run_after_an_edit_with_extreme_values(harness: Harness, code: bytes) -> None:
+    harness.apply(edit(A, BOB, b"\xff" * 30, 2**64 - 1, code))
+    harness.apply(controls.EditChain(A, coinbase=BOB, base_fee=0))
+    harness.run(encode_plain(harness.make(value=1, max_priority_fee_per_gas=1)))
+    assert harness.get_account(CHAIN_A, ALICE).nonce == 1
+
+
+def test_A43_oversized_init_code_is_refused_by_the_state_and_elsewhere_by_the_stateless_checks(
+    harness: Harness,
+) -> None:
+    item = encode_plain(harness.make(to=b"", data=bytes(2 * MAX_CODE_BYTES + 1), gas=10**6))
+    assert harness.run(item).results[0].reason == "OVERSIZE"
+    assert get_reason(Harness(), item) is Reason.MALFORMED
 
 
 def test_A44_control_aborts_before_a_deposit_of_its_height_which_then_gets_its_block() -> None:
