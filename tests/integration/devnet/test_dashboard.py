@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shutil
 from collections.abc import Iterator
 from pathlib import Path
@@ -9,6 +10,9 @@ from pathlib import Path
 import pytest
 import trio
 from eth_abi.abi import encode
+
+from sequencer.testing.chaos.checker import Checker
+from sequencer.testing.devnet import Devnet
 
 pytest.importorskip("playwright", reason="needs `uv sync --group browser`")
 
@@ -109,21 +113,21 @@ def test_start_page_of_a_node_links_to_a_live_dashboard_without_controls(network
     page.goto(network.ready["rpc"])
     page.get_by_role("link", name="Dashboard").click()
     expect(page.locator("#health")).to_contain_text("Live")
-    expect(page.locator("#votes .vote.finalize").first).to_be_visible()
+    expect(page.locator("#nodes .vote.finalize").first).to_be_visible()
     expect(page.locator(".figure", has_text="Latency").locator("strong")).not_to_have_text("–")
     expect(page.locator("#controls")).to_be_hidden()
     expect(page.locator("#endpoints tbody tr").first).to_contain_text(f"901{network.ready['rpc']}/evm/evm-a")
-    expect(page.locator("#committee tbody tr")).to_have_count(2)
-    expect(page.locator("#epochs")).to_contain_text("has not ended yet")
-    expect(page.locator("#stakes tr", has_text="val0")).to_contain_text("serving")
-    expect(page.locator("#slashings")).to_contain_text("No validator has been slashed")
+    expect(page.locator("#nodes tbody tr")).to_have_count(2)
+    expect(page.locator("#epochs")).to_be_hidden()
+    expect(page.locator("#nodes tbody tr").first).to_contain_text("val0 serving")
+    expect(page.locator("#slashings")).to_be_hidden()
 
 
 def test_search_finds_a_block_by_height_and_by_hash(network: DevnetProcess, page: Page) -> None:
     digest = network.call(network.ready["rpc"], "seq_getBlock", height=1)["digest"]
     page.goto(f"{network.ready['rpc']}/dashboard#1")
     expect(page.locator("#details")).to_contain_text(digest)
-    expect(page.locator("#votes .vote").first).to_be_visible()
+    expect(page.locator("#nodes .vote").first).to_be_visible()
     search(page, "0x" + "0" * 64)
     expect(page.locator("#details h2")).to_have_text("Not found")
     search(page, digest)
@@ -185,6 +189,7 @@ def test_legs_show_their_calls_and_logs_and_link_to_addresses_and_blocks(network
     search(page, aborted.id.hex())
     headings = ["Leg 0 on evm-asucceeded, then undone", "Leg 1 on evm-bfailed", "Leg 2 on evm-bdid not run"]
     expect(articles.locator("h3")).to_have_text(headings)
+    expect(articles.locator("details[open] h3")).to_have_text([headings[1]])
     expect(articles.nth(1).locator(".calls [aria-level='2']")).to_contain_text("Mailbox: no such message")
     expect(page.locator("#details")).not_to_contain_text("NO:")
 
@@ -218,6 +223,7 @@ def test_cross_chain_call_shows_both_chains_and_links_them(network: DevnetProces
     page.goto(f"{network.ready['dashboard']}#{source}")
     details = page.locator("#details")
     expect(details.locator(".calls strong")).to_have_text(["On evm-a:", "On evm-b:"])
+    expect(details.locator(".calls li").first).to_contain_text("call(chainId: 902")
     expect(details.locator("h4").last).to_have_text("Effects on evm-b")
     expect(details.locator(".logs li")).to_have_count(1)
 
@@ -230,10 +236,10 @@ def test_cross_chain_call_shows_both_chains_and_links_them(network: DevnetProces
 def test_partition_stalls_the_chain_until_it_is_healed(network: DevnetProcess, page: Page) -> None:
     page.goto(network.ready["dashboard"])
     page.get_by_role("button", name="Partition").click()
-    expect(page.locator("#controls")).to_contain_text("partition (val0 | val1)")
+    expect(page.locator("#nodes")).to_contain_text("partition val0 | val1")
     expect(page.locator("#health")).to_contain_text("Stalled")
-    expect(page.locator("#health")).to_contain_text("only 1 of 2 validators are reachable")
-    expect(page.locator("#votes .vote.nullify").first).to_be_visible()  # No certificate contains this vote.
+    expect(page.locator("#problems")).to_contain_text("only 1 of 2 validators are reachable")
+    expect(page.locator("#nodes .vote.nullify").first).to_be_visible()  # No certificate contains this vote.
     page.get_by_role("button", name="Heal").click()
     expect(page.locator("#health")).to_contain_text("Live")
 
@@ -246,3 +252,17 @@ def test_page_reads_from_another_node_when_its_node_is_killed(network: DevnetPro
     expect(page.locator("#node")).to_contain_text(second)
     page.get_by_role("button", name=f"Restart {first}").click()
     expect(page.get_by_role("button", name=f"Kill {first}")).to_be_visible()
+
+
+def test_network_stays_live_and_no_button_moves_when_the_first_validator_is_cut_off(page: Page) -> None:
+    with Devnet(rollups="alpha,evm-a:evm") as devnet:
+        page.goto(devnet.ready["dashboard"])
+        with Checker(devnet):  # Its mixed bundles are admitted as pending, and decided in the same block.
+            expect(page.locator("#transactions tr", has_text="alpha, evm-a").first).to_be_visible()
+        expect(page.locator("#blocks .bundle.pending, #transactions .pending")).to_have_count(0)
+        places = [button.bounding_box() for button in page.get_by_role("button").all()]
+        page.get_by_role("button", name="Isolate val0").click()
+        expect(page.locator("#health")).to_contain_text(re.compile(r"Liveval0 is \d+ blocks behind"))
+        expect(page.locator("#nodes tbody tr").first).to_contain_text("partition val0 | val1,val2,val3")
+        assert [button.bounding_box() for button in page.get_by_role("button").all()] == places
+        page.goto("about:blank")

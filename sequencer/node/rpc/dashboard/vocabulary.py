@@ -10,7 +10,7 @@ from sequencer.api.contracts import load_contract
 from sequencer.api.errors import ABORT_SENTENCES, FAILURE_PHRASES
 from sequencer.protocol.ethereum.hashing import keccak
 
-_CONTRACTS = ("BridgedToken", "Mailbox")
+_CONTRACTS = ("BridgedToken", "Mailbox", "Calls")
 """The first also supplies the functions and events of ERC-20."""
 _ID_BYTES = {"function": 4, "event": 32}
 

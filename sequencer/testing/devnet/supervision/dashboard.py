@@ -1,11 +1,11 @@
-"""The dashboard as the control server serves it: with buttons, and with reads that go to whichever node is running."""
+"""The dashboard as the control server serves it: with buttons, the status of all nodes, and the newest blocks."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Literal
+from typing import Any, Literal
 
 import httpx
 import trio
@@ -23,11 +23,16 @@ from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.errors import DecodeError, SequencerError
 from sequencer.sdk.errors import ResponseError, UnreachableError
 from sequencer.sdk.transport import RESPONSE_TIMEOUT_SECONDS, Endpoint
+from sequencer.testing.devnet.fault_types import describe_fault
 from sequencer.testing.devnet.process import NodeProcess
 from sequencer.testing.devnet.supervision.samples import SampleSender
 
 NODE_TIMEOUT_SECONDS = 5.0
+STATUS_SECONDS = 1.5
+MAX_LAG_BLOCKS = 5
 _READS = (
+    methods.GET_SECURITY,
+    methods.GET_SOLVENCY,
     methods.STATUS,
     methods.VALIDATORS,
     methods.VOTES,
@@ -60,13 +65,17 @@ class _SampleParams(StrictStruct, frozen=True):
 class Dashboard:
     """Answers the requests of the dashboard page, apart from its fault commands."""
 
-    def __init__(self, genesis: Genesis, children: Sequence[NodeProcess]) -> None:
+    def __init__(
+        self, genesis: Genesis, children: Sequence[NodeProcess], list_faults: Callable[[], dict[str, Any]]
+    ) -> None:
         """`children` must always hold the latest process of each node."""
-        self._children = children
+        self._children, self._list_faults = children, list_faults
         self._evm_paths = [EVM_PATH_PREFIX + each.name for each in genesis.rollups if each.is_embedded_evm]
         self._samples = SampleSender(genesis)
         self._preferred = 0
-        """The index of the node that answered last. Staying with it keeps the heights on the page from going back."""
+        """The index of the node that serves the page's reads. It changes only if that node fails or falls behind."""
+        self._previous_height = 0
+        """The greatest height in the previous `cluster_status`."""
 
     def make_routes(self) -> list[BaseRoute]:
         """Return the GET routes."""
@@ -82,8 +91,10 @@ class Dashboard:
         return {path: partial(self._invoke, path) for path in ("/", *self._evm_paths)}
 
     async def _invoke(self, path: str, method: str, params: Params) -> object:
-        """Run `sample_send` or one of the page's reads, or raise `RpcError`."""
+        """Run `cluster_status`, `sample_send` or one of the page's reads, or raise `RpcError`."""
         try:
+            if method == "cluster_status":
+                return await self._describe_cluster()
             if method == "sample_send":
                 should_commit = from_json(params, _SampleParams, "params").outcome == "commit"
                 return await self._samples.send([child.rpc for child in self._list_running()], should_commit)
@@ -101,10 +112,32 @@ class Dashboard:
             raise RpcError(ErrorCode.UNAVAILABLE, str(error)) from error
         raise RpcError(ErrorCode.METHOD_NOT_FOUND, "method: the control server lacks it; call a node instead")
 
+    async def _describe_cluster(self) -> dict[str, Any]:
+        """Extend the result of `fault_list` by a `text` for each fault and the `status` of each node that answers."""
+        cluster, heights = self._list_faults(), dict[int, int]()
+
+        async def ask(index: int, node: dict[str, Any]) -> None:
+            with suppress(SequencerError), trio.move_on_after(STATUS_SECONDS):
+                async with Endpoint(node["rpc"]) as endpoint:
+                    node["status"] = await endpoint.request(methods.STATUS, methods.NoParams())
+                if not node["is_user_node"]:
+                    heights[index] = node["status"].height
+
+        async with trio.open_nursery() as nursery:
+            for index, node in enumerate(cluster["nodes"]):
+                node["is_user_node"] = self._children[index].is_user_node
+                if node["state"] == "running":
+                    nursery.start_soon(ask, index, node)
+        highest = max(heights.values(), default=0)
+        if heights and heights.get(self._preferred, -1) < max(self._previous_height, highest - MAX_LAG_BLOCKS):
+            self._preferred = min(index for index, height in heights.items() if height == highest)
+        self._previous_height = highest
+        return cluster | {"faults": [fault | {"text": describe_fault(fault)} for fault in cluster["faults"]]}
+
     def _list_running(self) -> list[NodeProcess]:
         """Return the running nodes with the preferred one first, or raise `RpcError` if there is none."""
         rotated = [*self._children[self._preferred :], *self._children[: self._preferred]]
-        if running := [child for child in rotated if child.state == "running"]:
+        if running := [child for child in rotated if child.state == "running" and not child.is_user_node]:
             return running
         raise RpcError(ErrorCode.UNAVAILABLE, "no node is running; restart one or heal the devnet")
 
@@ -112,9 +145,7 @@ class Dashboard:
         for child in self._list_running():
             with suppress(UnreachableError), trio.move_on_after(seconds):
                 async with Endpoint(child.rpc) as endpoint:
-                    result = await endpoint.call(method, params, path)
-                self._preferred = [each.name for each in self._children].index(child.name)
-                return result
+                    return await endpoint.call(method, params, path)
         raise RpcError(ErrorCode.UNAVAILABLE, "no running node responds")
 
     async def _forward_metrics(self, request: Request) -> Response:

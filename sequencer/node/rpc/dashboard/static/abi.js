@@ -1,4 +1,4 @@
-// Shows calldata and logs. Those of ERC-20 tokens and the mailbox are decoded, and all others appear in hex.
+// Shows calldata and logs. Those of ERC-20 tokens, the mailbox and cross-chain calls are decoded, and all others appear in hex.
 
 import { addressLink, code, formatNumber, html } from "./dom.js";
 import { SIGNATURES } from "./vocabulary.js";

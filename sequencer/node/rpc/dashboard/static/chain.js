@@ -26,9 +26,11 @@ export function readTransactions(block) {
       rollupsById.set(itemId, (rollupsById.get(itemId) ?? new Set()).add(rollup));
     }
   }
-  const decided = new Set(block.outcomes.map(({ id }) => id));
+  const decided = new Map(block.outcomes.map(({ id, outcome, reason }) => [id, { status: OUTCOMES[outcome], reason }]));
   const transactions = block.results
     .filter(({ id }) => rollupsById.has(id) || decided.has(id)) // This omits the executors' certificates.
+    // A result tells how an item was admitted. The same block can go on to decide a pending one.
+    .map((result) => ({ ...result, ...(result.status === "pending" && decided.get(result.id)) }))
     .map((result) => ({ ...result, height: block.height, isDecrypted: result.index < block.plaintext_count, rollups: [...(rollupsById.get(result.id) ?? [])] }));
   return { transactions, legCounts };
 }
@@ -42,6 +44,9 @@ export class Chain {
   /** The results of seq_status and seq_validators. */
   status;
   committee;
+  /** The stakes from seq_getStakes, and on a devnet the result of cluster_status. */
+  stakes = [];
+  cluster;
   /** The URL under which tools reach a node. */
   nodeUrl;
   /** The last height that was read, and the local time at which it last grew. */
@@ -75,7 +80,8 @@ export class Chain {
     const from = Math.max(this.height + 1, status.oldest_height, last - MAX_BACKLOG_BLOCKS);
     if (from > last) return;
     const { blocks } = await call("seq_getBlocks", { from, until: last + 1 });
-    if (from > this.height + 1) this.throughput = []; // Blocks that were not read must not appear as idle seconds.
+    // Blocks that were not read must not appear as idle seconds, and may have decided a pending bundle.
+    if (from > this.height + 1) [this.throughput, this.activeBlocks] = [[], []];
     for (const block of blocks) this.#add(block);
   }
 

@@ -9,7 +9,8 @@ const ROLLUP_HEIGHT = 38;
 const BLOCK_WIDTH = 62;
 const GAP_WIDTH = 32;
 const BUNDLES_PER_BLOCK = 3;
-const VOTE_SIZE = 20;
+const VOTE_SIZE = 15;
+const SHOWN_VIEWS = 16;
 /** A validator can cast two kinds of vote in a view. The later one in this list determines the colour. */
 const VOTE_KINDS = ["notarize", "finalize", "nullify"];
 
@@ -74,31 +75,25 @@ function drawBundle({ id, status, reason }, x, ys) {
   );
 }
 
-/** Draws a row per validator and a column per view, up to the node's current view. */
-export function drawVotes({ status, views, blocks, committee }, width) {
+/** Draws one validator's votes in the latest views, as the page's node has seen them. */
+export function drawVotes({ status, views, blocks, committee }, { index, name }) {
   const { validators, leader_schedule: schedule } = committee;
-  const rowTop = (index) => AXIS_HEIGHT + index * VOTE_SIZE;
-  const parts = validators.map(({ index, name }) => label(rowTop(index) + 13, name));
-  const votesByView = new Map(views.map((votes) => [votes.view, votes]));
-  const heightsByView = new Map(blocks.filter(({ epoch }) => epoch === status.epoch).map(({ view, height }) => [view, height]));
   const last = Math.max(status.view, views.at(-1)?.view ?? 0);
-  const first = Math.max(views[0]?.view ?? last, last - Math.floor((width - LABEL_WIDTH) / VOTE_SIZE) + 1);
-  const size = VOTE_SIZE - 3;
+  const first = Math.max(views[0]?.view ?? last, last - SHOWN_VIEWS + 1);
+  const [size, parts] = [VOTE_SIZE - 2, []];
   for (let view = first; view <= last; view++) {
-    const x = LABEL_WIDTH + (view - first) * VOTE_SIZE;
-    const [votes, height] = [votesByView.get(view), heightsByView.get(view)];
+    const x = (view - first) * VOTE_SIZE;
+    const votes = views.find((each) => each.view === view);
+    const height = blocks.find((each) => each.epoch === status.epoch && each.view === view)?.height;
     const leader = schedule[view % schedule.length];
+    const kinds = VOTE_KINDS.filter((kind) => votes?.[kind].includes(index));
     const summary = `View ${view}, led by ${validators[leader].name}. Quorums: ${votes?.certificates.join(", ") || "none"}.`;
-    const cells = validators.map(({ index, name }) => {
-      const kinds = VOTE_KINDS.filter((kind) => votes?.[kind].includes(index));
-      const box = { class: `vote ${kinds.at(-1) ?? "absent"}`, x, y: rowTop(index), width: size, height: size, rx: 4 };
-      return svg("rect", box, svg("title", {}, `${summary} Votes of ${name}: ${kinds.join(", ") || "none"}.`));
-    });
-    const dot = svg("circle", { class: "leader", cx: x + size / 2, cy: rowTop(leader) + size / 2, r: 2.5 }, svg("title", {}, summary));
-    parts.push(svg("a", { href: height ? searchUrl(height) : false, tabindex: -1 }, cells, dot));
-    if (view % 5 === 0 && view < last) parts.push(svg("text", { x: x + size / 2, y: 11 }, view));
+    const title = svg("title", {}, `${summary} Votes of ${name}: ${kinds.join(", ") || "none"}.`);
+    const cell = svg("rect", { class: `vote ${kinds.at(-1) ?? "absent"}`, x, width: size, height: size, rx: 3 }, title);
+    const dot = leader === index && svg("circle", { class: "leader", cx: x + size / 2, cy: size / 2, r: 2.5 });
+    parts.push(svg("a", { href: height ? searchUrl(height) : false, tabindex: -1 }, cell, dot));
   }
-  return svg("svg", { width, height: rowTop(validators.length) }, parts);
+  return svg("svg", { width: SHOWN_VIEWS * VOTE_SIZE, height: size }, parts);
 }
 
 /** Draws values from left to right, on a scale from zero to their maximum. */

@@ -17,6 +17,12 @@ export function render(id, ...children) {
   updateChildren(document.getElementById(id), html("div", {}, children));
 }
 
+/** Like `render`, but hides the element's card unless it `hasContent`. */
+export function renderCard(id, hasContent, ...children) {
+  document.getElementById(id).closest("section").hidden = !hasContent;
+  render(id, children);
+}
+
 function updateChildren(target, source) {
   const wanted = [...source.childNodes];
   while (target.childNodes.length > wanted.length) target.lastChild.remove();

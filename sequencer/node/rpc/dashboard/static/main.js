@@ -2,17 +2,18 @@
 
 import { updateBridge } from "./bridge.js";
 import { Chain } from "./chain.js";
-import { startControls } from "./controls.js";
+import { hasControls, renderControls, startControls } from "./controls.js";
 import { searchUrl } from "./dom.js";
 import { updateEpochs } from "./epochs.js";
 import { renderOverview } from "./overview.js";
-import { repeat } from "./rpc.js";
+import { call, repeat } from "./rpc.js";
 import { showSearchResult } from "./search.js";
 import { updateSecurity } from "./security.js";
 import { updateSolvency } from "./solvency.js";
 import { refreshStaking } from "./staking.js";
 
 const BLOCKS_POLL_MS = 500;
+const CLUSTER_POLL_MS = 1000;
 const STAKING_POLL_MS = 2000;
 const METRICS_POLL_MS = 2000;
 
@@ -24,6 +25,13 @@ async function refresh() {
   renderOverview(chain, failure);
 }
 
+async function refreshCluster() {
+  chain.cluster = await call("cluster_status").catch(() => ({ faults: [], nodes: [] }));
+  chain.nodeUrl = chain.cluster.nodes.find(({ status }) => status)?.rpc;
+  renderControls(chain.cluster);
+  renderOverview(chain, failure);
+}
+
 document.getElementById("search").addEventListener("submit", (event) => {
   event.preventDefault();
   const url = searchUrl(event.target.elements.query.value.trim());
@@ -32,13 +40,18 @@ document.getElementById("search").addEventListener("submit", (event) => {
 });
 addEventListener("hashchange", () => showSearchResult(chain));
 addEventListener("resize", () => renderOverview(chain, failure));
-if (document.getElementById("controls").hidden) chain.nodeUrl = new URL("./", location.href);
-else startControls((nodes) => (chain.nodeUrl = nodes.find(({ state }) => state === "running")?.rpc));
+if (hasControls) {
+  startControls(refreshCluster);
+  await refreshCluster();
+  repeat(refreshCluster, CLUSTER_POLL_MS);
+} else {
+  chain.nodeUrl = new URL("./", location.href);
+}
 
 await refresh();
 showSearchResult(chain);
 repeat(refresh, BLOCKS_POLL_MS);
-repeat(() => refreshStaking().catch(() => {}), STAKING_POLL_MS); // The banner reports a node that is down.
+repeat(() => refreshStaking(chain).catch(() => {}), STAKING_POLL_MS); // The banner reports a node that is down.
 // The call fails on a network without an L1.
 repeat(() => updateBridge().catch(() => {}), METRICS_POLL_MS);
 // The banner already reports a failed request.

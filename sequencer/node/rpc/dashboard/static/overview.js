@@ -1,31 +1,29 @@
 // Renders the parts of the page that follow the chain.
 
-import { drawBlocks, drawSparkline, drawVotes } from "./diagrams.js";
-import { code, formatNumber, hashLink, heightLink, html, note, render, searchUrl, statusLabel, table } from "./dom.js";
+import { drawBlocks, drawSparkline } from "./diagrams.js";
+import { formatNumber, hashLink, heightLink, html, note, render, renderCard, searchUrl, statusLabel, table } from "./dom.js";
+import { isAmong, renderNodes, SLOW_SECONDS } from "./nodes.js";
 import { reasonLabel } from "./reasons.js";
 
-const SLOW_SECONDS = 5;
 const RATE_SECONDS = 10;
 const RECENT_TRANSACTIONS = 5;
 const TOP_REASONS = 3;
 
 /** `error` is the reason why the last update failed, if it did. */
 export function renderOverview(chain, error) {
-  render("health", describeHealth(chain, error));
+  renderNodes(chain, error);
   if (!chain.status) return;
   const { name, role, network } = chain.status;
   const widthOf = (id) => document.getElementById(id).clientWidth;
-  const none = () => note("The latest blocks have none.");
   render("node", `${network} · ${name} (${role}${chain.status.archive_first_height === null ? "" : ", archive"})`);
   render("figures", makeFigures(chain));
   renderEndpoints(chain);
   render("blocks", drawBlocks(chain, widthOf("blocks")));
-  render("votes", drawVotes(chain, widthOf("votes")));
-  render("quotas", listQuotas(chain.status.state));
+  renderCard("quotas", true, listQuotas(chain.status.state));
   const recent = chain.activeBlocks.flatMap((block) => block.transactions).slice(-RECENT_TRANSACTIONS).reverse();
-  render("transactions", recent.length ? listTransactions(recent) : none());
+  renderCard("transactions", recent.length, listTransactions(recent));
   const reasons = [...chain.abortReasons].sort((a, b) => b[1] - a[1]).slice(0, TOP_REASONS);
-  render("aborts", reasons.length ? reasons.map(([reason, count]) => html("div", {}, `${formatNumber(count)} × ${reason}`)) : none());
+  renderCard("aborts", reasons.length, reasons.map(([reason, count]) => html("div", {}, `${formatNumber(count)} × ${reason}`)));
 }
 
 function renderEndpoints({ status, nodeUrl }) {
@@ -35,8 +33,7 @@ function renderEndpoints({ status, nodeUrl }) {
     nodeUrl && html("code", { class: "url" }, new URL(`evm/${name}`, nodeUrl).href),
     kind === "external" ? "Run by executors" : html("a", { href: searchUrl(`${name} latest`) }, "Latest block"),
   ]);
-  document.getElementById("endpoints-section").hidden = !rows.length;
-  render("endpoints", table(["Rollup", "Chain id", "RPC URL", ""], rows));
+  renderCard("endpoints", rows.length, table(["Rollup", "Chain id", "RPC URL", ""], rows));
 }
 
 export function listTransactions(transactions) {
@@ -55,39 +52,6 @@ function listQuotas(state) {
   const kib = (bytes) => `${formatNumber(Math.ceil(bytes / 1024))} KiB`;
   const rows = Object.entries(state).filter(([, { quota }]) => quota > 0);
   return table(["Namespace", "Size", "Quota", "Used"], rows.map(([name, { size, quota }]) => [name, kib(size), kib(quota), `${Math.floor((100 * size) / quota)} %`]));
-}
-
-function describeHealth({ status, committee, advancedAt }, error) {
-  const banner = (tone, title, summary, details = []) =>
-    html("div", { class: `banner ${tone}` }, statusLabel(tone, title), summary,
-      details.length > 0 && html("ul", {}, details.map((detail) => html("li", {}, detail))));
-  if (error) return banner("unhealthy", "Disconnected", `The last request failed: ${error.message}`);
-  if (!status) return null;
-  const details = Object.entries(status.problems).map(([problem, text]) => [code(problem), ` ${text}`]);
-  const isUnhealthy = details.length > 0;
-  if (status.halt_reason) details.push(`Leaders propose only empty blocks: ${status.halt_reason}`);
-  for (const { name, is_suspended: isSuspended } of status.rollups) {
-    if (isSuspended) details.push(`Bundles on ${name} abort because its executors missed a deadline.`);
-  }
-  const isWaiting = performance.now() - advancedAt > 1000 * SLOW_SECONDS;
-  const missing = findUnreachable(status, committee);
-  if (missing.length) details.push(`${status.name} is not connected to ${missing.join(", ")}.`);
-  if ("stalled" in status.problems || (isUnhealthy && isWaiting)) {
-    const quorum = `A block needs ${committee.quorum_power} of ${committee.total_power} units of voting power.`;
-    return banner("unhealthy", "Stalled", `${status.name} is at height ${status.height}, in view ${status.view}. ${quorum}`, details);
-  }
-  if (isUnhealthy) return banner("unhealthy", "Unhealthy", `${status.name} reports a problem.`, details);
-  if (isWaiting) return banner("slow", "Waiting", `No block has been certified for more than ${SLOW_SECONDS} s.`, details);
-  return banner(details.length ? "slow" : "healthy", "Live", "Blocks are being finalized and certified.", details);
-}
-
-/** The peer name of a validator that joined after the genesis ends in #ID. */
-const isAmong = (connected, name) => connected.some((peer) => peer.split("#")[0] === name);
-
-/** Only a validator connects to all other validators. */
-function findUnreachable({ role, name, connected }, { validators }) {
-  if (role !== "validator") return [];
-  return validators.map((validator) => validator.name).filter((other) => other !== name && !isAmong(connected, other));
 }
 
 function makeFigures({ status, committee, throughput, latencies, advancedAt }) {

@@ -35,7 +35,7 @@ async function find(chain, fragment) {
   const query = decodeURIComponent(fragment.slice(1)).trim();
   const chains = listChains(chain.status ?? (await call("seq_status")));
   const names = chains.map(({ name }) => name);
-  if (/^\d{1,15}$/.test(query)) return findHeight(chain, names, Number(query));
+  if (/^\d{1,15}$/.test(query)) return findHeight(names, Number(query));
   const [, name, number] = query.match(/^([^\s:]+)[\s:]+(\d{1,15}|latest)$/) ?? [];
   if (name) return findEvmBlock(names, name, number);
   const digits = query.toLowerCase().match(/^(?:0x)?([0-9a-f]{40}|[0-9a-f]{64})$/)?.[1];
@@ -45,10 +45,10 @@ async function find(chain, fragment) {
 }
 
 /** A height is easily mistaken for the number of an EVM block, so both the result and the error point to those. */
-async function findHeight(chain, names, height) {
+async function findHeight(names, height) {
   const links = names.map((name, index) => [index > 0 && ", ", blockLink(name, height, `${name} ${height}`)]);
   const hint = names.length > 0 && note("EVM chains number their blocks separately: ", links, ".");
-  return [...(await describeBlock(chain, height).catch((error) => ["Not found", error.message])), hint];
+  return [...(await describeBlock(height).catch((error) => ["Not found", error.message])), hint];
 }
 
 async function findEvmBlock(names, name, number) {
@@ -65,7 +65,7 @@ async function findAddress(names, address) {
 
 async function findHash(chain, chains, hash) {
   const height = chain.heightsByDigest.get(hash);
-  if (height) return describeBlock(chain, height);
+  if (height) return describeBlock(height);
   // This method also finds a bundle by the hash of a leg or of a system transaction.
   const report = (chain.status ?? { rollups: chains }).rollups.some((each) => each.evm_chain_id) ? await call("seq_getRawBundle", [hash]) : null;
   // A wrapper is shown like any other bundle, with the verdict on each leg.
@@ -82,10 +82,14 @@ async function findHash(chain, chains, hash) {
   throw new Error(`The node has no transaction or block ${hash}. Search for older blocks of the sequencer by height.`);
 }
 
-async function describeBlock({ committee }, height) {
+async function describeBlock(height) {
   const block = await call("seq_getBlock", { height });
-  const { validators, leader_schedule: schedule } = committee;
+  const { validators, leader_schedule: schedule } = await call("seq_validators", { epoch: block.epoch });
   const { transactions } = readTransactions(block);
+  for (const pending of transactions.slice(0, MAX_LISTED_TRANSACTIONS).filter(({ status }) => status === "pending")) {
+    const { status, reason } = await call("seq_getBundleReceipt", { id: pending.id }); // A later block may have decided it.
+    Object.assign(pending, { status, reason });
+  }
   const fields = listFields({
     Hash: code(block.digest),
     Time: new Date(block.time_ms).toISOString(),
@@ -114,7 +118,7 @@ async function describeTransaction(chains, receipt, report) {
   const title = receipt.legs?.length > 1 ? "Bundle" : "Transaction";
   if (report) return [title, fields, await Promise.all(report.legs.map((leg, index) => describeEvmLeg(chains, receipt, leg, index)))];
   const describeLeg = ({ reason, expected, actual }) => {
-    if (reason) return [describeFailure(reason), expected && `; expected ${expected}, got ${actual}`];
+    if (reason) return html("span", { class: "failure" }, describeFailure(reason), expected && `; expected ${expected}, got ${actual}`);
     return { committed: "executed", aborted: "no effect" }[receipt.status];
   };
   const legs = receipt.legs?.map((leg) => [leg.index, html("span", { class: "name" }, leg.rollup), html("span", { class: "hash" }, code(leg.leg_hash)), describeLeg(leg)]);
@@ -130,5 +134,7 @@ async function describeEvmLeg(chains, receipt, { hash, status, error }, index) {
   }[status];
   const heading = html("h3", {}, receipt.legs.length > 1 ? `Leg ${index} on ${rollup}` : `On ${rollup}`, result);
   const details = (await describeEvmTransaction(chains, rollup, hash)) ?? listFields({ Hash: code(hash) });
-  return html("article", {}, heading, error && html("p", { class: "failure" }, error), details);
+  const isOpen = receipt.status !== "aborted" || status === "failed";
+  const failure = error && html("p", { class: "failure" }, error);
+  return html("article", {}, html("details", { open: isOpen && "" }, html("summary", {}, heading), failure, details));
 }
