@@ -166,6 +166,14 @@ def devnet(
             rich_help_panel=TESTING,
         ),
     ] = None,
+    node: Annotated[
+        list[str] | None,
+        Option(
+            metavar="NAME=COMMAND",
+            help="Give a validator's seat to your own program, which gets the path of a JSON file. Repeatable.",
+            rich_help_panel=TESTING,
+        ),
+    ] = None,
     mutant: Annotated[
         str | None,
         Option(metavar="NAME", help="Give every node a known bug, to test checkers.", rich_help_panel=TESTING),
@@ -230,6 +238,7 @@ def devnet(
         from sequencer.testing.devnet.network import DevnetConfig, NetworkSpec, generate_network
         from sequencer.testing.devnet.process import fork_node
         from sequencer.testing.devnet.supervision.supervisor import Supervisor
+        from sequencer.testing.devnet.user_node import assign_seats, parse_commands
         from sequencer.vm.discovery import load_node_vms
 
         default_rollups = DEFAULT_ROLLUPS if LOAD_ERROR is None else ROLLUPS_WITHOUT_ENGINE
@@ -294,6 +303,7 @@ def devnet(
             reject_options("requires an embedded EVM rollup; add NAME:evm to --rollups", **chain_options)
         if config.l1 is None:
             reject_options("requires --l1", freeze_delay=freeze_delay)
+        commands = parse_commands(node or (), config.validators)
         key_source = "resumed" if is_resumed else "random keys" if seed is None else f"seed {seed}"
         lacks_evm = LOAD_ERROR is not None and rollups is None and not is_resumed
         warning = f"warning: this devnet has no EVM chains: {LOAD_ERROR}" if lacks_evm else None
@@ -317,6 +327,7 @@ def devnet(
             load_node_vms(genesis, genesis.item_rules.executor_sets)  # Report a bad plug-in once, not for each node.
             for entry in homes:
                 check_client(entry)
+            assign_seats(homes, commands)
             if not stop.is_set:
                 children = [fork_node(entry.config.name, entry.path, _run_child) for entry in homes]
                 supervisor = Supervisor(
@@ -365,4 +376,10 @@ def run_restarted_child() -> None:
 
 
 def _run_child(home: Path) -> int:
+    from sequencer.testing.devnet.process import NODE_FILE
+
+    if (home / NODE_FILE).exists():
+        from sequencer.testing.devnet.user_node import run_user_node
+
+        return run_user_node(home)
     return run_guarded(lambda: run_node(home, None, True, as_json=True, is_supervised=True), as_json=True)

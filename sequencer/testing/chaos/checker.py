@@ -109,6 +109,10 @@ class Checker:
         self.recovery_seconds = recovery_seconds
         self._devnet, self._rate = devnet, rate
         ready, byzantine = devnet.ready, {*byzantine, *devnet.byzantine}
+        for name in (node["name"] for node in ready["validators"] if node.get("is_user_node")):
+            if not devnet.is_responding(name):
+                byzantine.add(name)
+                self.notes.append(f"{name} was not checked, because it served no RPC.")
         self._byzantine = byzantine
         nodes = (*ready["validators"], *ready["executors"], *ready["full_nodes"])
         self._urls: dict[str, str] = {node["name"]: node["rpc"] for node in nodes if node["name"] not in byzantine}

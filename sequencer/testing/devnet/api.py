@@ -67,6 +67,7 @@ class Devnet:
         accounts: int | None = None,
         balance: int | None = None,
         evm_port: int | None = None,
+        commands: Mapping[str, str] | None = None,
     ) -> None:
         """Describe the network. It starts when the `with` block is entered.
 
@@ -80,6 +81,7 @@ class Devnet:
             accounts: The number of those accounts.
             balance: The ether that each of them has on each chain.
             evm_port: The value of `--evm-port`.
+            commands: The program that takes the seat of each of these validators, as for `--node`.
         """
         self._arguments = ["--validators", str(validators), "--full-nodes", str(full_nodes), "--profile", profile]
         named = {
@@ -97,6 +99,8 @@ class Devnet:
         self.byzantine = dict(byzantine or {})
         for name, behaviour in self.byzantine.items():
             self._arguments += ["--misbehave", f"{name}={behaviour}"]
+        for name, command in (commands or {}).items():
+            self._arguments += ["--node", f"{name}={command}"]
         self._arguments += options
         self._resources = ExitStack()
         self._is_attached = False

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Literal, TypeAlias
@@ -58,9 +59,13 @@ class NodeFaults(Struct, frozen=True):
     """0 means unlimited."""
     clock_skew_seconds: float = 0.0
     has_disk_errors: bool = False
+    inbound: tuple[tuple[frozenset[str], NodeFaults], ...] = ()
+    """The peer ids and the link faults of users' nodes, which this node applies to what it receives from them."""
 
 
-def get_node_faults(name: str, faults: Sequence[Fault], peer_ids: Mapping[str, Iterable[str]]) -> NodeFaults:
+def get_node_faults(
+    name: str, faults: Sequence[Fault], peer_ids: Mapping[str, Iterable[str]], user_nodes: Iterable[str] = ()
+) -> NodeFaults:
     """Combine the faults that affect a node. `peer_ids` has the ids of each node's hosts."""
     own = [fault for fault in faults if name in fault.nodes]
     unreachable = {other for fault in own for other in fault.list_unreachable(name)}
@@ -71,7 +76,17 @@ def get_node_faults(name: str, faults: Sequence[Fault], peer_ids: Mapping[str, I
         sum(fault.bytes_per_second or 0 for fault in own),
         sum(fault.seconds or 0 for fault in own),
         any(fault.kind == "disk_errors" for fault in own),
+        tuple(_get_inbound_faults(sender, name, faults, peer_ids) for sender in user_nodes),
     )
+
+
+def _get_inbound_faults(
+    sender: str, receiver: str, faults: Sequence[Fault], peer_ids: Mapping[str, Iterable[str]]
+) -> tuple[frozenset[str], NodeFaults]:
+    """The receivers cannot share the sender's bandwidth, so each gets an equal part."""
+    own, ids = get_node_faults(sender, faults, peer_ids), frozenset(peer_ids[sender])
+    blocked = frozenset() if own.unreachable_peer_ids.isdisjoint(peer_ids[receiver]) else ids
+    return ids, NodeFaults(blocked, own.delay_seconds, own.loss, math.ceil(own.bytes_per_second / (len(peer_ids) - 1)))
 
 
 class ProviderFaults(Struct, frozen=True):

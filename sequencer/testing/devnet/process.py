@@ -43,6 +43,8 @@ READ_BYTES = 65_536
 MAX_DESCRIPTORS = 65_536
 """A child closes inherited file descriptors below this number."""
 LOG_FILE = "node.log"
+NODE_FILE = "node.json"
+"""A home has this file while a user's program takes its seat."""
 LOG_TAIL_LINES = 10
 CRASH_EXIT_CODE = 2
 
@@ -62,12 +64,15 @@ class NodeProcess:
     """The RPC URL, set by `wait_until_listening`."""
     faults: NodeFaults = field(default_factory=NodeFaults)
     """The latest settings that were sent to the child."""
+    is_user_node: bool = field(init=False)
+    """Whether the child runs a user's program, which may serve no RPC and applies no faults itself."""
     _unacknowledged: int = 0
     _output: bytearray = field(default_factory=bytearray)
     """What has been read from stdout, but not yet returned as a line."""
     _exit_code: int | None = None
 
     def __post_init__(self) -> None:
+        self.is_user_node = (self.home / NODE_FILE).exists()
         os.set_blocking(self._stdin_writer, False)
         self._write_faults()
 
@@ -78,6 +83,8 @@ class NodeProcess:
             pid, status = os.waitpid(self.pid, os.WNOHANG)
             if pid:
                 self._exit_code = os.waitstatus_to_exitcode(status)
+                if self.is_user_node:
+                    self._signal(signal.SIGKILL)  # The program may have left processes in the group.
         return self._exit_code is None
 
     @property
@@ -87,9 +94,16 @@ class NodeProcess:
             return "dead"
         return "paused" if psutil.Process(self.pid).status() == psutil.STATUS_STOPPED else "running"
 
+    def _signal(self, number: int) -> None:
+        if self.is_user_node:
+            with suppress(ProcessLookupError, PermissionError):  # The group is empty, or does not exist yet.
+                os.killpg(self.pid, number)
+        if self._exit_code is None:
+            os.kill(self.pid, number)
+
     async def pause(self) -> None:
         """Send SIGSTOP to a live process and wait until it takes effect."""
-        os.kill(self.pid, signal.SIGSTOP)
+        self._signal(signal.SIGSTOP)
         with trio.move_on_after(ACKNOWLEDGEMENT_SECONDS):
             while self.state == "running":  # noqa: ASYNC110 # trio cannot await a raw fork.
                 await trio.sleep(POLL_SECONDS)
@@ -97,12 +111,12 @@ class NodeProcess:
     async def resume(self, faults: NodeFaults) -> None:
         """Send SIGCONT to a live process, together with the settings that it missed."""
         self.send_faults(faults)
-        os.kill(self.pid, signal.SIGCONT)
+        self._signal(signal.SIGCONT)
         await self.wait_for_acknowledgements()
 
     def send_faults(self, faults: NodeFaults) -> None:
         """Send a listening node its settings, unless it already has them."""
-        if faults != self.faults:
+        if faults != self.faults and not self.is_user_node:
             self.faults = faults
             self._unacknowledged += 1
             self._write_faults()
@@ -136,7 +150,7 @@ class NodeProcess:
     def kill(self) -> None:
         """Send SIGKILL if the process is still running."""
         if self.is_running:
-            os.kill(self.pid, signal.SIGKILL)
+            self._signal(signal.SIGKILL)
 
     async def read_startup_report(self) -> dict[str, str]:
         """Read the child's first output line. Return an empty dict if it is missing or invalid."""
@@ -166,8 +180,8 @@ class NodeProcess:
     async def stop(self) -> None:
         """Send SIGTERM, escalate to SIGKILL after the grace period, and wait for the process to exit."""
         if self.is_running:
-            os.kill(self.pid, signal.SIGTERM)
-            os.kill(self.pid, signal.SIGCONT)  # A paused process cannot handle SIGTERM.
+            self._signal(signal.SIGTERM)
+            self._signal(signal.SIGCONT)  # A paused process cannot handle SIGTERM.
         with trio.move_on_after(STOP_TIMEOUT_SECONDS):
             await self.wait()
         self.kill()
@@ -281,7 +295,8 @@ async def wait_until_ready(children: Sequence[NodeProcess], min_peers: int = 0, 
                 await trio.sleep(POLL_SECONDS)
 
     with trio.move_on_after(scale * READY_TIMEOUT_SECONDS):
-        return max([await wait_for(child) for child in children if child.name not in byzantine], default=0)
+        awaited = [child for child in children if child.name not in byzantine and not child.is_user_node]
+        return max([await wait_for(child) for child in awaited], default=0)
     logs = children[0].home.parent / "*" / LOG_FILE
     raise DevnetError(f"the network is not ready after {scale * READY_TIMEOUT_SECONDS:.0f} s; see {logs}", "timeout")
 

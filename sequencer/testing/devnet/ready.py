@@ -84,6 +84,7 @@ def _describe(home: Home, child: NodeProcess) -> dict[str, object]:
         "rpc": child.rpc,
         "pid": child.pid,
         "home": str(home.path),
+        **({"is_user_node": True} if child.is_user_node else {}),
     }
 
 

@@ -51,6 +51,21 @@ class FaultController:
     def _names(self) -> list[str]:
         return [home.config.name for home in self._homes]
 
+    @property
+    def _user_nodes(self) -> list[str]:
+        return [child.name for child in self._children if child.is_user_node]
+
+    def _check_user_nodes(self, fault: Fault) -> None:
+        """Refuse a fault that would need the help of a user's program."""
+        for node in sorted(set(fault.nodes).intersection(self._user_nodes)):
+            if fault.kind in ("clock_skew", "disk_errors"):
+                raise DevnetError(f"node: {node} runs your command, so only process and link faults apply", "usage")
+            affected = fault.list_unreachable(node) if fault.groups else self._names
+            if other := next((each for each in self._user_nodes if each != node and each in affected), None):
+                raise DevnetError(
+                    f"node: no fault can reach the link between your {node} and {other}; use one --node", "usage"
+                )
+
     def describe(self) -> dict[str, Any]:
         """Return the result of `fault_list`."""
         nodes = [
@@ -111,6 +126,7 @@ class FaultController:
         if not groups or not all(groups) or len(set(nodes)) < len(nodes):
             raise DevnetError("groups: each side needs at least one node, and a node may appear only once", "usage")
         fault = Fault("partition", tuple(name for group in groups for name in group), groups, one_way)
+        self._check_user_nodes(fault)
         async with self._lock:
             if fault not in self.faults:
                 if sum(other.kind == "partition" for other in self.faults) >= MAX_PARTITIONS:
@@ -123,6 +139,7 @@ class FaultController:
         """Replace one node's fault of the same kind. An amount of 0 removes it."""
         (node,) = fault.nodes
         self._find(node)  # This rejects an unknown name.
+        self._check_user_nodes(fault)
         async with self._lock:
             self._add(fault)
             if 0 in (fault.milliseconds, fault.fraction, fault.bytes_per_second, fault.seconds):
@@ -189,7 +206,7 @@ class FaultController:
 
     def _get_node_faults(self, node: str) -> NodeFaults:
         peer_ids = {home.config.name: tuple(compute_peer_ids(home.keys).values()) for home in self._homes}
-        return get_node_faults(node, self.faults, peer_ids)
+        return get_node_faults(node, self.faults, peer_ids, self._user_nodes)
 
     def _add(self, fault: Fault) -> None:
         self._remove(fault.kind, *fault.nodes)

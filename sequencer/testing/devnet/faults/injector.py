@@ -27,14 +27,18 @@ STDIN = 0
 PR_SET_PDEATHSIG = 1
 
 
+def continue_when_orphaned() -> None:
+    """Have the kernel continue this process when the supervisor dies. A paused one cannot see its stdin close."""
+    if sys.platform == "linux":
+        ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, ctypes.c_ulong(signal.SIGCONT))
+
+
 class FaultInjector:
     """Provides the network, disk and clock of a devnet's node. Construction blocks until the first settings arrive."""
 
     def __init__(self, durability: Durability, acknowledge: Callable[[], None]) -> None:
         self._durability, self._acknowledge = durability, acknowledge
-        if sys.platform == "linux":
-            # A paused node cannot see its stdin close, so the kernel must continue it when the supervisor dies.
-            ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, ctypes.c_ulong(signal.SIGCONT))
+        continue_when_orphaned()
         with open(STDIN, "rb", buffering=0, closefd=False) as stdin:
             self._interface = Interface(msgspec.json.decode(stdin.readline() or b"{}", type=NodeFaults))
         self._partial_line = b""

@@ -4,6 +4,8 @@ The faults apply below the stream multiplexer, so they affect consensus messages
 only what a network can do to TCP: bytes arrive late or the connection ends, but a stream never has a gap. A lost
 segment stalls its connection until it is retransmitted. A partition holds data until it heals or the receiver's idle
 timeout closes the connection. Handshakes and the RPC server are not affected.
+
+A user's node applies no faults, so its peers apply them to the bytes that they receive from it.
 """
 
 from __future__ import annotations
@@ -12,6 +14,7 @@ import math
 import random
 from collections import deque
 from collections.abc import Callable
+from functools import partial
 
 import trio
 
@@ -39,12 +42,19 @@ class Interface:
         self._random = generator or random.Random()
         self._changed = trio.Event()
         self._turn = trio.Lock()
+        self.senders: dict[str, Interface] = {}
+        """The interface of each user's node, by its peer ids."""
+        self.update(faults)
 
     def update(self, faults: NodeFaults) -> None:
         """Replace the faults. The change also applies to data that is already held."""
         self.faults = faults
         self._changed.set()
         self._changed = trio.Event()
+        for peer_ids, inbound in faults.inbound:
+            sender = self.senders.get(min(peer_ids)) or Interface(inbound, self._random)
+            sender.update(inbound)
+            self.senders |= dict.fromkeys(peer_ids, sender)
 
     def wrap_socket(self, peer_id: str, socket: MessageSocket) -> MessageSocket:
         return _Link(self, peer_id, socket)
@@ -85,67 +95,107 @@ class Interface:
         return size
 
 
+class _Queue:
+    """The writes that the faults of an interface hold back in one direction of a connection."""
+
+    def __init__(self, peer_id: str) -> None:
+        self._peer_id = peer_id
+        self.writes: deque[tuple[Interface, float, float, bytearray]] = deque()
+        """Each has its interface, its time, its retransmission delay in seconds, and its remaining bytes."""
+        self.size = 0
+        self.waiter = trio.lowlevel.ParkingLot()
+
+    @property
+    def is_full(self) -> bool:
+        return self.size >= SEND_BUFFER_BYTES or len(self.writes) >= MAX_HELD_WRITES
+
+    def add(self, interface: Interface, data: bytes) -> None:
+        self.writes.append(
+            (interface, trio.current_time(), interface.draw_retransmission_seconds(len(data)), bytearray(data))
+        )
+        self.size += len(data)
+        self.waiter.unpark()
+
+    async def run(self, is_blocked: Callable[[], bool], deliver: Callable[[bytes], None]) -> None:
+        """Deliver each write when it is due, in as many turns as the bandwidth requires."""
+        while True:
+            await trio.lowlevel.checkpoint()
+            while not self.writes or is_blocked():
+                await self.waiter.park()
+            interface, sent_at, retransmission_seconds, data = self.writes[0]
+            await interface.wait_until_due(self._peer_id, sent_at, retransmission_seconds)
+            part = bytes(data[: await interface.acquire_bandwidth(len(data))])
+            del data[: len(part)]
+            self.size -= len(part)
+            if not data:
+                self.writes.popleft()
+            deliver(part)
+
+
 class _Link:
-    """One connection's socket. Without faults, writes pass straight through."""
+    """One connection's socket. Without faults, bytes pass straight through."""
 
     def __init__(self, interface: Interface, peer_id: str, socket: MessageSocket) -> None:
         self._interface = interface
         self._peer_id = peer_id
         self._socket = socket
-        self._held: deque[tuple[float, float, bytearray]] = deque()
-        """The time of each write, its retransmission delay in seconds, and its unsent bytes."""
-        self._held_bytes = 0
-        self._writer = trio.lowlevel.ParkingLot()
+        self._outbound, self._inbound = _Queue(peer_id), _Queue(peer_id)
+        self._arrived: deque[bytes] = deque()
+        """What has left the inbound queue, but has not been received."""
+        self._reading = trio.CancelScope()
 
     @property
     def is_blocked(self) -> bool:
-        return self._socket.is_blocked or self._held_bytes >= SEND_BUFFER_BYTES or len(self._held) >= MAX_HELD_WRITES
+        return self._socket.is_blocked or self._outbound.is_full
 
     @property
     def buffered_bytes(self) -> int:
-        return self._socket.buffered_bytes + self._held_bytes
+        return self._socket.buffered_bytes + self._outbound.size
 
     def send(self, plaintext: bytes) -> None:
-        if not self._held and not self._interface.is_faulty(self._peer_id):
+        if not self._outbound.writes and not self._interface.is_faulty(self._peer_id):
             self._socket.send(plaintext)
-            return
-        if self._held_bytes > MAX_UNSENT_BYTES or len(self._held) >= 2 * MAX_HELD_WRITES:
+        elif self._outbound.size > MAX_UNSENT_BYTES or len(self._outbound.writes) >= 2 * MAX_HELD_WRITES:
             raise ProtocolViolation("socket: the send buffer is full")
-        retransmission_seconds = self._interface.draw_retransmission_seconds(len(plaintext))
-        self._held.append((trio.current_time(), retransmission_seconds, bytearray(plaintext)))
-        self._held_bytes += len(plaintext)
-        self._writer.unpark()
+        else:
+            self._outbound.add(self._interface, plaintext)
 
     async def run_writer(self, on_unblocked: Callable[[], None]) -> None:
         def on_socket_unblocked() -> None:
-            self._writer.unpark()
+            self._outbound.waiter.unpark()
             on_unblocked()
+
+        def send(data: bytes) -> None:
+            self._socket.send(data)
+            on_unblocked()
+
+        def arrive(data: bytes) -> None:
+            self._arrived.append(data)
+            self._reading.cancel()
 
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._socket.run_writer, on_socket_unblocked)
-            while True:
-                await trio.lowlevel.checkpoint()
-                while not self._held or self._socket.is_blocked:
-                    await self._writer.park()
-                await self._release()
-                on_unblocked()
-
-    async def _release(self) -> None:
-        """Send the oldest write, or as much of it as one turn allows."""
-        sent_at, retransmission_seconds, data = self._held[0]
-        await self._interface.wait_until_due(self._peer_id, sent_at, retransmission_seconds)
-        size = await self._interface.acquire_bandwidth(len(data))
-        self._socket.send(bytes(data[:size]))
-        del data[:size]
-        self._held_bytes -= size
-        if not data:
-            self._held.popleft()
+            nursery.start_soon(self._inbound.run, lambda: False, arrive)
+            await self._outbound.run(lambda: self._socket.is_blocked, send)
 
     async def wait_readable(self) -> None:
-        await self._socket.wait_readable()
+        if self._arrived:
+            await trio.lowlevel.checkpoint()
+        elif not self._inbound.writes:
+            await self._socket.wait_readable()
+        else:
+            with trio.CancelScope() as self._reading:
+                if self._inbound.is_full:
+                    await trio.sleep_forever()
+                await self._socket.wait_readable()
 
     def receive(self, on_plaintext: Callable[[bytes], None]) -> int:
-        return self._socket.receive(on_plaintext)
+        while self._arrived:
+            on_plaintext(self._arrived.popleft())
+        sender = self._interface.senders.get(self._peer_id)
+        if sender is None or not (self._inbound.writes or sender.is_faulty(self._peer_id)):
+            return self._socket.receive(on_plaintext)
+        return 0 if self._inbound.is_full else self._socket.receive(partial(self._inbound.add, sender))
 
     def close(self) -> None:
         self._socket.close()

@@ -138,14 +138,14 @@ class Supervisor:
             byzantine = [home.config.name for home in self.homes if home.config.devnet.behaviours]
             height = await wait_until_ready(self.children, byzantine=byzantine)
             self._height = height if self.is_resumed else 0
-            genesis, urls = self.homes[0].genesis, [child.rpc for child in self.children]
+            genesis, urls = self.homes[0].genesis, [child.rpc for child in self.children if not child.is_user_node]
             if self.l1 is not None and not self.is_resumed:
                 await wait_for_funds(self.l1, genesis, urls)
             await self._call_controls()
             async with trio.open_nursery() as nursery:
                 start_node, add_node = partial(self._start_node, nursery), partial(self._add_node, nursery)
                 faults = FaultController(self.homes, self.children, start_node, add_node, self._on_fault, provider)
-                dashboard = Dashboard(genesis, self.children)
+                dashboard = Dashboard(genesis, self.children, faults.describe)
                 endpoints: dict[str, Invoke] = {"/control": partial(invoke, faults), **dashboard.make_endpoints()}
                 endpoints["/timeline"], self._timeline.list_faults = self._timeline.serve, lambda: faults.faults
                 server = JsonRpcServer(CONTROL_CONFIG, endpoints, dashboard.make_routes())

@@ -1,0 +1,117 @@
+"""Run a user's program in the seat of a devnet's validator, for `devnet --node NAME=COMMAND`.
+
+The program gets the path of a JSON file with its genesis, keys and addresses. It runs in the process group of an
+ordinary child of the supervisor, which speaks the protocol of `process` for it. Signals go to that whole group.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import select
+import shlex
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+import time
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+
+from sequencer.api.encoding import to_hex
+from sequencer.node.home.home import Home, compute_peer_ids, get_p2p_addresses
+from sequencer.testing.devnet.directory import GENESIS_FILE
+from sequencer.testing.devnet.errors import DevnetError
+from sequencer.testing.devnet.faults.injector import STDIN, continue_when_orphaned
+from sequencer.testing.devnet.process import NODE_FILE, READ_BYTES, read_log_tail
+
+START_SECONDS = 30
+STOP_SECONDS = 3
+POLL_SECONDS = 0.1
+
+
+def parse_commands(entries: Sequence[str], validators: int) -> dict[str, list[str]]:
+    """Parse the `--node` entries of a devnet with this many validators, or raise `DevnetError`."""
+    commands: dict[str, list[str]] = {}
+    for entry in entries:
+        name, _, text = entry.partition("=")
+        if name not in (f"val{index}" for index in range(1, validators)) or name in commands:
+            remedy = "name each validator at most once, and leave val0, which serves the devnet's RPC"
+            raise DevnetError(f"--node {entry}: expected NAME=COMMAND; {remedy}", "usage")
+        try:
+            command = commands[name] = shlex.split(text)
+        except ValueError as error:
+            raise DevnetError(f"--node {entry}: {error}", "usage") from None
+        if not command or shutil.which(command[0]) is None:
+            raise DevnetError(f"--node {entry}: the command must start with a program's path or name on PATH", "usage")
+    return commands
+
+
+def assign_seats(homes: Sequence[Home], commands: dict[str, list[str]]) -> None:
+    """Write the file of each user's node, and remove those of an earlier run."""
+    validators = {home.config.name: _list_addresses(home) for home in homes if commands and home.keys.is_validator}
+    for home in homes:
+        (path := home.path / NODE_FILE).unlink(missing_ok=True)
+        if (name := home.config.name) not in commands:
+            continue
+        if home.config.devnet.behaviours:
+            raise DevnetError(f"--node: {name} cannot also have --misbehave; remove one of the options", "usage")
+        keys, signing = home.keys, home.keys.key_sets[-1]
+        secrets = {"votes": keys.votes, "data": keys.data, "open": keys.open}
+        secrets |= {"consensus": signing.consensus, "l1": signing.l1, "encryption": signing.encryption}
+        description = {
+            "name": name,
+            "command": commands[name],
+            "home": str(home.path),
+            "genesis": str(home.path.parent / GENESIS_FILE),
+            "chain_id": to_hex(home.genesis.chain_id),
+            "keys": {role: to_hex(key) for role, key in secrets.items() if key},
+            "validators": validators,
+            "rpc": f"http://127.0.0.1:{home.config.rpc.listen.port}",
+        }
+        path.touch(0o600)
+        path.write_text(json.dumps(description, indent=1) + "\n")
+
+
+def _list_addresses(home: Home) -> dict[str, str]:
+    peer_ids, addresses = compute_peer_ids(home.keys), get_p2p_addresses(home)
+    return {role: f"{each.multiaddress.partition('/p2p/')[0]}/p2p/{peer_ids[role]}" for role, each in addresses.items()}
+
+
+def run_user_node(home: Path) -> int:
+    """Run the program until it exits or the supervisor is gone, and return its exit status."""
+    description = json.loads((home / NODE_FILE).read_text())
+    _, _, host, _, port, *_ = description["validators"][description["name"]]["votes"].split("/")
+    continue_when_orphaned()
+    signal.signal(signal.SIGTERM, lambda *_: None)  # The program gets the signal too, and this process follows it.
+    program = subprocess.Popen([*description["command"], home / NODE_FILE], stdin=subprocess.DEVNULL, stdout=sys.stderr)
+    deadline, is_listening = time.monotonic() + START_SECONDS, False
+    while program.poll() is None and (is_listening or time.monotonic() < deadline):
+        if not is_listening and (is_listening := _accepts_connections(host, int(port))):
+            _report(rpc=description["rpc"])
+        if select.select([STDIN], [], [], POLL_SECONDS)[0] and not os.read(STDIN, READ_BYTES):
+            _stop_group(program)
+    if not is_listening:
+        _report(error="node_failed", message=f"its command did not listen on port {port}; {read_log_tail(home)}")
+    return 1 if program.returncode is None else program.returncode % 256
+
+
+def _report(**fields: str) -> None:
+    with suppress(BrokenPipeError):
+        os.write(1, json.dumps(fields).encode() + b"\n")
+
+
+def _accepts_connections(host: str, port: int) -> bool:
+    with suppress(OSError), socket.create_connection((host, port), POLL_SECONDS):
+        return True
+    return False
+
+
+def _stop_group(program: subprocess.Popen[bytes]) -> None:
+    for number in (signal.SIGTERM, signal.SIGCONT):
+        os.killpg(os.getpid(), number)
+    with suppress(subprocess.TimeoutExpired):
+        program.wait(STOP_SECONDS)
+    os.killpg(os.getpid(), signal.SIGKILL)

@@ -1,0 +1,58 @@
+"""A user's program in the seat of a validator. With two validators, no block is final without its votes."""
+
+from __future__ import annotations
+
+import shlex
+import sys
+from pathlib import Path
+
+import psutil
+import pytest
+
+from sequencer.testing.devnet import Devnet
+from sequencer.testing.devnet.api import wait_until
+from sequencer.testing.devnet.errors import DevnetError
+from sequencer.testing.devnet.user_node import parse_commands
+from tests.support.tools import needs_node
+
+VOTER = Path(__file__).parents[1] / "p2p/js/voter.mjs"
+
+
+@needs_node
+@pytest.mark.slow
+def test_js_libp2p_peer_holds_its_seat_through_link_faults_a_pause_and_a_restart() -> None:
+    def wait_for_block() -> None:
+        devnet.wait_for_height(["val0"], devnet.get_height("val0") + 2, max_seconds=90)
+
+    with Devnet(validators=2, rollups="alpha", commands={"val1": shlex.join(["node", str(VOTER)])}) as devnet:
+        for inject in (lambda: devnet.partition("val1", "val0", one_way=True), lambda: devnet.pause("val1")):
+            inject()
+            wait_until(lambda: not devnet.call("val0", "seq_status")["peers"], 60, "val0 to lose its peer")
+            devnet.heal()
+            wait_for_block()
+        programs = psutil.Process(devnet.get_pid("val1")).children()
+        devnet.delay("val1", 20)
+        devnet.bandwidth("val1", 100_000)
+        devnet.restart("val1")
+        wait_for_block()
+        programs += psutil.Process(devnet.get_pid("val1")).children()
+        with pytest.raises(DevnetError, match="only process and link faults"):
+            devnet.clock_skew("val1", 5)
+        assert (len(programs), devnet.states["val1"]) == (2, "running")
+    wait_until(lambda: not any(each.is_running() and each.status() != "zombie" for each in programs), 30, "their exits")
+
+
+@pytest.mark.slow
+def test_program_that_exits_at_once_fails_the_start_with_its_output() -> None:
+    command = shlex.join([sys.executable, "-c", "raise SystemExit('no ' + 'luck')"])
+    with (
+        pytest.raises(RuntimeError, match="no luck"),
+        Devnet(validators=2, rollups="alpha", commands={"val1": command}),
+    ):
+        pass
+
+
+@pytest.mark.parametrize("entry", ["val0=sh", "val4=sh", "val1", "val1=no-such-program", "val1=sh 'open"])
+def test_invalid_entry_is_refused_and_named(entry: str) -> None:
+    with pytest.raises(DevnetError, match=f"--node {entry}"):
+        parse_commands([entry], 4)
