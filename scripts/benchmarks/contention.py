@@ -1,10 +1,10 @@
-"""Compare the coordinator with other concurrency control designs when bundles contend for hot accounts.
+"""Measure the coordinator when bundles contend for hot accounts.
 
     uv run python -m scripts.benchmarks.contention [--hot SHARE] [--lag HEIGHTS] [--json]
 
-The `coordinator` line runs the real execution engine and executors, and the other lines run the models in `baselines`.
-Each line gives the share of cross-rollup bundles that commit, the highest possible share (`ceiling_pct`), the commit
-latency in blocks, and the share of plain (single-rollup) transactions that fail.
+The real execution engine and executors run random transfers, whose first leg often pays its rollup's hot account. The
+result has the share of two-rollup bundles that commit, the highest possible share (`ceiling_pct`), the commit latency
+in blocks, and the share of plain (single-rollup) transactions that fail.
 
 The exit status is 1 if atomicity or the conservation of balances is violated.
 """
@@ -15,12 +15,10 @@ import argparse
 import json
 import sys
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from random import Random
 
-from scripts.benchmarks.baselines import BASELINES, Tally, run_design
 from scripts.benchmarks.harness import ASSET, ExecutionHarness, get_address, make_balance_key
-from scripts.benchmarks.workload import ACCOUNTS, Item, WorkloadOptions, compute_ceiling_pct, draw_blocks
 from sequencer.protocol.items.bundle import AccessMode, AtLeast, Leg, Operation
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.outcome import Status
@@ -30,31 +28,114 @@ DECIDE_WITHIN = 8
 """The number of blocks after which an undecided bundle times out."""
 UNSET_KEY = "kv/never"
 """A key that is never written, so that a condition on it fails."""
+HOT_ACCOUNT = 0
+"""The number of the hot account on every rollup."""
+ACCOUNTS = 1_000
+"""The number of other accounts."""
+FAILING_SHARE = 0.03
+"""The fraction of bundle legs that have a false condition."""
 
 
 @dataclass(frozen=True, slots=True)
-class DesignResult:
-    """The result of running the workload under one design."""
+class Transfer:
+    """One leg of an item."""
 
-    design: str
-    tally: Tally
+    rollup: int
+    receiver: int
+    must_fail: bool = False
+
+
+@dataclass(frozen=True)
+class Item:
+    """A plain transaction or a bundle."""
+
+    number: int
+    """The item's position in the log, starting at 0."""
+    signer: int
+    legs: tuple[Transfer, ...]
+
+    @property
+    def is_bundle(self) -> bool:
+        return len(self.legs) > 1
+
+    @property
+    def must_fail(self) -> bool:
+        """Whether a leg has a false condition, so that the item aborts."""
+        return any(leg.must_fail for leg in self.legs)
+
+
+@dataclass(frozen=True, slots=True)
+class WorkloadOptions:
+    """The size of a workload. `plain` and `bundles` are counts per block."""
+
+    heights: int
+    hot: float
+    """The probability that an item's first leg pays the hot account."""
+    plain: int
+    bundles: int
+    rollups: int
+
+
+def draw_blocks(options: WorkloadOptions, random: Random) -> list[list[Item]]:
+    """Return the items of each block in log order."""
+    blocks: list[list[Item]] = []
+    number = 0
+    for _ in range(options.heights):
+        kinds = [False] * options.plain + [True] * options.bundles
+        random.shuffle(kinds)
+        blocks.append([])
+        for is_bundle in kinds:
+            blocks[-1].append(_draw(options, random, number, is_bundle))
+            number += 1
+    return blocks
+
+
+def _draw(options: WorkloadOptions, random: Random, number: int, is_bundle: bool) -> Item:
+    signer = random.randint(1, ACCOUNTS)
+    rollups = random.sample(range(1, options.rollups + 1), 2 if is_bundle else 1)
+    legs = []
+    for index, rollup in enumerate(rollups):
+        is_hot = index == 0 and random.random() < options.hot
+        others = [
+            account for account in (random.randint(1, ACCOUNTS), random.randint(1, ACCOUNTS)) if account != signer
+        ]
+        receiver = HOT_ACCOUNT if is_hot or not others else others[0]
+        legs.append(Transfer(rollup, receiver, is_bundle and random.random() < FAILING_SHARE))
+    return Item(number, signer, tuple(legs))
+
+
+def compute_ceiling_pct(blocks: Sequence[Sequence[Item]]) -> float:
+    """Return the percentage of bundles without a false condition, which is the highest possible commit rate."""
+    bundles = [item for items in blocks for item in items if item.is_bundle]
+    return 100 * sum(not item.must_fail for item in bundles) / len(bundles)
+
+
+@dataclass(slots=True)
+class Tally:
+    """The outcomes of one run."""
+
+    bundles: int = 0
+    committed: int = 0
+    latencies: list[int] = field(default_factory=list)
+    """The number of blocks from ordering to decision for each committed bundle."""
+    plain: int = 0
+    plain_failed: int = 0
     violations: Sequence[str] = ()
 
     def to_json(self, ceiling_pct: float) -> dict[str, object]:
-        tally, latencies = self.tally, sorted(self.tally.latencies) or [0]
+        latencies = sorted(self.latencies) or [0]
         return {
-            "design": self.design,
-            "committed_pct": round(100 * tally.committed / tally.bundles, 1),
+            "committed_pct": round(100 * self.committed / self.bundles, 1),
             "ceiling_pct": round(ceiling_pct, 1),
             "latency_heights_mean": round(sum(latencies) / len(latencies), 2),
             "latency_heights_p95": latencies[(95 * len(latencies) - 1) // 100],
-            "plain_failed_pct": round(100 * tally.plain_failed / tally.plain, 1) if tally.plain else 0.0,
+            "plain_failed_pct": round(100 * self.plain_failed / self.plain, 1) if self.plain else 0.0,
         }
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("--json", action="store_true", help="print one JSON object per design")
+    parser.add_argument("--json", action="store_true", help="print a JSON object")
     parser.add_argument("--hot", type=float, default=0.5, help="share of items that pay a hot account (default: 0.5)")
     parser.add_argument("--lag", type=int, default=1, help="blocks by which executors lag, 0..3 (default: 1)")
     parser.add_argument("--plain", type=int, default=30, help="single-rollup transactions per block (default: 30)")
@@ -67,20 +148,15 @@ def main() -> int:
         parser.error("--rollups must be at least 2, --bundles and --heights at least 1, and --lag 0..3")
     options = WorkloadOptions(arguments.heights, arguments.hot, arguments.plain, arguments.bundles, arguments.rollups)
     blocks = draw_blocks(options, Random(arguments.seed))
-    outcomes = [run_coordinator(blocks, arguments.lag, arguments.rollups)]
-    outcomes += [DesignResult(name, run_design(name, blocks, arguments.lag, DECIDE_WITHIN)) for name in BASELINES]
-    for outcome in outcomes:
-        print(format_line(outcome.to_json(compute_ceiling_pct(blocks)), arguments.json))
-    for line in outcomes[0].violations:
+    tally = run_coordinator(blocks, arguments.lag, arguments.rollups)
+    result = tally.to_json(compute_ceiling_pct(blocks))
+    print(json.dumps(result) if arguments.json else "  ".join(f"{name} {value}" for name, value in result.items()))
+    for line in tally.violations:
         print(line, file=sys.stderr)
-    return 1 if outcomes[0].violations else 0
+    return 1 if tally.violations else 0
 
 
-def format_line(line: dict[str, object], is_json: bool) -> str:
-    return json.dumps(line) if is_json else "  ".join(f"{name} {value}" for name, value in line.items())
-
-
-def run_coordinator(blocks: Sequence[Sequence[Item]], lag: int, rollups: int) -> DesignResult:
+def run_coordinator(blocks: Sequence[Sequence[Item]], lag: int, rollups: int) -> Tally:
     """Run the workload through the real implementation until every item is decided."""
     harness = ExecutionHarness(rollups, ACCOUNTS + 1, lag)
     ids: dict[Digest, Item] = {}
@@ -90,7 +166,9 @@ def run_coordinator(blocks: Sequence[Sequence[Item]], lag: int, rollups: int) ->
         harness.run_block(signed)
     harness.run_empty(2 * DECIDE_WITHIN)
     markers = {bundle_id: (make_marker(item), [leg.rollup for leg in item.legs]) for bundle_id, item in ids.items()}
-    return DesignResult("coordinator", count_decisions(harness, ids), harness.find_violations(markers))
+    tally = count_decisions(harness, ids)
+    tally.violations = harness.find_violations(markers)
+    return tally
 
 
 def sign_item(harness: ExecutionHarness, item: Item) -> SignedBundle:

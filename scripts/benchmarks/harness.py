@@ -14,7 +14,7 @@ from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.genesis import Genesis, GenesisExecutor, GenesisValidator, Rollup, RollupKind
 from sequencer.protocol.crypto.signatures import SCHEME
-from sequencer.protocol.items.attestation import ExecutorVote, VerdictAttestation
+from sequencer.protocol.items.attestation import ExecutorVote
 from sequencer.protocol.items.bundle import Bundle, Leg
 from sequencer.protocol.items.item import CheckedItem, SignedBundle, check_item
 from sequencer.protocol.items.outcome import Status
@@ -23,7 +23,6 @@ from sequencer.protocol.primitives import Digest, RollupId, StateValue
 from sequencer.protocol.results.executed import Decision, ExecutedBlock
 from sequencer.replica.attestation.attestation_pool import AttestationPool
 from sequencer.replica.attestation.attester import Attester, ExecutorIdentity
-from sequencer.replica.attestation.speculation import CertifiedVerdicts
 from sequencer.testing.invariants import is_partial, sum_assets, sum_fees
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
 
@@ -81,13 +80,6 @@ def _make_executors(rollup: RollupId) -> tuple[GenesisExecutor, ...]:
     return tuple(GenesisExecutor(f"r{rollup}-{index}", signer.public_key) for index, signer in enumerate(signers))
 
 
-class NoVerdicts:
-    """An empty source of gossiped verdicts, so that executors learn other rollups' verdicts only from the log."""
-
-    def get_verdicts(self, bundle_id: Digest, rollup: RollupId) -> Sequence[VerdictAttestation]:
-        return ()
-
-
 @dataclass
 class BenchmarkExecutors:
     """The executors of one rollup. They receive the same inputs, so they share an engine and a pool."""
@@ -107,11 +99,10 @@ class BenchmarkExecutors:
             for attester in self.attesters:
                 attester.on_executed(executed, [checked for _, checked in items])
 
-    def sign_votes(self, gossip_verdicts: bool) -> list[ExecutorVote]:
+    def sign_votes(self) -> list[ExecutorVote]:
         """Sign and return the votes that are due."""
-        verdicts: CertifiedVerdicts = self.pool if gossip_verdicts else NoVerdicts()
         has_changed = self.pool.pop_prediction_changed()
-        return [vote for attester in self.attesters for vote in attester.sign_due_votes(verdicts, has_changed)]
+        return [vote for attester in self.attesters for vote in attester.sign_due_votes(self.pool, has_changed)]
 
 
 class ExecutionHarness:
@@ -122,12 +113,9 @@ class ExecutionHarness:
         accounts: The number of funded accounts.
         lag: The number of blocks by which the executors trail the validator.
         offline: The rollups whose executors never vote.
-        gossip_verdicts: Whether executors use other rollups' verdicts before those appear in the log (A14).
     """
 
-    def __init__(
-        self, rollups: int, accounts: int, lag: int = 0, offline: Iterable[RollupId] = (), gossip_verdicts: bool = True
-    ) -> None:
+    def __init__(self, rollups: int, accounts: int, lag: int = 0, offline: Iterable[RollupId] = ()) -> None:
         self.genesis = make_genesis(rollups, accounts)
         self.validator = ExecutionEngine(self.genesis)
         self.pool = AttestationPool(self.genesis, VERIFY, self.validator, None, has_lane=True)
@@ -135,7 +123,6 @@ class ExecutionHarness:
         self.decisions: dict[Digest, tuple[int, Decision]] = {}
         """The (height, decision) of each decided bundle, by id."""
         self._lag = lag
-        self._gossip_verdicts = gossip_verdicts
         self._sequences: dict[int, int] = {}
 
     def _make_group(self, rollup: RollupId, offline: Iterable[RollupId]) -> BenchmarkExecutors:
@@ -176,7 +163,7 @@ class ExecutionHarness:
     def _exchange_votes(self) -> None:
         """Deliver votes to all nodes until no executor has a new one."""
         for _ in range(MAX_ROUNDS):
-            votes = [vote for group in self.groups.values() for vote in group.sign_votes(self._gossip_verdicts)]
+            votes = [vote for group in self.groups.values() for vote in group.sign_votes()]
             if not votes:
                 return
             self.pool.on_votes(votes)
