@@ -125,7 +125,8 @@ def load(
     if not urls:
         validators = find_devnet().get("validators")
         urls = [validator["rpc"] for validator in validators] if isinstance(validators, list) else [DEFAULT_RPC_URL]
-    report = trio.run(run_mixed_load, urls, Phase(rate, seconds), bundles, None if as_json else _print_progress)
+    executors, on_second = list(find_executors(find_devnet(), urls[0]).values()), None if as_json else _print_progress
+    report = trio.run(run_mixed_load, urls, Phase(rate, seconds), bundles, on_second, executors)
     print_result(report.to_json(), as_json)
     _require_clean([report.load])
     if report.bundles_partial:

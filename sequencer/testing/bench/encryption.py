@@ -14,9 +14,9 @@ from sequencer.protocol.items.outcome import Status
 from sequencer.sdk import Account, BundleBuilder, Client, Completion, Fate, open_sender, operation, sign_bundle
 from sequencer.testing.bench.network import BenchNetwork
 from sequencer.testing.devnet.genesis.accounts import LOAD_ASSET
+from sequencer.testing.devnet.traffic.signer import VALID_HEIGHTS
 from sequencer.testing.load.generator import CONNECT_SECONDS, Phase
 from sequencer.testing.load.tracker import LoadReport
-from sequencer.testing.load.traffic import VALID_HEIGHTS
 
 LOW_RATE = 5
 """The default number of transfers per second, at which they do not queue."""

@@ -10,10 +10,9 @@ from sequencer.api.contracts import load_contract
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.state import list_account_entries, make_storage_key
-from sequencer.protocol.ethereum.transaction import Transaction, get_address, sign_transaction
-from sequencer.protocol.items.evm_bundle import EvmBundle, EvmTerms, encode_evm_item
+from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.testing.devnet.network import DevnetConfig, NetworkSpec, generate_network
-from sequencer.testing.load.payments import MAX_FEE_PER_GAS
+from sequencer.testing.devnet.traffic.signer import EthereumSender, make_plain_item
 from sequencer.testing.load.traffic import LoadTx, Traffic
 
 MAX_ACCOUNTS = 50_000
@@ -55,26 +54,23 @@ def get_balance_slot(address: bytes) -> int:
     return int.from_bytes(keccak(address.rjust(32, b"\0") + bytes(32)))
 
 
+def make_transfer(rollup: Rollup, recipient: bytes, amount: int) -> Transaction:
+    """Return a transfer of the token, without its sender, nonce and fee."""
+    data = _TRANSFER_SELECTOR + recipient.rjust(32, b"\0") + amount.to_bytes(32)
+    return Transaction(chain_id=rollup.chain_id, gas=TRANSFER_GAS, to=TOKEN_ADDRESS, data=data)
+
+
 class TokenTraffic:
     """The accounts take turns to send one unit of the token to a random other account."""
 
     def __init__(self, rollup: Rollup, keys: Sequence[bytes]) -> None:
         self._rollup = rollup
-        self._keys = keys
-        self.addresses = [get_address(key) for key in keys]
+        self._senders = [EthereumSender(key) for key in keys]
+        self.addresses = [sender.address for sender in self._senders]
         self._random = random.Random(0)
 
     def make(self, number: int, max_weight: int) -> LoadTx:
-        nonce, index = divmod(number, len(self._keys))
-        recipient = self.addresses[index - self._random.randrange(1, len(self._keys))]
-        unsigned = Transaction(
-            chain_id=self._rollup.chain_id,
-            nonce=nonce,
-            max_fee_per_gas=MAX_FEE_PER_GAS,
-            gas=TRANSFER_GAS,
-            to=TOKEN_ADDRESS,
-            data=_TRANSFER_SELECTOR + recipient.rjust(32, b"\0") + (1).to_bytes(32),
-        )
-        signed = sign_transaction(unsigned, self._keys[index])
-        item = EvmBundle((signed,), (self._rollup.id,), EvmTerms(), encode_evm_item([signed.raw]))
-        return LoadTx.from_signed(number, item)
+        index = number % len(self._senders)
+        recipient = self.addresses[index - self._random.randrange(1, len(self._senders))]
+        signed = self._senders[index].sign_plain(make_transfer(self._rollup, recipient, 1))
+        return LoadTx.from_signed(number, make_plain_item(self._rollup, signed))

@@ -6,22 +6,19 @@ to the same address, whose balance therefore counts the transactions that the ex
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
+from itertools import cycle
 
 from sequencer.protocol.chain.genesis import MAX_GAS_PER_SECOND, Genesis
-from sequencer.protocol.ethereum.transaction import Transaction, get_address, sign_transaction
-from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.items.outcome import Status
-from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS, make_plain_leg
-from sequencer.sdk.abi import encode_call
-from sequencer.sdk.builder import Account, sign_bundle
-from sequencer.sdk.evm.wrappers import draft_wrapper
+from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS
+from sequencer.sdk.builder import Account
 from sequencer.testing.bench import erc20
 from sequencer.testing.devnet.network import DevnetConfig, NetworkSpec, generate_network
-from sequencer.testing.load.payments import NO_EXPIRY
-from sequencer.testing.load.traffic import VALID_HEIGHTS, LoadTx, Traffic
+from sequencer.testing.devnet.traffic.signer import EthereumSender, Payer, Signer
+from sequencer.testing.load.traffic import LoadTx, Traffic
 
 SINK = (0x51A4).to_bytes(20)
 ABORT_PERIOD = 20
@@ -49,40 +46,19 @@ class WrapperTraffic:
     """The accounts take turns to send and to pay. One bundle in twenty aborts on its second leg."""
 
     def __init__(self, genesis: Genesis, keys: Sequence[bytes]) -> None:
-        self._genesis, self._keys = genesis, keys
-        self._turn, self._nonces = 0, Counter[bytes]()
+        self._rollups, self._keys, self._signer = genesis.rollups, keys, Signer(genesis)
+        self._senders = cycle([EthereumSender(key, MAX_FEE_PER_GAS) for key in keys])
 
     def make(self, number: int, max_weight: int) -> LoadTx:
         sequence, index = divmod(number, len(self._keys))
-        payer, (first, *others) = Account(self._keys[index]), self._genesis.rollups
+        payer, (first, *others) = Payer(Account(self._keys[index]), 0, sequence), self._rollups
+        transfer = erc20.make_transfer(first, SINK, 1)
         if not others:
-            keys = [self._take_key() for _ in range(min(max_weight, MAX_WRAPPER_GAS // erc20.TRANSFER_GAS))]
-            signed = []
-            for key in keys:
-                signed.append(sign_transaction(self._make_transfer(key, first.chain_id, 1), key))
-                self._nonces[key] += 1
-            legs = (make_plain_leg(first.id, signed, payer.address),)
-            wrapper = Bundle(self._genesis.chain_id, payer.address, 0, sequence, 0, VALID_HEIGHTS, 0, (), legs)
-            return LoadTx.from_signed(number, sign_bundle(wrapper, [payer]), len(keys))
-        key, must_abort = self._take_key(), number % ABORT_PERIOD == ABORT_PERIOD - 1
-        amounts = {first.chain_id: 1, others[0].chain_id: 2 * erc20.BALANCE if must_abort else 1}
-        transfers = [self._make_transfer(key, chain_id, amount) for chain_id, amount in amounts.items()]
-        self._nonces[key] += not must_abort
-        draft = draft_wrapper(self._genesis, payer.address, transfers, [key, key], NO_EXPIRY)
-        item = sign_bundle(replace(draft.build(sequence, 0), valid_until=VALID_HEIGHTS), [payer])
-        return LoadTx.from_signed(number, item, expected=Status.ABORT if must_abort else Status.COMMIT)
-
-    def _take_key(self) -> bytes:
-        self._turn += 1
-        return self._keys[self._turn % len(self._keys)]
-
-    def _make_transfer(self, key: bytes, chain_id: int, amount: int) -> Transaction:
-        return Transaction(
-            chain_id=chain_id,
-            sender=get_address(key),
-            nonce=self._nonces[key],
-            max_fee_per_gas=MAX_FEE_PER_GAS,
-            gas=erc20.TRANSFER_GAS,
-            to=erc20.TOKEN_ADDRESS,
-            data=encode_call("transfer(address,uint256)", SINK, amount),
-        )
+            weight = min(max_weight, MAX_WRAPPER_GAS // erc20.TRANSFER_GAS)
+            transactions = [next(self._senders).sign_plain(transfer) for _ in range(weight)]
+            return LoadTx.from_signed(number, self._signer.wrap_plain(first, transactions, payer), weight)
+        sender, must_abort = next(self._senders), number % ABORT_PERIOD == ABORT_PERIOD - 1
+        second = erc20.make_transfer(others[0], SINK, 2 * erc20.BALANCE if must_abort else 1)
+        signed = self._signer.sign([transfer, second], payer, sender)
+        sender.record(signed, not must_abort)
+        return LoadTx.from_signed(number, signed.item, expected=Status.ABORT if must_abort else Status.COMMIT)

@@ -7,11 +7,12 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from sequencer.protocol.chain.genesis import Genesis, LegFormat
-from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
+from sequencer.sdk.builder import Account
 from sequencer.testing.bench import erc20, external
-from sequencer.testing.devnet.genesis.accounts import LOAD_ASSET
 from sequencer.testing.devnet.network import DevnetConfig, NetworkSpec, generate_network
-from sequencer.testing.load.traffic import VALID_HEIGHTS, LoadTx, Traffic
+from sequencer.testing.devnet.traffic.legs import Legs
+from sequencer.testing.devnet.traffic.signer import Payer, Signer
+from sequencer.testing.load.traffic import LoadTx, Traffic
 
 MAX_ACCOUNTS = 100_000
 ENTRY_BYTES = 512
@@ -55,21 +56,18 @@ class BenchTraffic:
     """The accounts take turns to sign. A leg pays a random other account, or publishes random data entries."""
 
     def __init__(self, genesis: Genesis, accounts: Sequence[Account]) -> None:
-        self._genesis = genesis
+        self._legs, self._signer = Legs(genesis), Signer(genesis)
         self._accounts = accounts
         self._random = random.Random(0)
 
     def make(self, number: int, max_weight: int) -> LoadTx:
         sequence, index = divmod(number, len(self._accounts))
-        payer = self._accounts[index]
-        builder = BundleBuilder(self._genesis)
-        weight = 1
-        for rollup in self._genesis.rollups:
+        payer, drafts, entries = self._accounts[index], [], []
+        for rollup in self._legs.rollups:
+            recipient = payer
             if rollup.leg_format is LegFormat.DATA:
-                weight = min(max_weight, MAX_ENTRIES_PER_TX)
-                builder.add_data(rollup.name, payer, [self._random.randbytes(ENTRY_BYTES) for _ in range(weight)])
+                entries = [self._random.randbytes(ENTRY_BYTES) for _ in range(min(max_weight, MAX_ENTRIES_PER_TX))]
             else:
                 recipient = self._accounts[index - self._random.randrange(1, len(self._accounts))]
-                builder.add_leg(rollup.name, payer, [operation("transfer", LOAD_ASSET, recipient.address, 1)])
-        bundle = builder.build(payer, sequence, 0, valid_until=VALID_HEIGHTS)
-        return LoadTx.from_signed(number, sign_bundle(bundle, [payer]), weight)
+            drafts.append(self._legs.make_plain(rollup, payer.address, recipient.address, number, entries))
+        return LoadTx.from_signed(number, self._signer.sign(drafts, Payer(payer, 0, sequence)).item, len(entries) or 1)

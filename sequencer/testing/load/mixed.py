@@ -1,48 +1,39 @@
 """`sequencer load`: mixed traffic for a running devnet, then an atomicity check.
 
 Every leg of a bundle writes a marker, a state key that no other leg writes. Reading the markers afterwards checks
-atomicity independently of the reported outcomes. EVM rollups get traffic only if the network has no built-in ones,
-because it spends from the accounts that users know from anvil.
+atomicity independently of the reported outcomes.
 """
 
 from __future__ import annotations
 
 import enum
-import hashlib
-import secrets
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from itertools import product
 
 import trio
 
-from sequencer.api.encoding import to_hex
 from sequencer.api.errors import ErrorCode
-from sequencer.api.mnemonic import derive_key
-from sequencer.protocol.chain.genesis import DATA_VM, Genesis, Rollup
+from sequencer.protocol.chain.genesis import Genesis, LegFormat, Rollup
 from sequencer.protocol.errors import LocalError
-from sequencer.protocol.ethereum.state import make_account_key
-from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES, get_address
-from sequencer.protocol.items.assets import make_balance_key
-from sequencer.protocol.items.bundle import MAX_CHANNEL, AtLeast, Operation
-from sequencer.protocol.items.evm_bundle import EvmBundle, check_evm_item
+from sequencer.protocol.ethereum.transaction import Transaction
+from sequencer.protocol.items.bundle import MAX_CHANNEL
+from sequencer.protocol.items.item import ClientItem
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Digest, Height
-from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
+from sequencer.sdk.builder import Account, operation
 from sequencer.sdk.client import Client
 from sequencer.sdk.errors import ResponseError, UnreachableError
+from sequencer.sdk.evm import EvmClient
 from sequencer.testing.devnet.genesis.accounts import HOT_ACCOUNT, LOAD_ASSET
+from sequencer.testing.devnet.genesis.evm_genesis import LOAD_KEYS
+from sequencer.testing.devnet.traffic.legs import Legs, Mark
+from sequencer.testing.devnet.traffic.signer import EthereumSender, Payer, Signer, make_plain_item
 from sequencer.testing.invariants import is_partial
 from sequencer.testing.load.generator import LoadGenerator, Phase, ProgressCallback
-from sequencer.testing.load.payments import SENDERS, sign_payments
 from sequencer.testing.load.tracker import LoadReport
-from sequencer.testing.load.traffic import VALID_HEIGHTS, LoadTx
-from sequencer.testing.rpc import call
-from sequencer.vm.discovery import find_standard_operations
+from sequencer.testing.load.traffic import LoadTx
 
-OTHER_ASSET = "silver"
-SWAP_AMOUNT = 1_000
-MAX_ROLLUPS_PER_BUNDLE = 3
 ACCEPT_SECONDS = 10.0
 """How long a transaction is retried. It allows for failover, because users kill validators during a run."""
 CONCURRENT_CHECKS = 8
@@ -59,18 +50,30 @@ class TxKind(enum.Enum):
     BUNDLE = "bundle"
     """A bundle with two or three legs."""
     HOT = "hot"
-    """A bundle whose first leg spends from one shared account, to create contention."""
+    """A bundle whose legs with transfers spend from one shared account, to create contention."""
     ABORTING = "aborting"
-    """A bundle with a false condition. This is the only kind that is expected to abort."""
+    """A bundle that ends with a failing leg. This is the only kind that is expected to abort."""
 
 
-def _check_share(bundle_share: float) -> None:
-    if not 0 <= bundle_share <= 1:
-        raise LocalError(f"--bundles: expected a fraction between 0 and 1, got {bundle_share:g}")
+class _Route(enum.Enum):
+    """Items that stay in order although each is sent before the last is decided, and their indices in `LOAD_KEYS`.
+
+    EVM items follow the nonce of their first leg. Wrappers follow their payer's channel, so a sender keeps one payer.
+    A leg on an embedded EVM rollup uses its nonce only when its wrapper commits (A48), so a wrapper that is decided at
+    once must not share a sender with one that waits for executors.
+    """
+
+    EVM_PLAIN = range(4)
+    EVM_BUNDLE = range(4, 7)
+    EMBEDDED_WRAPPER = range(7, 8)
+    EXTERNAL_WRAPPER = range(8, 9)
+    NATIVE = range(0)
 
 
-def _list_builtin_rollups(genesis: Genesis) -> list[Rollup]:
-    return [rollup for rollup in genesis.rollups if rollup.vm == DATA_VM or "set" in find_standard_operations(rollup)]
+def _list_ordered_groups(legs: Legs) -> list[list[Rollup]]:
+    """Let only one external rollup share bundles with an embedded EVM rollup, because two could overtake each other."""
+    others = {rollup.id for rollup in [each for each in legs.rollups if each.is_external_ethereum][1:]}
+    return [[each for each in group if not (each.is_embedded_evm and group[0].id in others)] for group in legs.groups]
 
 
 def get_kind(number: int, bundle_share: float) -> TxKind:
@@ -80,15 +83,6 @@ def get_kind(number: int, bundle_share: float) -> TxKind:
     if bundle == int(number * bundle_share):
         return TxKind.PLAIN
     return {3: TxKind.ABORTING, 9: TxKind.HOT}.get(bundle % 10, TxKind.BUNDLE)
-
-
-@dataclass(frozen=True, slots=True)
-class LegMarker:
-    """A state key that exists only if a particular leg took effect, and the operation that writes it."""
-
-    rollup: str
-    key: str
-    operation: Operation
 
 
 class MixedTraffic:
@@ -103,114 +97,78 @@ class MixedTraffic:
         bundle_share: float,
     ) -> None:
         """Take the devnet accounts and each payer's next sequence number per channel, both keyed by name."""
-        _check_share(bundle_share)
+        if not 0 <= bundle_share <= 1:
+            raise LocalError(f"--bundles: expected a fraction between 0 and 1, got {bundle_share:g}")
         if not sequences or HOT_ACCOUNT not in accounts:
             raise LocalError("the node does not serve load test accounts; start a network with `sequencer devnet`")
-        self._rollups = _list_builtin_rollups(genesis)
-        if not self._rollups:
-            raise LocalError("no rollup has the built-in operations, and none has the VM evm")
-        self._operations = {rollup.id: find_standard_operations(rollup) for rollup in self._rollups}
-        self._stateful = [rollup for rollup in self._rollups if rollup.vm != DATA_VM]
-        if bundle_share and not self._stateful:
-            raise LocalError("--bundles: the network has only data rollups; pass --bundles 0")
-        self._genesis, self._height, self._bundle_share = genesis, height, bundle_share
+        self._legs, self._signer, self._bundle_share = Legs(genesis), Signer(genesis, height), bundle_share
+        self._groups = _list_ordered_groups(self._legs)
         self._hot = accounts[HOT_ACCOUNT]
-        self._channels = [
-            (accounts[name], channel, sequences[name][channel])
+        self._payers = [
+            Payer(accounts[name], channel, sequences[name][channel])
             for channel in range(MAX_CHANNEL + 1)
             for name in sorted(sequences)
         ]
-        # Starting sequences differ between runs, so a later run does not reuse markers.
-        self._run_id = hashlib.sha256(b"".join(first.to_bytes(8, "big") for _, _, first in self._channels)).digest()
+        self.senders = [EthereumSender(key) for key in LOAD_KEYS]
+        self._turns = Counter[_Route]()
         self.markers: dict[Digest, list[tuple[str, str]]] = {}
         """The (rollup, key) markers of every bundle signed so far, by bundle id."""
 
     def make(self, number: int, max_weight: int) -> LoadTx:
-        turn, index = divmod(number, len(self._channels))
-        payer, channel, first_sequence = self._channels[index]
-        kind = get_kind(number, self._bundle_share)
-        builder = BundleBuilder(self._genesis)
-        markers = [] if kind is TxKind.PLAIN else self._make_markers(number)
-        if not markers:
-            self._add_plain(builder, number, payer)
-        for position, marker in enumerate(markers):
-            signer = self._hot if kind is TxKind.HOT and position == 0 else payer
-            must_fail = kind is TxKind.ABORTING and position == len(markers) - 1
-            conditions = [AtLeast(marker.key, 1)] if must_fail else []  # An unwritten marker reads as 0.
-            builder.add_leg(marker.rollup, signer, [marker.operation], conditions)
-        bundle = builder.build(
-            payer, first_sequence + turn, 0, channel=channel, valid_until=self._height + VALID_HEIGHTS
-        )
-        if markers:
-            self.markers[bundle.id] = [(marker.rollup, marker.key) for marker in markers]
-        expected = Status.ABORT if kind is TxKind.ABORTING else Status.COMMIT
-        return LoadTx.from_signed(number, sign_bundle(bundle, [payer, self._hot]), expected=expected)
+        kind, bundles = get_kind(number, self._bundle_share), int(number * self._bundle_share)
+        if kind is TxKind.PLAIN:
+            turn, index = divmod(number - bundles, len(self._legs.rollups))
+            return LoadTx.from_signed(number, self._sign_plain(self._legs.rollups[index], turn))
+        # The groups shift after every ten bundles, so that the aborts do not always fall on the same one.
+        group = self._groups[(bundles + bundles // 10) % len(self._groups)]
+        item = self._sign_bundle(group if len(group) > 1 else group * 2, kind)
+        return LoadTx.from_signed(number, item, expected=Status.ABORT if kind is TxKind.ABORTING else Status.COMMIT)
 
-    def _add_plain(self, builder: BundleBuilder, number: int, payer: Account) -> None:
-        turn, index = divmod(number, len(self._rollups))
-        rollup = self._rollups[index]
-        if rollup.vm == DATA_VM:
-            builder.add_data(rollup.name, payer, [f"load {number}".encode()])
-        elif "swap" in self._operations[rollup.id]:
-            pair = (LOAD_ASSET, OTHER_ASSET) if turn % 2 else (OTHER_ASSET, LOAD_ASSET)
-            builder.add_leg(rollup.name, payer, [operation("swap", *pair, SWAP_AMOUNT, 1)])
-        elif "transfer" in self._operations[rollup.id]:
-            recipient, _, _ = self._channels[(number + 1) % len(self._channels)]
-            builder.add_leg(rollup.name, payer, [operation("transfer", LOAD_ASSET, recipient.address, 1)])
+    def _sign_plain(self, rollup: Rollup, turn: int) -> ClientItem:
+        payer, sender = self._take_accounts([rollup])
+        recipient = self._payers[turn % len(self._payers)].account.address
+        draft = self._legs.make_plain(rollup, payer.account.address, recipient, turn)
+        if not isinstance(draft, Transaction):
+            return self._signer.sign([draft], payer).item
+        if rollup.is_embedded_evm:
+            return make_plain_item(rollup, sender.sign_plain(draft))
+        return self._signer.wrap_plain(rollup, [sender.sign_plain(draft)], payer)
+
+    def _sign_bundle(self, rollups: Sequence[Rollup], kind: TxKind) -> ClientItem:
+        payer, sender = self._take_accounts(rollups)
+        address, drafts, markers = payer.account.address, [], []
+        for rollup in rollups:
+            # A wrapper that waited for the hot account could be overtaken by the one with the next nonce.
+            mark, is_hot = (
+                Mark.draw(),
+                kind is TxKind.HOT and not rollups[0].chain_id and self._legs.has_transfers(rollup),
+            )
+            further = [operation("transfer", LOAD_ASSET, address, 1)] if is_hot else []
+            drafts.append(self._legs.make_marked(rollup, self._hot.address if is_hot else address, mark, further))
+            if rollup.leg_format is not LegFormat.DATA:
+                markers.append((rollup.name, mark.get_state_key(rollup)))
+        if kind is TxKind.ABORTING:
+            drafts.append(self._legs.make_failing(rollups[-1], address))
+        signed = self._signer.sign(drafts, payer, sender, [self._hot])
+        sender.record(signed, kind is not TxKind.ABORTING)
+        self.markers[signed.item.id] = markers
+        return signed.item
+
+    def _take_accounts(self, rollups: Sequence[Rollup]) -> tuple[Payer, EthereumSender]:
+        """Choose who signs legs on these rollups, and use up the payer's sequence number if the item needs it."""
+        if all(rollup.is_embedded_evm for rollup in rollups):
+            route = _Route.EVM_PLAIN if len(rollups) == 1 else _Route.EVM_BUNDLE
+        elif rollups[0].chain_id:
+            route = _Route.EXTERNAL_WRAPPER if rollups[0].executors else _Route.EMBEDDED_WRAPPER
         else:
-            key = f"kv/load/{number % len(self._channels)}"
-            builder.add_leg(rollup.name, payer, [operation("set", key, number + 1)])
-
-    def _make_markers(self, number: int) -> list[LegMarker]:
-        """Choose a rollup for each of two or three legs. Those with balances come first, for the hot account's leg."""
-        unique = hashlib.sha256(self._run_id + number.to_bytes(8, "big")).digest()
-        rollups = self._stateful
-        count = min(len(rollups), 2 + unique[0] % (MAX_ROLLUPS_PER_BUNDLE - 1))
-        chosen = [rollups[(unique[0] // 2 + step) % len(rollups)] for step in range(max(2, count))]
-        chosen.sort(key=lambda rollup: "transfer" not in self._operations[rollup.id])
-        return [
-            _make_marker(rollup, self._operations[rollup.id], bytes([leg]) + unique[1:])
-            for leg, rollup in enumerate(chosen)
-        ]
-
-
-def _make_marker(rollup: Rollup, operations: set[str], address: bytes) -> LegMarker:
-    if "transfer" in operations:
-        key = make_balance_key(LOAD_ASSET, address)
-        return LegMarker(rollup.name, key, operation("transfer", LOAD_ASSET, address, 1))
-    key = f"kv/load/{address.hex()}"
-    return LegMarker(rollup.name, key, operation("set", key, 1))
-
-
-class EvmTraffic:
-    """Payments on the EVM rollups, of which the fraction `bundle_share` are bundles."""
-
-    def __init__(self, genesis: Genesis, rollups: Sequence[Rollup], url: str, bundle_share: float) -> None:
-        """Continue from the senders' nonces at `url`. Raise `OSError` if the node does not report them."""
-        _check_share(bundle_share)
-        self._genesis, self._rollups, self._bundle_share = genesis, rollups, bundle_share
-        self._keys = [derive_key(index) for index in SENDERS]
-        self._nonces: dict[tuple[bytes, int | None], int] = {}
-        for key, rollup in product(self._keys, rollups):
-            endpoint, sender = f"{url.rstrip('/')}/evm/{rollup.name}", to_hex(get_address(key))
-            self._nonces[key, rollup.chain_id] = int(call(endpoint, "eth_getTransactionCount", sender, "pending"), 16)
-        self.markers: dict[Digest, list[tuple[str, str]]] = {}
-
-    def make(self, number: int, max_weight: int) -> LoadTx:
-        index, kind = number % len(self._keys), get_kind(number, self._bundle_share)
-        # A sender's first leg is always on the same rollup, so its nonces there order all its transactions.
-        count = 1 if kind is TxKind.PLAIN else min(len(self._rollups), MAX_ROLLUPS_PER_BUNDLE)
-        rollups = [self._rollups[(index + step) % len(self._rollups)] for step in range(count)]
-        key, must_abort = self._keys[index], kind is TxKind.ABORTING
-        recipient = get_address(self._keys[index - 1]) if kind is TxKind.PLAIN else secrets.token_bytes(ADDRESS_BYTES)
-        signed = sign_payments(self._genesis, self._nonces, key, rollups, recipient, 1, must_abort)
-        for leg in signed.transactions:
-            self._nonces[key, leg.chain_id] += 1
-        if kind is not TxKind.PLAIN:
-            self.markers[signed.id] = [(rollup.name, make_account_key(recipient)) for rollup in rollups]
-        item = check_evm_item(signed.item_bytes, self._genesis.item_rules)
-        assert isinstance(item, EvmBundle), item
-        return LoadTx.from_signed(number, item, expected=Status.ABORT if must_abort else Status.COMMIT)
+            route = _Route.NATIVE
+        self._turns[route] += 1
+        indices = route.value or range(len(self._payers))
+        index = indices[self._turns[route] % len(indices)]
+        payer = self._payers[index]
+        if route not in (_Route.EVM_PLAIN, _Route.EVM_BUNDLE):
+            self._payers[index] = payer.advance()
+        return payer, self.senders[index % len(self.senders)]
 
 
 @dataclass(slots=True)
@@ -233,12 +191,15 @@ class MixedReport:
 
 
 async def run_mixed_load(
-    urls: Sequence[str], phase: Phase, bundle_share: float, on_second: ProgressCallback
+    urls: Sequence[str], phase: Phase, bundle_share: float, on_second: ProgressCallback, executors: Sequence[str] = ()
 ) -> MixedReport:
-    """Send the transactions, wait for their outcomes and check each bundle for partial effects."""
+    """Send the transactions, wait for their outcomes and check each bundle for partial effects.
+
+    The URLs in `executors` only supply the nonces on external Ethereum rollups.
+    """
     async with Client(urls) as client:
         await require_one_network(urls, await client.fetch_genesis())
-        traffic = await make_traffic(client, bundle_share)
+        traffic = await make_traffic(client, bundle_share, [*urls, *executors])
         generator = LoadGenerator(traffic, ACCEPT_SECONDS)
         (load,) = await generator.run(client, [phase], on_second)
         report = MixedReport(load)
@@ -273,12 +234,8 @@ async def require_one_network(urls: Sequence[str], genesis: Genesis) -> None:
             raise LocalError(f"{url} belongs to a different network (chain id 0x{status.chain_id.hex()})")
 
 
-async def make_traffic(client: Client, bundle_share: float) -> MixedTraffic | EvmTraffic:
-    """Create traffic that continues from the senders' current sequence numbers."""
-    evm_rollups = [rollup for rollup in client.genesis.rollups if rollup.is_embedded_evm]
-    if evm_rollups and not _list_builtin_rollups(client.genesis):
-        await client.get_status()  # This selects an endpoint that responds.
-        return await trio.to_thread.run_sync(EvmTraffic, client.genesis, evm_rollups, client.endpoint.url, bundle_share)
+async def make_traffic(client: Client, bundle_share: float, urls: Sequence[str]) -> MixedTraffic:
+    """Create traffic that continues from the senders' current sequence numbers, and from their nonces at `urls`."""
     try:
         dev_accounts = await client.get_dev_accounts()
     except ResponseError:
@@ -289,7 +246,16 @@ async def make_traffic(client: Client, bundle_share: float) -> MixedTraffic | Ev
         for name, account in accounts.items()
         if name.startswith("load")
     }
-    return MixedTraffic(client.genesis, accounts, sequences, (await client.get_status()).height, bundle_share)
+    traffic = MixedTraffic(client.genesis, accounts, sequences, (await client.get_status()).height, bundle_share)
+    async with EvmClient(urls, client.genesis) as evm:
+        try:
+            for sender in traffic.senders:
+                await sender.synchronize(evm, client.genesis.rollups)
+        except ResponseError as error:
+            if error.code != ErrorCode.NOT_EXECUTED:
+                raise
+            raise LocalError(f"--rpc: add an executor of each external Ethereum rollup ({error.message})") from None
+    return traffic
 
 
 async def read_markers(client: Client, markers: Sequence[tuple[str, str]], min_height: int) -> list[bool]:

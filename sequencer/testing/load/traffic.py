@@ -11,8 +11,6 @@ from sequencer.protocol.items.item import ClientItem
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Address, Digest
 
-VALID_HEIGHTS = 10_000_000
-"""Transactions may be signed before a run starts, so their validity window must outlast it."""
 MAX_PRESIGNED_BYTES = 512 << 20
 TX_OVERHEAD_BYTES = 300
 """The approximate memory that a stored transaction needs in addition to its encoding."""

@@ -104,8 +104,14 @@ class Shell:
 
 
 @pytest.fixture
-async def shell(nursery: trio.Nursery, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Shell:
+def rollups() -> str:
+    """The rollups of `shell`, whose node serves no Ethereum methods."""
+    return DEFAULT_ROLLUPS
+
+
+@pytest.fixture
+async def shell(rollups: str, nursery: trio.Nursery, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Shell:
     monkeypatch.setenv("XDG_RUNTIME_DIR", str(tmp_path))
-    node = InstantNode(generate_network(DevnetConfig(4, DEFAULT_ROLLUPS, 5)))
+    node = InstantNode(generate_network(DevnetConfig(4, rollups, 5)))
     port = await nursery.start(serve_rpc, node, RpcConfig())
     return Shell(node, f"http://127.0.0.1:{port}", tmp_path)

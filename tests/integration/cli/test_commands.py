@@ -18,7 +18,7 @@ from sequencer.protocol.items.bundle import Equals, NonceIs
 from sequencer.protocol.items.fees import compute_inclusion_fee
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.sdk import Account
-from sequencer.testing.devnet.genesis.rollups import DEFAULT_ROLLUPS
+from sequencer.testing.devnet.genesis.rollups import DEFAULT_ROLLUPS, ROLLUPS_WITHOUT_ENGINE
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
 from tests.integration.cli.conftest import CommandResult, InstantNode, Shell
 from tests.unit.specs.markdown import read_document, read_fenced
@@ -391,6 +391,7 @@ async def test_example_external_swap_names_the_rollup_that_it_requires(shell: Sh
     assert "delta:transfer:executors=3" in command.err
 
 
+@pytest.mark.parametrize("rollups", [ROLLUPS_WITHOUT_ENGINE])
 async def test_load_finalizes_every_transaction_with_the_expected_outcome(shell: Shell) -> None:
     command = await shell.run_json("load", "--rate", "100", "--seconds", "2", "--bundles", "0.2")
     result = command.result
@@ -400,6 +401,7 @@ async def test_load_finalizes_every_transaction_with_the_expected_outcome(shell:
     assert result["duplicates_pct"] == 0
 
 
+@pytest.mark.parametrize("rollups", [ROLLUPS_WITHOUT_ENGINE])
 async def test_load_exits_1_when_accepted_transactions_are_never_ordered(
     shell: Shell, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -12,11 +12,17 @@ from pathlib import Path
 import pytest
 import trio
 
+from sequencer.api.encoding import to_hex
+from sequencer.api.mnemonic import derive_accounts
+from sequencer.protocol.items.outcome import Status
 from sequencer.sdk.client import Client
 from sequencer.testing.bench.network import BenchNetwork, bench_network
 from sequencer.testing.devnet.api import Devnet
+from sequencer.testing.devnet.supervision.samples import SampleSender
+from sequencer.testing.devnet.traffic.legs import Legs
 from sequencer.testing.load.generator import Phase
 from sequencer.testing.load.mixed import run_mixed_load, wait_for_height
+from sequencer.testing.rpc import call
 
 pytestmark = pytest.mark.slow
 
@@ -44,12 +50,29 @@ def test_bench_compares_encrypted_and_plain_transfers_in_one_run() -> None:
     assert result["p50_ratio"] == round(result["encrypted_p50_ms"] / result["plain_p50_ms"], 2)
 
 
-def test_load_on_a_network_of_evm_rollups_commits_and_aborts_whole_bundles() -> None:
-    with Devnet(validators=1, rollups="a:evm,b:evm") as devnet:
+def test_load_and_samples_reach_every_kind_of_rollup_without_the_accounts_of_anvil() -> None:
+    rollups = "alpha,feed:data,far:transfer:executors=1,a:evm,b:evm,c:evm:executors=1"
+    with Devnet(validators=1, rollups=rollups, options=["--param", "max_blocking_heights=64"]) as devnet:
+        url, executor = devnet.get_url("val0"), devnet.get_url("c-0")
         for _ in range(2):  # The second run must continue from the nonces of the first.
-            report = trio.run(run_mixed_load, [devnet.get_url("val0")], Phase(20, 1), 0.5, None)
-            assert (report.load.final, report.load.mismatches) == (20, [])
-            assert (report.bundles_committed, report.bundles_aborted, report.bundles_partial) == (9, 1, 0)
+            report = trio.run(run_mixed_load, [url], Phase(70, 2), 0.5, None, [executor])
+            assert (report.load.final, report.load.mismatches) == (140, [])
+            assert (report.bundles_committed, report.bundles_aborted, report.bundles_partial) == (63, 7, 0)
+        for chain in (f"{executor}/evm/{name}" for name in "abc"):
+            assert int(call(chain, "eth_blockNumber"), 16) > 0
+            assert {call(chain, "eth_getTransactionCount", to_hex(each), "latest") for each in derive_accounts()} == {
+                "0x0"
+            }
+        trio.run(send_samples, [url, executor])
+
+
+async def send_samples(urls: list[str]) -> None:
+    async with Client(urls) as client:
+        samples = SampleSender(await client.fetch_genesis())
+        for _ in Legs(client.genesis).groups:
+            for status in (Status.ABORT, Status.COMMIT):
+                receipt = await client.wait_for_final(await samples.send(urls, status is Status.COMMIT))
+                assert receipt.status is status, receipt.reason
 
 
 async def count_executed(network: BenchNetwork, url: str) -> int:

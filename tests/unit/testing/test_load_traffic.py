@@ -11,7 +11,7 @@ from sequencer.protocol.errors import LocalError
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.item import SignedBundle, check_item
 from sequencer.sdk.builder import Account
-from sequencer.testing.devnet.genesis.rollups import DEFAULT_ROLLUPS
+from sequencer.testing.devnet.genesis.rollups import ROLLUPS_WITHOUT_ENGINE
 from sequencer.testing.devnet.network import DevnetConfig, NetworkSpec, generate_network
 from sequencer.testing.load.mixed import MixedTraffic, TxKind, get_kind
 from sequencer.testing.load.traffic import TxPool
@@ -23,7 +23,7 @@ FIRST_SEQUENCE = 3
 
 @pytest.fixture(scope="module")
 def network() -> NetworkSpec:
-    return generate_network(DevnetConfig(1, DEFAULT_ROLLUPS, 1))
+    return generate_network(DevnetConfig(1, ROLLUPS_WITHOUT_ENGINE, 1))
 
 
 def make_traffic(network: NetworkSpec, share: float = SHARE) -> MixedTraffic:
@@ -57,18 +57,22 @@ def test_kind_determines_the_rollups_conditions_and_signers(network: NetworkSpec
     hot = next(account.address for account in network.accounts if account.name == "hot")
     bundles = make_checked_bundles(network, make_traffic(network))
     assert {bundle.rollups for kind, bundle in bundles if kind is TxKind.PLAIN} == {(1,), (2,), (3,)}
-    assert {len(bundle.rollups) for kind, bundle in bundles if kind is TxKind.BUNDLE} == {2, 3}
+    assert {len(bundle.rollups) for kind, bundle in bundles if kind is TxKind.BUNDLE} == {3}
     for kind, bundle in bundles:
         assert sum(len(leg.conditions) for leg in bundle.legs) == (kind is TxKind.ABORTING)
         assert (hot in bundle.signers) == (kind is TxKind.HOT)
 
 
-@pytest.mark.parametrize("rollups", [DEFAULT_ROLLUPS, "solo", "a:key_value,b:key_value", "one:amm", "a:data,b"])
+@pytest.mark.parametrize("rollups", [ROLLUPS_WITHOUT_ENGINE, "solo", "a:key_value,b:key_value", "one:amm"])
 def test_every_leg_of_a_bundle_has_its_own_marker(rollups: str) -> None:
     network = generate_network(DevnetConfig(1, rollups, 1))
     traffic = make_traffic(network)
-    legs = [len(bundle.legs) for kind, bundle in make_checked_bundles(network, traffic) if kind is not TxKind.PLAIN]
-    assert min(legs) == 2
+    legs = [
+        len(bundle.legs) - (kind is TxKind.ABORTING)
+        for kind, bundle in make_checked_bundles(network, traffic)
+        if kind is not TxKind.PLAIN
+    ]
+    assert min(legs) >= 2
     assert len({marker for markers in traffic.markers.values() for marker in markers}) == sum(legs)
 
 
@@ -77,10 +81,9 @@ def test_network_without_load_accounts_is_rejected(network: NetworkSpec) -> None
         MixedTraffic(network.genesis, {}, {}, 1, SHARE)
 
 
-@pytest.mark.parametrize(("rollups", "share"), [("alpha", 1.1), ("alpha:data", 0.1)])
-def test_impossible_share_of_bundles_is_rejected(rollups: str, share: float) -> None:
+def test_impossible_share_of_bundles_is_rejected(network: NetworkSpec) -> None:
     with pytest.raises(LocalError, match="--bundles"):
-        make_traffic(generate_network(DevnetConfig(1, rollups, 1)), share)
+        make_traffic(network, 1.1)
 
 
 def test_pool_supplies_rejected_transactions_first_and_in_order(network: NetworkSpec) -> None:

@@ -15,13 +15,19 @@ from sequencer.api.contracts import (
 from sequencer.api.mnemonic import ACCOUNT_COUNT, MNEMONIC, derive_accounts
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS, SWITCH_ADDRESS
+from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS
 from sequencer.protocol.ethereum.state import list_account_entries
+from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.results.claims import WITHDRAWALS_ADDRESS
 
 WEI_PER_ETHER = 10**18
 ACCOUNT_BALANCE = 10_000 * WEI_PER_ETHER
 FAUCET_INDEX = ACCOUNT_COUNT - 1
+LOAD_KEYS = tuple(keccak(f"sequencer load {number}".encode()) for number in range(9))
+"""The private keys of `sequencer load` and the checker, which leave the nonces of a user's accounts alone."""
+SAMPLE_KEY = keccak(b"sequencer sample")
+"""The private key of the dashboard's sample bundles."""
 SYSTEM_CONTRACTS = {
     MAILBOX_ADDRESS: "Mailbox",
     WITHDRAWALS_ADDRESS: "Withdrawals",
@@ -54,8 +60,9 @@ class FundedAccounts:
 
     @property
     def balances(self) -> dict[bytes, int]:
-        """The wei of each address. anvil's ten are always included, because the faucet and the examples use them."""
-        return dict.fromkeys(derive_accounts(), ACCOUNT_BALANCE) | dict.fromkeys(self.keys, self.ether * WEI_PER_ETHER)
+        """The wei of each address. The test tools' are always included, and anvil's ten for the faucet and examples."""
+        fixed = (*derive_accounts(), *map(get_address, (*LOAD_KEYS, SAMPLE_KEY)))
+        return dict.fromkeys(fixed, ACCOUNT_BALANCE) | dict.fromkeys(self.keys, self.ether * WEI_PER_ETHER)
 
     def make_entries(self) -> dict[str, bytes]:
         """Return the balances as entries of a rollup's state."""

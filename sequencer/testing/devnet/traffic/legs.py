@@ -1,0 +1,144 @@
+"""The legs that `load`, `chaos`, `bench` and the dashboard's buttons send, for every leg format.
+
+A plain leg is an ordinary use of its rollup. A marked leg writes a marker, a state key that shows whether the leg took
+effect. A failing leg aborts its bundle.
+"""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Sequence
+from typing import NamedTuple, TypeAlias
+
+from sequencer.api.contracts import CREATE2_DEPLOYER
+from sequencer.protocol.chain.genesis import Genesis, LegFormat, Rollup
+from sequencer.protocol.errors import LocalError
+from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS
+from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS
+from sequencer.protocol.ethereum.state import make_account_key
+from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES, Transaction
+from sequencer.protocol.items.bundle import AtLeast, HeightWindow, Leg, Operation
+from sequencer.protocol.primitives import Address
+from sequencer.sdk.abi import encode_call
+from sequencer.sdk.builder import operation
+from sequencer.testing.devnet.genesis.accounts import LOAD_ASSET
+from sequencer.vm.discovery import find_standard_operations
+
+MAX_GROUP_ROLLUPS = 3
+PAYMENT_GAS = 60_000
+CREATION_GAS = 120_000
+OTHER_ASSET = "silver"
+SWAP_AMOUNT = 1_000
+EXCESSIVE_AMOUNT = 10**18
+UNSET_KEY = "kv/load/unset"
+
+Draft: TypeAlias = Leg | Transaction
+"""An unsigned leg. An Ethereum transaction still lacks its sender, nonce and fee."""
+
+
+class Mark(NamedTuple):
+    """What a marked leg does: it sets or publishes `key`, or on an Ethereum rollup pays `wei` to `recipient`."""
+
+    key: str
+    recipient: bytes
+    wei: int = 1
+
+    @classmethod
+    def draw(cls) -> Mark:
+        """Return a mark that no leg has used."""
+        recipient = secrets.token_bytes(ADDRESS_BYTES)
+        return cls(f"kv/load/{recipient[:8].hex()}", recipient)
+
+    def get_state_key(self, rollup: Rollup) -> str:
+        """Return the key that exists on a rollup with state once the leg has taken effect."""
+        return make_account_key(self.recipient) if rollup.leg_format is LegFormat.ETHEREUM else self.key
+
+
+class Legs:
+    """Makes legs for the rollups of a genesis. It leaves out a plug-in that lacks the built-in `set` operation."""
+
+    def __init__(self, genesis: Genesis) -> None:
+        """Raise `LocalError` if that leaves no rollup."""
+        self._operations = {rollup.id: find_standard_operations(rollup) for rollup in genesis.rollups}
+        self.rollups = [
+            rollup
+            for rollup in genesis.rollups
+            if rollup.leg_format is not LegFormat.OPERATIONS or "set" in self._operations[rollup.id]
+        ]
+        if not self.rollups:
+            raise LocalError("--rollups: add a rollup with the VM key_value, transfer, amm, data, evm or client")
+        self.groups = _list_groups(self.rollups)
+        """The rollups that share a bundle. Every rollup is in a group, and Ethereum rollups come first in theirs."""
+
+    def has_transfers(self, rollup: Rollup) -> bool:
+        return "transfer" in self._operations[rollup.id]
+
+    def make_plain(
+        self, rollup: Rollup, signer: Address, recipient: Address, number: int, entries: Sequence[bytes] = ()
+    ) -> Draft:
+        """Return a swap, a payment, a write or the publication of `entries`. `number` varies the leg."""
+        if rollup.leg_format is LegFormat.ETHEREUM:
+            return _make_payment(rollup, recipient[:ADDRESS_BYTES], 1)
+        if rollup.leg_format is LegFormat.DATA:
+            return Leg(rollup.id, signer, (), (), (), tuple(entries) or (f"load {number}".encode(),))
+        if "swap" in self._operations[rollup.id]:
+            pair = (LOAD_ASSET, OTHER_ASSET) if number % 2 else (OTHER_ASSET, LOAD_ASSET)
+            call = operation("swap", *pair, SWAP_AMOUNT, 1)
+        elif self.has_transfers(rollup):
+            call = operation("transfer", LOAD_ASSET, recipient, 1)
+        else:
+            call = operation("set", f"kv/load/{recipient.hex()}", number + 1)
+        return Leg(rollup.id, signer, (), (call,), None)
+
+    def make_marked(self, rollup: Rollup, signer: Address, mark: Mark, further: Sequence[Operation] = ()) -> Draft:
+        """Return a leg that leaves the mark. On a rollup with operations, it then runs the `further` ones."""
+        if rollup.leg_format is LegFormat.ETHEREUM:
+            return _make_payment(rollup, mark.recipient, mark.wei)
+        if rollup.leg_format is LegFormat.DATA:
+            return Leg(rollup.id, signer, (), (), (), (mark.key.encode(),))
+        return Leg(rollup.id, signer, (), (operation("set", mark.key, 1), *further), None)
+
+    def make_failing(self, rollup: Rollup, signer: Address) -> Draft:
+        """Return a leg that reverts, overdraws its account or has a false condition."""
+        if rollup.leg_format is LegFormat.ETHEREUM:
+            return _make_payment(rollup, MAILBOX_ADDRESS, 1)  # The mailbox rejects payments.
+        if rollup.leg_format is LegFormat.DATA:
+            return Leg(rollup.id, signer, (HeightWindow(0, 0),), (), (), (b"too late",))
+        if self.has_transfers(rollup):
+            return Leg(
+                rollup.id, signer, (), (operation("transfer", LOAD_ASSET, signer[::-1], EXCESSIVE_AMOUNT),), None
+            )
+        return Leg(rollup.id, signer, (AtLeast(UNSET_KEY, 1),), (operation("set", UNSET_KEY, 1),), None)
+
+
+def make_creations(rollups: Sequence[Rollup], salt: bytes) -> list[Draft]:
+    """Return legs on the first rollup of a call group that create an empty contract with CREATE2 on each (A45)."""
+    calls = [encode_call("call(uint256,address,bytes)", each.chain_id, CREATE2_DEPLOYER, salt) for each in rollups[1:]]
+    return [
+        Transaction(chain_id=rollups[0].chain_id, gas=CREATION_GAS, to=to, data=data)
+        for to, data in ((CREATE2_DEPLOYER, salt), *((CALLS_ADDRESS, call) for call in calls))
+    ]
+
+
+def _make_payment(rollup: Rollup, recipient: bytes, wei: int) -> Transaction:
+    return Transaction(chain_id=rollup.chain_id, gas=PAYMENT_GAS, to=recipient, value=wei)
+
+
+def _list_groups(rollups: Sequence[Rollup]) -> list[list[Rollup]]:
+    native = [rollup for rollup in rollups if rollup.leg_format is LegFormat.OPERATIONS]
+    embedded = [rollup for rollup in native if not rollup.executors]
+    evm = [rollup for rollup in rollups if rollup.is_embedded_evm]
+    clients = [rollup for rollup in rollups if rollup.is_external_ethereum]
+    return [
+        *_split(embedded),
+        *([*embedded[:1], rollup] for rollup in native if rollup.executors),
+        *([rollup, *embedded[:1]] for rollup in rollups if rollup.leg_format is LegFormat.DATA),
+        *_split(evm),
+        *_split(clients),
+        *([rollup, *evm[:1], *embedded[:1]] for rollup in clients if evm or embedded),
+        *([rollup, *embedded[:1]] for rollup in evm[:1] if embedded),
+    ]
+
+
+def _split(rollups: list[Rollup]) -> list[list[Rollup]]:
+    return [rollups[start : start + MAX_GROUP_ROLLUPS] for start in range(0, len(rollups), MAX_GROUP_ROLLUPS)]

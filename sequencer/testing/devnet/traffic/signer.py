@@ -1,0 +1,144 @@
+"""Sign any legs without a node, as the kind of item that their rollups need."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+from typing import NamedTuple
+
+from msgspec import structs
+
+from sequencer.protocol.chain.genesis import Genesis, Rollup
+from sequencer.protocol.ethereum.block import MIN_BASE_FEE
+from sequencer.protocol.ethereum.transaction import Transaction, get_address, sign_transaction
+from sequencer.protocol.items.bundle import Bundle, BundleHeader, Leg
+from sequencer.protocol.items.evm_bundle import EvmBundle, EvmTerms, encode_evm_item
+from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.wrapper import make_plain_leg
+from sequencer.protocol.primitives import Height
+from sequencer.sdk.builder import Account, BundleBuilder, sign_bundle
+from sequencer.sdk.evm import EvmClient, add_plaintext_marker, bind_and_sign
+from sequencer.sdk.evm.wrappers import draft_wrapper
+from sequencer.testing.devnet.traffic.legs import Draft
+
+VALID_HEIGHTS = 10_000_000
+"""Transactions may be signed before a run starts, so their validity window must outlast it."""
+NO_EXPIRY = 2**40
+MAX_FEE_PER_GAS = 4 * MIN_BASE_FEE
+"""A transaction waits while the base fee is higher. Small balances must cover this fee."""
+
+
+class Payer(NamedTuple):
+    """An account and the next sequence number of one of its channels."""
+
+    account: Account
+    channel: int
+    sequence: int
+
+    def advance(self) -> Payer:
+        return self._replace(sequence=self.sequence + 1)
+
+
+class Signed(NamedTuple):
+    """An item and the Ethereum transactions in it."""
+
+    item: SignedBundle | EvmBundle
+    transactions: tuple[Transaction, ...] = ()
+
+
+class EthereumSender:
+    """An Ethereum key and its next nonce for each chain id."""
+
+    def __init__(self, key: bytes, max_fee_per_gas: int = MAX_FEE_PER_GAS) -> None:
+        self.key, self.address, self._max_fee = key, get_address(key), max_fee_per_gas
+        self.nonces = Counter[int | None]()
+
+    async def synchronize(self, client: EvmClient, rollups: Iterable[Rollup]) -> None:
+        """Read the nonces and the fees of the Ethereum rollups among these, or raise `ClientError`."""
+        for rollup in rollups:
+            if rollup.chain_id:
+                self.nonces[rollup.chain_id] = await client.get_nonce(rollup.name, self.address)
+                self._max_fee = max(self._max_fee, await client.suggest_max_fee(rollup.name))
+
+    def complete(self, draft: Transaction, earlier: int = 0) -> Transaction:
+        """Add the sender, the fee, and the nonce that follows `earlier` legs on the same chain."""
+        nonce = self.nonces[draft.chain_id] + earlier
+        return structs.replace(draft, sender=self.address, nonce=nonce, max_fee_per_gas=self._max_fee)
+
+    def sign_plain(self, draft: Transaction) -> Transaction:
+        """Sign a transaction that is in no bundle, and use up its nonce."""
+        signed = sign_transaction(self.complete(draft), self.key)
+        self.nonces[draft.chain_id] += 1
+        return signed
+
+    def record(self, signed: Signed, is_committed: bool) -> None:
+        """Use up the nonces of a bundle that has run. A wrapper that aborts uses none (A36)."""
+        if is_committed or isinstance(signed.item, EvmBundle):
+            self.nonces.update(each.chain_id for each in signed.transactions)
+
+
+class Signer:
+    """Signs items that are valid from `height`."""
+
+    def __init__(self, genesis: Genesis, height: Height = 0) -> None:
+        self._genesis, self._window = genesis, (height, height + VALID_HEIGHTS)
+
+    def make_header(self, payer: Payer) -> BundleHeader:
+        """Return the header of the payer's next encrypted bundle."""
+        return BundleHeader(self._genesis.chain_id, payer.account.address, payer.channel, payer.sequence, *self._window)
+
+    def sign(
+        self,
+        drafts: Sequence[Draft],
+        payer: Payer,
+        sender: EthereumSender | None = None,
+        cosigners: Sequence[Account] = (),
+        is_encrypted: bool = False,
+    ) -> Signed:
+        """Sign the legs as a bundle, an EVM bundle (A30) or a wrapper (A36).
+
+        Args:
+            drafts: The legs in order.
+            payer: Pays for the item, unless all legs are on embedded EVM rollups.
+            sender: Signs the Ethereum legs. The caller passes the outcome to its `record`.
+            cosigners: The other accounts that the legs name.
+            is_encrypted: Whether the item will be the plaintext of the payer's next encrypted bundle (H5).
+        """
+        genesis, (account, channel, sequence), (first, last) = self._genesis, payer, self._window
+        if len(legs := [each for each in drafts if isinstance(each, Leg)]) == len(drafts):
+            builder = BundleBuilder(genesis).add_legs(legs)
+            bundle = builder.build(account, sequence, first, channel=channel, valid_until=last)
+            return Signed(sign_bundle(bundle, [account, *cosigners]))
+        assert sender is not None
+        parts, transactions = list[Transaction | BundleBuilder](), list[Transaction]()
+        for draft in drafts:
+            if isinstance(draft, Leg):
+                parts.append(BundleBuilder(genesis).add_legs([draft]))
+            else:
+                earlier = sum(each.chain_id == draft.chain_id for each in transactions)
+                transactions.append(sender.complete(draft, earlier))
+                parts.append(transactions[-1])
+        keys, embedded = [sender.key] * len(transactions), genesis.item_rules.evm_rollups
+        if legs or any(each.chain_id not in embedded for each in transactions):
+            wrapper = draft_wrapper(genesis, account.address, parts, keys, NO_EXPIRY)
+            bundle = replace(wrapper.build(sequence, first, channel), valid_until=last)
+            return Signed(sign_bundle(bundle, [account, *cosigners]), wrapper.item.transactions)
+        if is_encrypted:
+            transactions = [add_plaintext_marker(each, self.make_header(payer)) for each in transactions]
+        bound = bind_and_sign(genesis.chain_id, transactions, keys, NO_EXPIRY)
+        rollups = tuple(embedded[each.chain_id or 0] for each in transactions)
+        item = EvmBundle(bound.transactions, rollups, EvmTerms(valid_until=NO_EXPIRY), bound.item_bytes)
+        return Signed(item, bound.transactions)
+
+    def wrap_plain(self, rollup: Rollup, transactions: Sequence[Transaction], payer: Payer) -> SignedBundle:
+        """Return the plain wrapper that publishes signed transactions on an external Ethereum rollup (A36)."""
+        account, channel, sequence = payer
+        legs = (make_plain_leg(rollup.id, transactions, account.address),)
+        bundle = Bundle(self._genesis.chain_id, account.address, channel, sequence, *self._window, 0, (), legs)
+        return sign_bundle(bundle, [account])
+
+
+def make_plain_item(rollup: Rollup, transaction: Transaction) -> EvmBundle:
+    """Return a signed transaction on an embedded EVM rollup as an item."""
+    return EvmBundle((transaction,), (rollup.id,), EvmTerms(), encode_evm_item([transaction.raw]))
