@@ -13,6 +13,7 @@ from typer import Exit, Option
 from sequencer.cli.common import CommandError, ExitCode, JsonFlag
 from sequencer.cli.output import print_diagnostic, print_result
 
+DEFAULT_ROLLUPS = "alpha,beta,gamma:transfer:executors=1,evm-a:evm,evm-b:evm"
 MIN_MINUTES, MAX_MINUTES = 0.15, 120
 """The minimum leaves room for one episode, and the maximum bounds the checker's memory."""
 
@@ -20,6 +21,8 @@ MIN_MINUTES, MAX_MINUTES = 0.15, 120
 def chaos(
     minutes: Annotated[float, Option(metavar="N", help="Length of the fault schedule.")] = 2,
     seed: Annotated[int | None, Option(metavar="N", help="Replay this schedule (default random).")] = None,
+    validators: Annotated[int, Option(metavar="N", help="Number of validators at the start.")] = 4,
+    rollups: Annotated[str, Option(metavar="LIST", help="The rollups, as for `sequencer devnet`.")] = DEFAULT_ROLLUPS,
     l1: Annotated[bool, Option("--l1", help="Settle on anvil, use the bridge and inject provider faults.")] = False,
     report: Annotated[
         Path | None, Option(metavar="FILE", help="Write the report here, even without a violation.")
@@ -28,7 +31,7 @@ def chaos(
 ) -> None:
     """Inject random faults into a new devnet under load.
 
-    The faults depend only on the seed. They include joins, departures and key rotations, and epochs last 10 s. The
+    The faults depend only on the options. They include joins, departures and key rotations, and epochs last 10 s. The
     command checks agreement, durability, atomicity, conservation and progress after healing, and exits with 1 at the
     first violation. A failed run keeps its logs, its stores and a report in .sequencer/failures.
     """
@@ -40,6 +43,7 @@ def chaos(
         raise CommandError("--l1: anvil is not on PATH; install it with `npm install -g @foundry-rs/anvil`")
 
     from sequencer.testing.chaos.runner import run_chaos
+    from sequencer.testing.chaos.schedule import Network
     from sequencer.testing.reports.page import render_page
 
     seed = secrets.randbelow(10**6) if seed is None else seed
@@ -47,7 +51,7 @@ def chaos(
     # SIGTERM unwinds the stack like Ctrl-C, so that the devnet's directory is removed.
     previous = signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
-        result = run_chaos(seed, minutes, print_diagnostic, l1)
+        result = run_chaos(seed, minutes, Network(validators, rollups, l1), print_diagnostic)
     finally:
         signal.signal(signal.SIGTERM, previous)
     print_result(result.to_json(), as_json)

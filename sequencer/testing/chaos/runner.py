@@ -9,20 +9,23 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
+from sequencer.node.executor.geth_process import find_geth
+from sequencer.protocol.chain.genesis import CLIENT_VM
 from sequencer.testing.chaos.checker import Checker, ViolationError
 from sequencer.testing.chaos.schedule import (
     EPOCH_SECONDS,
     FULL_NODES,
     JAIL_MIN_VIEWS,
-    ROLLUPS,
-    VALIDATORS,
     Episode,
     Fault,
+    Network,
     Step,
     draw_schedule,
 )
 from sequencer.testing.chaos.vote_audit import VoteAudit
 from sequencer.testing.devnet.api import Devnet
+from sequencer.testing.devnet.network import DevnetConfig, generate_network
+from sequencer.testing.devnet.traffic.legs import Legs
 from sequencer.testing.invariants import Violation
 from sequencer.testing.reports.model import Report
 
@@ -57,23 +60,30 @@ class ChaosResult:
         }
 
 
-def run_chaos(seed: int, minutes: float, on_progress: Callable[[str], None], has_l1: bool = False) -> ChaosResult:
+def run_chaos(seed: int, minutes: float, network: Network, on_progress: Callable[[str], None]) -> ChaosResult:
     """Inject the faults of `draw_schedule`, and stop early at a violation.
 
     An episode begins only when the network has recovered from the previous one. A slow machine therefore takes longer
     than `minutes`, but injects the same faults.
+
+    Raises:
+        LocalError: The network is invalid, has no rollup that the checker supports, or needs a missing geth.
     """
+    # A devnet that does not start is an exception with its log, so mistakes in the options are found here.
+    Legs(generate_network(DevnetConfig(network.validators, network.rollups, None)).genesis)
+    if network.list_executors(CLIENT_VM):
+        find_geth()
     result = ChaosResult(seed)
     options = ["--epoch-seconds", str(EPOCH_SECONDS), "--param", f"jail_min_views={JAIL_MIN_VIEWS}"]
-    options += ["--l1", "anvil"] * has_l1
-    with Devnet(validators=len(VALIDATORS), rollups=ROLLUPS, full_nodes=len(FULL_NODES), options=options) as devnet:
+    options += ["--l1", "anvil"] * network.has_l1
+    with Devnet(
+        validators=network.validators, rollups=network.rollups, full_nodes=len(FULL_NODES), options=options
+    ) as devnet:
         checker, started = Checker(devnet), time.monotonic()
-        checker.notes.append(
-            f"Repeat its faults with: sequencer chaos --minutes {minutes:g} --seed {seed}{' --l1' * has_l1}"
-        )
+        checker.notes.append(f"Repeat its faults with: sequencer chaos --minutes {minutes:g} --seed {seed} {network}")
         try:
             with checker:
-                _run_episodes(devnet, checker, draw_schedule(seed, 60 * minutes, has_l1), started, result, on_progress)
+                _run_episodes(devnet, checker, draw_schedule(seed, 60 * minutes, network), started, result, on_progress)
         except ViolationError as error:
             on_progress(str(error))
         result.seconds, result.report = time.monotonic() - started, checker.make_report()

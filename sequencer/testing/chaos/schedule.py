@@ -5,9 +5,9 @@ and every second one adds a fault that degrades a link or a clock. The devnet is
 one validator is Byzantine at a time. Kinds are drawn without replacement. A longer schedule begins with the shorter one
 of the same seed.
 
-The other episodes begin with one of `CHANGES`, which takes effect during later faults. A committee always has four
-validators with a full stake (K1) and never a larger stake, so one Byzantine validator is within the bound of each.
-With an L1, every third episode also has a fault of its provider.
+The other episodes begin with one of `CHANGES`, which takes effect during later faults. A committee always has as many
+validators with a full stake (K1) as the genesis and never a larger stake, so it tolerates as many Byzantine ones.
+With an L1, every third episode also has a fault of its provider. Faults that a network cannot have are left out.
 """
 
 from __future__ import annotations
@@ -17,13 +17,15 @@ import random
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-VALIDATORS = ("val0", "val1", "val2", "val3")
-CANDIDATE = "val4"
+from sequencer.protocol.chain.genesis import CLIENT_VM
+from sequencer.testing.devnet.genesis.executors import make_default_executors
+from sequencer.testing.devnet.genesis.rollups import parse_rollups
+
+MIN_TOLERANT_VALIDATORS = 4
+"""The smallest committee that tolerates a faulty validator."""
 EPOCH_SECONDS = 10
 JAIL_MIN_VIEWS = 4
-EXECUTORS = ("gamma-0",)
 FULL_NODES = ("full0",)
-ROLLUPS = "alpha,beta,gamma:transfer:executors=1,evm-a:evm,evm-b:evm"
 
 BEHAVIOURS = ("silent_leader", "late_proposer", "selective_finalizer", "withholding_lane")
 """A validator can return from these. One that has equivocated finds signatures that its vote log lacks, and stops
@@ -33,6 +35,7 @@ DISRUPTIONS = (
     "kill_quorum",
     "kill_all",
     "kill_executor",
+    "kill_client",
     "kill_full_node",
     "restart",
     "pause",
@@ -44,6 +47,12 @@ DISRUPTIONS = (
     "disk_errors",
     *BEHAVIOURS,
 )
+EXECUTOR_FAULTS = {
+    "kill_executor": ("kill", None),
+    "pause_executor": ("pause", None),
+    "kill_client": ("kill_client", CLIENT_VM),
+}
+"""The verb of each, and the VM that its executor must have."""
 DEGRADATIONS = ("delay", "loss", "bandwidth", "clock_ahead", "clock_behind")
 CHANGES = ("join", "rotate_keys", "long_outage", "leave", "rotate_keys")
 """These repeat in order, because a validator can leave or be jailed only while four others have proven their stake."""
@@ -90,25 +99,51 @@ class Episode:
     faults: tuple[Fault, ...]
 
 
-def draw_schedule(seed: int, seconds: float, has_l1: bool = False) -> list[Episode]:
+@dataclass(frozen=True, slots=True)
+class Network:
+    """The devnet of a run: the options `--validators`, `--rollups` and `--l1`."""
+
+    validators: int
+    rollups: str
+    has_l1: bool = False
+
+    def __str__(self) -> str:
+        return f"--validators {self.validators} --rollups {self.rollups}{' --l1' * self.has_l1}"
+
+    def list_executors(self, vm: str | None = None) -> list[str]:
+        """Name the executors of all rollups, or of those with one VM. Raise `LocalError` if `rollups` is invalid."""
+        rollups = (rollup for rollup in parse_rollups(self.rollups) if vm in (None, rollup.vm))
+        return [executor.name for rollup in rollups for executor in make_default_executors(rollup)]
+
+    def allows(self, kind: str) -> bool:
+        """Return whether the network has the nodes for a kind of fault, and promises to survive it."""
+        if kind in (*BEHAVIOURS, "long_outage"):
+            return self.validators >= MIN_TOLERANT_VALIDATORS
+        if kind in EXECUTOR_FAULTS:
+            return bool(self.list_executors(EXECUTOR_FAULTS[kind][1]))
+        return self.validators > 1 or not kind.startswith("partition")
+
+
+def draw_schedule(seed: int, seconds: float, network: Network) -> list[Episode]:
     """Return the episodes that end within `seconds`. There are about ten faults per minute."""
     generator = random.Random(str(seed))  # An integer seed would lose its sign.
-    disruptions, degradations = _draw_kinds(generator, DISRUPTIONS), _draw_kinds(generator, DEGRADATIONS)
+    disruptions = _draw_kinds(generator, list(filter(network.allows, DISRUPTIONS)))
+    degradations = _draw_kinds(generator, DEGRADATIONS)
     episodes: list[Episode] = []
     start = WARM_UP_SECONDS
-    changes, provider_faults = itertools.cycle(CHANGES), _draw_kinds(generator, PROVIDER_FAULTS)
-    staked, retired = list(VALIDATORS), list[str]()
+    changes, provider_faults = itertools.cycle(filter(network.allows, CHANGES)), _draw_kinds(generator, PROVIDER_FAULTS)
+    staked, retired = [f"val{index}" for index in range(network.validators)], list[str]()
     while True:
         # The disruption comes last, because it may stop a node that the others need.
         kinds = [next(changes if len(episodes) % 2 else degradations)]
         duration = OUTAGE_SECONDS if "long_outage" in kinds else round(generator.uniform(*FAULT_SECONDS), 1)
         if start + duration > seconds:
             return episodes
-        if has_l1 and len(episodes) % 3 == 0:
+        if network.has_l1 and len(episodes) % 3 == 0:
             kinds.append(next(provider_faults))
         if "long_outage" not in kinds:
             kinds.append(next(disruptions))
-        faults = tuple(_draw_fault(generator, kind, staked, retired) for kind in kinds)
+        faults = tuple(_draw_fault(generator, kind, network, staked, retired) for kind in kinds)
         episodes.append(Episode(start, duration, faults))
         start = round(start + duration + generator.uniform(*REST_SECONDS), 1)
 
@@ -117,12 +152,12 @@ def _draw_kinds(generator: random.Random, kinds: Sequence[str]) -> Iterator[str]
     return itertools.chain.from_iterable(generator.sample(kinds, len(kinds)) for _ in itertools.count())
 
 
-def _draw_fault(generator: random.Random, kind: str, staked: list[str], retired: list[str]) -> Fault:
+def _draw_fault(generator: random.Random, kind: str, network: Network, staked: list[str], retired: list[str]) -> Fault:
     """Draw the nodes and amounts of a fault. A join or a departure updates `staked` and `retired`."""
     order = (*generator.sample(staked, len(staked)), *retired)
     victim, skew = order[0], generator.choice((2, 30, 3_600))
     if kind == "join":
-        staked.append(retired.pop() if retired else CANDIDATE)
+        staked.append(retired.pop() if retired else f"val{network.validators}")
         return Fault(kind, (Step("add_validators", (staked[-1],)),))
     if kind == "leave":
         staked.remove(victim)
@@ -130,18 +165,20 @@ def _draw_fault(generator: random.Random, kind: str, staked: list[str], retired:
         return Fault(kind, (Step("retire_validators", (victim,)),))
     if kind in BEHAVIOURS:
         return Fault(kind, _restart_with(victim, (kind,)), _restart_with(victim, ()))
+    if kind in EXECUTOR_FAULTS:
+        verb, vm = EXECUTOR_FAULTS[kind]
+        return Fault(kind, (Step(verb, (generator.choice(network.list_executors(vm)),)),))
+    third, half = -(-len(staked) // 3), len(staked) // 2
     steps = {
         "kill": [Step("kill", (victim,))],
-        "kill_quorum": [Step("kill", (node,)) for node in order[:2]],
+        "kill_quorum": [Step("kill", (node,)) for node in order[:third]],
         "kill_all": [Step("kill", (node,)) for node in order],
-        "kill_executor": [Step("kill", (generator.choice(EXECUTORS),))],
         "kill_full_node": [Step("kill", (generator.choice(FULL_NODES),))],
         "restart": [Step("restart", (victim,))],
         "pause": [Step("pause", (victim,))],
-        "pause_quorum": [Step("pause", (node,)) for node in order[:2]],
-        "pause_executor": [Step("pause", (generator.choice(EXECUTORS),))],
+        "pause_quorum": [Step("pause", (node,)) for node in order[:third]],
         "partition_one": [Step("partition", (order[:1], order[1:]))],
-        "partition_halves": [Step("partition", (order[:2], order[2:]))],
+        "partition_halves": [Step("partition", (order[:half], order[half:]))],
         "partition_one_way": [Step("partition", (order[:1], order[1:]), is_one_way=True)],
         "disk_errors": [Step("disk_errors", (victim,))],
         "delay": [Step("delay", (victim, generator.choice((50, 200, 800))))],

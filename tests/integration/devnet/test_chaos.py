@@ -11,11 +11,12 @@ import pytest
 
 from sequencer.api.mnemonic import derive_key
 from sequencer.cli.main import main
+from sequencer.cli.testing.chaos import DEFAULT_ROLLUPS
 from sequencer.protocol.ethereum.state import make_account_key
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.testing.chaos import external_state, runner, workload
 from sequencer.testing.chaos.checker import Checker, ViolationError
-from sequencer.testing.chaos.schedule import Episode, draw_schedule
+from sequencer.testing.chaos.schedule import Episode, Network, draw_schedule
 from sequencer.testing.devnet import Devnet
 from sequencer.testing.devnet.api import wait_until
 from sequencer.testing.rpc import call
@@ -32,7 +33,11 @@ def test_short_chaos_run_injects_its_schedule_without_violations(
     status = main(["chaos", "--minutes", str(MINUTES), "--seed", str(SEED), "--report", str(report), "--json"])
     result = json.loads(capsys.readouterr().out)
     assert (status, result["violations"]) == (0, [])
-    kinds = [fault.kind for episode in draw_schedule(SEED, 60 * MINUTES) for fault in episode.faults]
+    kinds = [
+        fault.kind
+        for episode in draw_schedule(SEED, 60 * MINUTES, Network(4, DEFAULT_ROLLUPS))
+        for fault in episode.faults
+    ]
     assert result["faults"] == dict.fromkeys(kinds, 1)
     assert result["bundles"]["committed"] > 0
     assert result.keys() >= {"epochs", "joins", "departures", "rotations", "jailings"}

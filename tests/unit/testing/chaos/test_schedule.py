@@ -4,6 +4,7 @@ import inspect
 
 import pytest
 
+from sequencer.cli.main import main
 from sequencer.cli.testing.chaos import MIN_MINUTES
 from sequencer.testing.chaos.schedule import (
     BEHAVIOURS,
@@ -11,38 +12,42 @@ from sequencer.testing.chaos.schedule import (
     DEGRADATIONS,
     DISRUPTIONS,
     PROVIDER_FAULTS,
-    VALIDATORS,
+    Fault,
+    Network,
     draw_schedule,
 )
 from sequencer.testing.devnet import Devnet
 
+ROLLUPS = "alpha,g:client:executors=2,o:evm:executors=1:security=optimistic"
+NETWORK, WITH_L1 = Network(4, ROLLUPS), Network(4, ROLLUPS, has_l1=True)
+
 
 def test_schedule_depends_only_on_the_seed() -> None:
-    assert draw_schedule(1, 900) == draw_schedule(1, 900)
-    assert draw_schedule(1, 900) not in (draw_schedule(2, 900), draw_schedule(-1, 900))
+    assert draw_schedule(1, 900, NETWORK) == draw_schedule(1, 900, NETWORK)
+    assert draw_schedule(1, 900, NETWORK) not in (draw_schedule(2, 900, NETWORK), draw_schedule(-1, 900, NETWORK))
 
 
 def test_longer_schedule_begins_with_the_shorter_one() -> None:
-    short = draw_schedule(1, 120)
-    assert draw_schedule(1, 900)[: len(short)] == short
+    short = draw_schedule(1, 120, NETWORK)
+    assert draw_schedule(1, 900, NETWORK)[: len(short)] == short
 
 
 @pytest.mark.parametrize("seed", range(5))
 def test_fifteen_minutes_have_at_least_100_faults_of_every_kind_together(seed: int) -> None:
-    kinds = [fault.kind for episode in draw_schedule(seed, 900) for fault in episode.faults]
+    kinds = [fault.kind for episode in draw_schedule(seed, 900, NETWORK) for fault in episode.faults]
     assert len(kinds) >= 100
     assert set(kinds) == {*DISRUPTIONS, *DEGRADATIONS, *CHANGES}
     assert len(set(kinds)) >= 14
 
 
 def test_schedule_with_an_l1_also_has_every_provider_fault() -> None:
-    assert {fault.kind for episode in draw_schedule(0, 600, True) for fault in episode.faults} > set(PROVIDER_FAULTS)
+    assert {fault.kind for episode in draw_schedule(0, 600, WITH_L1) for fault in episode.faults} > set(PROVIDER_FAULTS)
 
 
 @pytest.mark.parametrize("seed", range(5))
 def test_four_validators_stay_staked_and_at_most_one_is_byzantine(seed: int) -> None:
-    staked: set[object] = set(VALIDATORS)
-    for episode in draw_schedule(seed, 1_800, True):
+    staked: set[object] = {"val0", "val1", "val2", "val3"}
+    for episode in draw_schedule(seed, 1_800, WITH_L1):
         assert sum(fault.kind in BEHAVIOURS for fault in episode.faults) <= 1
         for fault in episode.faults:
             arguments = set(fault.steps[0].arguments)
@@ -55,9 +60,37 @@ def test_four_validators_stay_staked_and_at_most_one_is_byzantine(seed: int) -> 
 
 
 def test_shortest_run_has_a_fault() -> None:
-    assert all(draw_schedule(seed, 60 * MIN_MINUTES) for seed in range(100))
+    assert all(draw_schedule(seed, 60 * MIN_MINUTES, NETWORK) for seed in range(100))
 
 
 def test_every_step_is_a_call_of_the_devnet_api() -> None:
-    for step in (step for episode in draw_schedule(0, 600, True) for fault in episode.faults for step in fault.steps):
+    for step in (
+        step for episode in draw_schedule(0, 600, WITH_L1) for fault in episode.faults for step in fault.steps
+    ):
         inspect.signature(getattr(Devnet, step.verb)).bind(None, *step.arguments)
+
+
+def list_faults(network: Network) -> list[Fault]:
+    return [fault for episode in draw_schedule(0, 7_200, network) for fault in episode.faults]
+
+
+def test_every_executor_is_killed_but_only_those_with_geth_lose_their_client() -> None:
+    for kind, nodes in (("kill_executor", {"g-0", "g-1", "o-0"}), ("kill_client", {"g-0", "g-1"})):
+        assert {fault.steps[0].arguments[0] for fault in list_faults(NETWORK) if fault.kind == kind} == nodes
+
+
+def test_single_validator_without_executors_gets_only_the_faults_that_it_can_have() -> None:
+    kinds = {fault.kind for fault in list_faults(Network(1, "alpha"))}
+    assert kinds.isdisjoint({*BEHAVIOURS, "long_outage", "kill_executor", "kill_client", "partition_one"})
+
+
+def test_seven_validators_lose_their_quorum_with_three_kills_and_are_joined_by_an_eighth() -> None:
+    faults = list_faults(Network(7, "alpha"))
+    assert {len(fault.steps) for fault in faults if fault.kind == "kill_quorum"} == {3}
+    assert next(fault for fault in faults if fault.kind == "join").steps[0].arguments == ("val7",)
+
+
+@pytest.mark.parametrize(("option", "value"), [("--validators", "0"), ("--rollups", "a:client")])
+def test_invalid_network_is_a_usage_error(option: str, value: str, capsys: pytest.CaptureFixture[str]) -> None:
+    assert main(["chaos", option, value]) == 2
+    assert option in capsys.readouterr().err
