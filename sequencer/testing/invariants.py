@@ -43,6 +43,8 @@ class Marker(NamedTuple):
     key: str
     rollups: tuple[str, ...]
     must_abort: bool = False
+    other_keys: tuple[tuple[str, str], ...] = ()
+    """The (rollup, key) of each rollup on which the bundle writes another key instead."""
 
 
 class Decision(NamedTuple):
@@ -137,7 +139,7 @@ def check_atomicity(
     states = sample.rollups | sample.evm_rollups | sample.client_rollups
     for marker in markers:
         sampled = [rollup for rollup in marker.rollups if rollup in states]
-        present = [rollup for rollup in sampled if marker.key in states[rollup]]
+        present = [rollup for rollup in sampled if dict(marker.other_keys).get(rollup, marker.key) in states[rollup]]
         decision = decisions.get(marker.bundle_id)
         is_decided = decision is not None and decision.height <= sample.height
         if not is_decided and not sample.client_rollups.keys().isdisjoint(sampled):

@@ -36,13 +36,15 @@ from sequencer.sdk.builder import Account, operation, sign_bundle
 from sequencer.testing.chaos.external_state import MARKERS_PER_RECIPIENT, make_marker_key
 from sequencer.testing.devnet.genesis.accounts import LOAD_ASSET
 from sequencer.testing.devnet.genesis.evm_genesis import LOAD_KEYS
-from sequencer.testing.devnet.traffic.legs import Draft, Legs, Mark, make_creations
+from sequencer.testing.devnet.traffic.legs import Draft, Legs, Mark, make_creations, takes_one_payment
 from sequencer.testing.devnet.traffic.signer import EthereumSender, Payer, Signer
 from sequencer.testing.invariants import Decision, Marker
 from sequencer.testing.rpc import CallError, call
 
 ABORT_PERIOD = 4
 ENCRYPTION_PERIOD = 3
+MAX_PENDING_PAYMENTS = 4
+"""The undecided bundles on a validity rollup, which admits fewer than the checker would send."""
 RESEND_SECONDS = 2.0
 CLIENT_START_SECONDS = 30.0
 
@@ -117,6 +119,9 @@ class Workload:
             group, number = next(self._turns)
             if not self._channels or (self.groups[group][0].chain_id and not self._senders):
                 return
+            backlog = sum(each.group == group for each in self._pending.values())
+            if takes_one_payment(self.groups[group][-1]) and backlog >= MAX_PENDING_PAYMENTS:
+                return
             submission = self._sign(group, number)
             submission.sent_at = time.monotonic()
             submission.resend_at = submission.sent_at + RESEND_SECONDS
@@ -171,9 +176,10 @@ class Workload:
         is_wrapper, must_abort = bool(chains) and not is_evm, turn == ABORT_PERIOD - 1
         encrypt = number % ENCRYPTION_PERIOD == 1 and bool(self._recipients) and not is_wrapper
         payer, sender = self._channels.popleft(), self._senders.popleft() if chains else None
-        key, drafts = self._make_marked_legs(rollups, payer.account.address, turn, is_wrapper)
+        mark = self._take_balance_bit() if is_wrapper else Mark.draw()
+        key, drafts = self._make_marked_legs(rollups, payer.account.address, mark, turn, is_wrapper)
         if must_abort:  # The last leg fails, so that the earlier ones have effects to undo.
-            drafts.append(self._legs.make_failing((chains or rollups)[-1], payer.account.address))
+            drafts = self._legs.add_failure(drafts, (chains or rollups)[-1], payer.account.address)
         signed = self._signer.sign(drafts, payer, sender, is_encrypted=encrypt)
 
         def release(decision: Decision) -> None:
@@ -183,7 +189,8 @@ class Workload:
                     sender.record(signed, decision.is_committed)
                 self._senders.append(sender)
 
-        marker = Marker(to_hex(signed.item.id), key, tuple(rollup.name for rollup in rollups), must_abort)
+        others = tuple((rollup.name, mark.get_state_key(rollup)) for rollup in rollups if takes_one_payment(rollup))
+        marker = Marker(to_hex(signed.item.id), key, tuple(rollup.name for rollup in rollups), must_abort, others)
         submission = Submission(group, marker, signed.item.item_bytes, release)
         if is_wrapper:
             pairs = zip(chains, signed.transactions, strict=False)
@@ -193,13 +200,12 @@ class Workload:
         return submission
 
     def _make_marked_legs(
-        self, rollups: list[Rollup], signer: Address, turn: int, is_wrapper: bool
+        self, rollups: list[Rollup], signer: Address, mark: Mark, turn: int, is_wrapper: bool
     ) -> tuple[str, list[Draft]]:
         """Return a marker's key and the legs that write it. They also move assets between rollups with transfers.
 
         In a call group, half of the bundles create the marker by calls from the first rollup.
         """
-        mark = self._take_balance_bit() if is_wrapper else Mark.draw()
         if (
             not is_wrapper
             and rollups[0].chain_id
@@ -209,7 +215,9 @@ class Workload:
             salt = mark.recipient.rjust(32)
             return make_account_key(compute_create2_address(salt, b"")), make_creations(rollups, salt)
         further: dict[int, list[Operation]] = {}
-        ledgers = [rollup.id for rollup in rollups if self._legs.has_transfers(rollup)]
+        ledgers = [
+            rollup.id for rollup in rollups if self._legs.has_transfers(rollup) and not takes_one_payment(rollup)
+        ]
         if len(ledgers) > 1 and turn == 0:
             further[ledgers[-1]] = [operation("send", ledgers[0], LOAD_ASSET, signer, 2)]
         elif len(ledgers) > 1:

@@ -27,7 +27,7 @@ from sequencer.sdk.errors import ResponseError, UnreachableError
 from sequencer.sdk.evm import EvmClient
 from sequencer.testing.devnet.genesis.accounts import HOT_ACCOUNT, LOAD_ASSET
 from sequencer.testing.devnet.genesis.evm_genesis import LOAD_KEYS
-from sequencer.testing.devnet.traffic.legs import Legs, Mark
+from sequencer.testing.devnet.traffic.legs import Legs, Mark, takes_one_payment
 from sequencer.testing.devnet.traffic.signer import EthereumSender, Payer, Signer, make_plain_item
 from sequencer.testing.invariants import is_partial
 from sequencer.testing.load.generator import LoadGenerator, Phase, ProgressCallback
@@ -103,6 +103,7 @@ class MixedTraffic:
             raise LocalError("the node does not serve load test accounts; start a network with `sequencer devnet`")
         self._legs, self._signer, self._bundle_share = Legs(genesis), Signer(genesis, height), bundle_share
         self._groups = _list_ordered_groups(self._legs)
+        self._plain_rollups = [each for each in self._legs.rollups if not takes_one_payment(each)] or self._legs.rollups
         self._hot = accounts[HOT_ACCOUNT]
         self._payers = [
             Payer(accounts[name], channel, sequences[name][channel])
@@ -117,11 +118,11 @@ class MixedTraffic:
     def make(self, number: int, max_weight: int) -> LoadTx:
         kind, bundles = get_kind(number, self._bundle_share), int(number * self._bundle_share)
         if kind is TxKind.PLAIN:
-            turn, index = divmod(number - bundles, len(self._legs.rollups))
-            return LoadTx.from_signed(number, self._sign_plain(self._legs.rollups[index], turn))
+            turn, index = divmod(number - bundles, len(self._plain_rollups))
+            return LoadTx.from_signed(number, self._sign_plain(self._plain_rollups[index], turn))
         # The groups shift after every ten bundles, so that the aborts do not always fall on the same one.
         group = self._groups[(bundles + bundles // 10) % len(self._groups)]
-        item = self._sign_bundle(group if len(group) > 1 else group * 2, kind)
+        item = self._sign_bundle(group if len(group) > 1 or takes_one_payment(group[0]) else group * 2, kind)
         return LoadTx.from_signed(number, item, expected=Status.ABORT if kind is TxKind.ABORTING else Status.COMMIT)
 
     def _sign_plain(self, rollup: Rollup, turn: int) -> ClientItem:
@@ -148,7 +149,7 @@ class MixedTraffic:
             if rollup.leg_format is not LegFormat.DATA:
                 markers.append((rollup.name, mark.get_state_key(rollup)))
         if kind is TxKind.ABORTING:
-            drafts.append(self._legs.make_failing(rollups[-1], address))
+            drafts = self._legs.add_failure(drafts, rollups[-1], address)
         signed = self._signer.sign(drafts, payer, sender, [self._hot])
         sender.record(signed, kind is not TxKind.ABORTING)
         self.markers[signed.item.id] = markers

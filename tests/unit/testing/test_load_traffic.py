@@ -76,6 +76,13 @@ def test_every_leg_of_a_bundle_has_its_own_marker(rollups: str) -> None:
     assert len({marker for markers in traffic.markers.values() for marker in markers}) == sum(legs)
 
 
+@pytest.mark.parametrize("others", ["", "alpha,"])
+def test_validity_rollup_gets_only_bundles_that_it_accepts(others: str) -> None:
+    network = generate_network(DevnetConfig(1, f"{others}v:transfer:executors=1:security=validity", 1))
+    bundles = make_checked_bundles(network, make_traffic(network))
+    assert {kind for kind, bundle in bundles if network.genesis.rollups[-1].id in bundle.rollups} > {TxKind.ABORTING}
+
+
 def test_network_without_load_accounts_is_rejected(network: NetworkSpec) -> None:
     with pytest.raises(LocalError, match="sequencer devnet"):
         MixedTraffic(network.genesis, {}, {}, 1, SHARE)

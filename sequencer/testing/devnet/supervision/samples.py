@@ -13,7 +13,7 @@ from sequencer.sdk.client import Client
 from sequencer.sdk.evm import EvmClient, SignedItem
 from sequencer.testing.devnet.genesis.accounts import HOT_ACCOUNT
 from sequencer.testing.devnet.genesis.evm_genesis import SAMPLE_KEY
-from sequencer.testing.devnet.traffic.legs import Legs, Mark
+from sequencer.testing.devnet.traffic.legs import Legs, Mark, takes_one_payment
 from sequencer.testing.devnet.traffic.signer import NO_EXPIRY, EthereumSender, Payer, Signer
 
 _CHANNEL = 1
@@ -39,12 +39,13 @@ class SampleSender:
         self._counts[should_commit] += 1
         group = legs.groups[index]
         first, second = group[turn % len(group)], group[(turn + 1) % len(group)]
+        rollups = [first] if first is second and takes_one_payment(first) else [first, second]
         async with Client(urls) as client:
             await client.fetch_genesis()  # The nodes are this process's own, so no trusting period applies.
-            await sender.synchronize(evm := EvmClient(client), (first, second))
+            await sender.synchronize(evm := EvmClient(client), rollups)
             (hot,) = (Account(each.seed) for each in await client.get_dev_accounts() if each.name == HOT_ACCOUNT)
             state = await client.get_account(hot.address)
-            drafts = [legs.make_marked(each, hot.address, Mark.draw()) for each in (first, second)]
+            drafts = [legs.make_marked(each, hot.address, Mark.draw()) for each in rollups]
             if not should_commit:
                 drafts[-1] = legs.make_failing(second, hot.address)
             payer = Payer(hot, _CHANNEL, state.pending_sequences[_CHANNEL])

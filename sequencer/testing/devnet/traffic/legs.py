@@ -11,12 +11,13 @@ from collections.abc import Sequence
 from typing import NamedTuple, TypeAlias
 
 from sequencer.api.contracts import CREATE2_DEPLOYER
-from sequencer.protocol.chain.genesis import Genesis, LegFormat, Rollup
+from sequencer.protocol.chain.genesis import Genesis, LegFormat, Rollup, Security
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS
 from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS
 from sequencer.protocol.ethereum.state import make_account_key
 from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES, Transaction
+from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.items.bundle import AtLeast, HeightWindow, Leg, Operation
 from sequencer.protocol.primitives import Address
 from sequencer.sdk.abi import encode_call
@@ -36,8 +37,13 @@ Draft: TypeAlias = Leg | Transaction
 """An unsigned leg. An Ethereum transaction still lacks its sender, nonce and fee."""
 
 
+def takes_one_payment(rollup: Rollup) -> bool:
+    """Return whether a bundle's part on the rollup must be a single payment. It admits few of them per second (Z8)."""
+    return rollup.security is Security.VALIDITY
+
+
 class Mark(NamedTuple):
-    """What a marked leg does: it sets or publishes `key`, or on an Ethereum rollup pays `wei` to `recipient`."""
+    """What a marked leg does: it sets or publishes `key`, or pays `recipient` where it can do neither."""
 
     key: str
     recipient: bytes
@@ -51,6 +57,8 @@ class Mark(NamedTuple):
 
     def get_state_key(self, rollup: Rollup) -> str:
         """Return the key that exists on a rollup with state once the leg has taken effect."""
+        if takes_one_payment(rollup):
+            return make_balance_key(LOAD_ASSET, self.recipient.rjust(32))
         return make_account_key(self.recipient) if rollup.leg_format is LegFormat.ETHEREUM else self.key
 
 
@@ -91,12 +99,20 @@ class Legs:
         return Leg(rollup.id, signer, (), (call,), None)
 
     def make_marked(self, rollup: Rollup, signer: Address, mark: Mark, further: Sequence[Operation] = ()) -> Draft:
-        """Return a leg that leaves the mark. On a rollup with operations, it then runs the `further` ones."""
+        """Return a leg that leaves the mark. It then runs the `further` operations, if the rollup allows any."""
+        if takes_one_payment(rollup):
+            return self.make_plain(rollup, signer, mark.recipient.rjust(32), 0)
         if rollup.leg_format is LegFormat.ETHEREUM:
             return _make_payment(rollup, mark.recipient, mark.wei)
         if rollup.leg_format is LegFormat.DATA:
             return Leg(rollup.id, signer, (), (), (), (mark.key.encode(),))
         return Leg(rollup.id, signer, (), (operation("set", mark.key, 1), *further), None)
+
+    def add_failure(self, drafts: Sequence[Draft], rollup: Rollup, signer: Address) -> list[Draft]:
+        """Return the legs followed by a failing one. It replaces the leg on a rollup that takes only one."""
+        if takes_one_payment(rollup):
+            drafts = [each for each in drafts if not (isinstance(each, Leg) and each.rollup == rollup.id)]
+        return [*drafts, self.make_failing(rollup, signer)]
 
     def make_failing(self, rollup: Rollup, signer: Address) -> Draft:
         """Return a leg that reverts, overdraws its account or has a false condition."""
