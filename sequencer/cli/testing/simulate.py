@@ -8,13 +8,13 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 from contextlib import nullcontext
 from dataclasses import asdict, dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Literal
+from typing import TYPE_CHECKING, Annotated, Any, Literal, TypeAlias
 
-from typer import Exit, Option
+from typer import Context, Exit, Option
 
 from sequencer.cli.common import CommandError, ExitCode, JsonFlag, reject_options
 from sequencer.cli.output import print_diagnostic, print_result
@@ -29,8 +29,15 @@ DEFAULT_VALIDATORS = 4
 DEFAULT_SHRINK_SECONDS = 60
 SEEDS_PER_PROGRESS_LINE = 100
 
+_Selection: TypeAlias = Literal["never", "mixed", "always"] | None
+
+
+def _feature(description: str) -> object:
+    return Option(help=description, rich_help_panel="Features (default mixed: each seed draws them independently)")
+
 
 def simulate(
+    context: Context,
     seeds: Annotated[str | None, Option(metavar="A:B", help="Run seeds A to B-1 (default 0:20).")] = None,
     validators: Annotated[int | None, Option(metavar="N", help="Number of validators (default 4).")] = None,
     powers: Annotated[str | None, Option(metavar="LIST", help="Voting power of each validator (default 1).")] = None,
@@ -39,29 +46,20 @@ def simulate(
     behaviours: Annotated[
         str | None, Option(metavar="all|LIST", help="Byzantine behaviours, by name or as module:Class (default all).")
     ] = None,
-    external: Annotated[
-        Literal["never", "mixed", "always"] | None,
-        Option(help="Which seeds run external rollups with faulty executors (default mixed: the odd seeds)."),
-    ] = None,
-    epochs: Annotated[
-        Literal["never", "mixed", "always"] | None,
-        Option(help="Which seeds have short epochs and a changing committee (default mixed: every third seed)."),
-    ] = None,
-    encrypted: Annotated[
-        Literal["never", "mixed", "always"] | None,
-        Option(help="Which seeds have encrypted bundles (default mixed: two seeds in five)."),
-    ] = None,
-    evm: Annotated[
-        Literal["never", "mixed", "always"] | None,
-        Option(help="Which seeds have EVM rollups (default mixed: about one seed in four)."),
-    ] = None,
-    optimistic: Annotated[
-        Literal["never", "mixed", "always"] | None,
-        Option(help="Which seeds have an optimistic rollup with dishonest executors (default mixed: one in four)."),
-    ] = None,
-    validity: Annotated[
-        Literal["never", "mixed", "always"] | None,
-        Option(help="Which seeds have validity rollups with simulated proofs (default mixed: one in eight)."),
+    external: Annotated[_Selection, _feature("External rollups with faulty executors.")] = None,
+    epochs: Annotated[_Selection, _feature("Short epochs and a changing committee.")] = None,
+    encrypted: Annotated[_Selection, _feature("Encrypted bundles.")] = None,
+    evm: Annotated[_Selection, _feature("EVM rollups.")] = None,
+    optimistic: Annotated[_Selection, _feature("An optimistic rollup with dishonest executors.")] = None,
+    validity: Annotated[_Selection, _feature("Validity rollups with simulated proofs.")] = None,
+    l1: Annotated[_Selection, _feature("An L1 with deposits and forced transactions.")] = None,
+    geth: Annotated[_Selection, _feature("A rollup with simulated execution clients.")] = None,
+    executor_recovery: Annotated[_Selection, _feature("Executors that fall behind pruning.")] = None,
+    backward_sync: Annotated[_Selection, _feature("A long gap between finalizations.")] = None,
+    light_client: Annotated[_Selection, _feature("A light client that verifies receipts.")] = None,
+    init_economics: Annotated[_Selection, _feature("The gas budgets and deposits of `init`.")] = None,
+    unreliable: Annotated[
+        _Selection, _feature("A faulty disk and clock, if need be in place of a Byzantine validator.")
     ] = None,
     workers: Annotated[int | None, Option(metavar="N", min=1, help="Worker processes (default one per core).")] = None,
     keep_going: Annotated[bool, Option("--keep-going", help="Run the remaining seeds after a failure.")] = False,
@@ -86,10 +84,11 @@ def simulate(
     Exits with 1 if an invariant is violated or an enabled fault almost never has an effect. Each failing seed gets a
     replay file and a report in .sequencer/failures, and the first one is shrunk.
     """
-    network = NetworkFlags(
-        validators, powers, faults, byzantine, behaviours, external, epochs, encrypted, evm, optimistic, validity
-    )
-    campaign_flags = {"seeds": seeds, "workers": workers, "keep_going": keep_going or None, **asdict(network)}
+    from sequencer.testing.simulation.features import FEATURES
+
+    network = NetworkFlags(validators, powers, faults, byzantine, behaviours)
+    features = {name: context.params[name] for name in FEATURES}
+    campaign_flags = {"seeds": seeds, "workers": workers, "keep_going": keep_going or None} | asdict(network) | features
     if latency:
         unused = {name: value for name, value in campaign_flags.items() if name not in ("seeds", "validators")}
         reject_options(
@@ -106,7 +105,7 @@ def simulate(
         reject_options(f"cannot be used with mutant {mutant}, which runs a fixed scenario", **campaign_flags)
         passed = _run_scenario(bug, as_json)
     else:
-        options = network.to_options(None if bug is None else bug.options)
+        options = network.to_options(None if bug is None else bug.options, features)
         seed_range = _parse_seeds("0:20" if seeds is None else seeds)
         limit = DEFAULT_SHRINK_SECONDS if shrink_seconds is None else shrink_seconds
         with nullcontext() if bug is None else bug.apply():
@@ -124,25 +123,14 @@ class NetworkFlags:
     faults: str | None
     byzantine: int | None
     behaviours: str | None
-    external: Literal["never", "mixed", "always"] | None
-    epochs: Literal["never", "mixed", "always"] | None
-    encrypted: Literal["never", "mixed", "always"] | None
-    evm: Literal["never", "mixed", "always"] | None
-    optimistic: Literal["never", "mixed", "always"] | None
-    validity: Literal["never", "mixed", "always"] | None
 
-    def to_options(self, defaults: SimulationOptions | None) -> SimulationOptions:
+    def to_options(self, defaults: SimulationOptions | None, features: Mapping[str, _Selection]) -> SimulationOptions:
         """Apply the flags on top of a mutant's options, or the standard ones, and validate the result."""
-        from sequencer.protocol import native
         from sequencer.testing.simulation.faults.disk import CORRUPTING_FAULTS
         from sequencer.testing.simulation.faults.plan import ALL_FAULTS
         from sequencer.testing.simulation.options import SimulationOptions
 
-        base = defaults or SimulationOptions(DEFAULT_VALIDATORS, external="mixed", epochs="mixed", encrypted="mixed")
-        evm = self.evm or ("mixed" if defaults is None else defaults.evm)
-        if self.evm is None and defaults is None and native.LOAD_ERROR is not None:
-            print_diagnostic(f"Simulating without EVM rollups: {native.LOAD_ERROR}")
-            evm = "never"
+        base = defaults or SimulationOptions(DEFAULT_VALIDATORS)
         powers = () if self.powers is None else tuple(_parse_int(power, "--powers") for power in self.powers.split(","))
         faults, behaviours = base.faults, base.behaviours
         if self.faults == "none":
@@ -160,12 +148,7 @@ class NetworkFlags:
             parameters=base.parameters,
             byzantine=base.byzantine if self.byzantine is None else self.byzantine,
             behaviours=behaviours,
-            external=self.external or base.external,
-            epochs=self.epochs or base.epochs,
-            encrypted=self.encrypted or base.encrypted,
-            evm=evm,
-            optimistic=self.optimistic or ("mixed" if defaults is None else defaults.optimistic),
-            validity=self.validity or ("mixed" if defaults is None and native.LOAD_ERROR is None else base.validity),
+            **self._select(defaults, features),
         )
         options.verify()
         if self.behaviours is not None and not options.byzantine:
@@ -177,6 +160,25 @@ class NetworkFlags:
                 "raise --validators or lower --byzantine"
             )
         return options
+
+    def _select(self, defaults: SimulationOptions | None, features: Mapping[str, _Selection]) -> dict[str, Any]:
+        from sequencer.protocol import native
+        from sequencer.testing.simulation.features import FEATURES
+
+        selections: dict[str, Any] = dict.fromkeys(FEATURES, "mixed") if defaults is None else defaults.get_selections()
+        if defaults is None and native.LOAD_ERROR is not None:
+            selections |= {name: "never" for name, feature in FEATURES.items() if feature.is_native}
+            if features["evm"] is None:
+                print_diagnostic(f"Simulating without EVM rollups: {native.LOAD_ERROR}")
+        if self.faults not in (None, "all"):  # These features are faults too.
+            selections |= dict.fromkeys(("executor_recovery", "backward_sync", "unreliable"), "never")
+        if self.behaviours not in (None, "all") or (self.byzantine or 0) > 1:
+            selections["unreliable"] = "never"
+        selections |= {name: each for name, each in features.items() if each is not None}
+        for name, (_, requires, _) in FEATURES.items():
+            if requires is not None and (features[name], features[requires]) == ("always", "never"):
+                raise CommandError(f"--{name.replace('_', '-')} always needs --{requires}; remove --{requires} never")
+        return selections
 
 
 def _run_campaign(

@@ -39,6 +39,7 @@ from sequencer.protocol.host.execution_api import (
     SealBlock,
     SimulateBlock,
     SimulatedBlock,
+    adjust_base_fee,
 )
 from sequencer.protocol.primitives import Digest
 from sequencer.sdk.errors import ResponseError, UnreachableError
@@ -191,7 +192,7 @@ class ExecutionClient:
         found = await self._geth.rpc.call("eth_getBlockReceipts", [hashes[-1]]) if needs_receipts else []
         receipts = tuple(read_result(read_hex(each["transactionHash"], "hash"), each) for each in found)
         base_fee, used, limit = (int(header[name], 16) for name in ("baseFeePerGas", "gasUsed", "gasLimit"))
-        return ClientHead(int(header["number"], 16), tuple(hashes), _adjust_base_fee(base_fee, used, limit), receipts)
+        return ClientHead(int(header["number"], 16), tuple(hashes), adjust_base_fee(base_fee, used, limit), receipts)
 
     async def _read_accounts(self, head: Digest, addresses: Sequence[bytes]) -> ClientAccounts:
         accounts = {}
@@ -263,10 +264,3 @@ class ExecutionClient:
         if status["status"] != "VALID":
             problem = f"{status['status']} {status.get('validationError') or ''}".strip()
             raise UnreachableError(f"geth did not import block {payload.number}: {problem}")
-
-
-def _adjust_base_fee(base_fee: int, gas_used: int, gas_limit: int) -> int:
-    """Return the base fee of a block's child (EIP-1559)."""
-    target = gas_limit // 2
-    change = base_fee * abs(gas_used - target) // target // 8
-    return base_fee + max(1, change) if gas_used > target else base_fee - change

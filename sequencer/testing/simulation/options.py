@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import random
 from dataclasses import replace
-from typing import Literal
 
 from msgspec import Struct
 
@@ -12,13 +11,11 @@ from sequencer.protocol import native
 from sequencer.protocol.codec import U32_MAX
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.parameters import MAX_COMMITTEE_SIZE, Parameters
-from sequencer.testing.simulation.allocation import CANDIDATE_COUNT, EXECUTOR_COUNT, NEWCOMER_COUNT
+from sequencer.testing.simulation.allocation import CANDIDATE_COUNT
 from sequencer.testing.simulation.byzantine.registry import get_behaviour
-from sequencer.testing.simulation.evm.allocation import EXTERNAL_EVM_ROLLUPS
 from sequencer.testing.simulation.faults.fault import Fault
 from sequencer.testing.simulation.faults.plan import ALL_FAULTS, CATALOGUE
-from sequencer.testing.simulation.optimistic.allocation import SEATS
-from sequencer.testing.simulation.validity.allocation import SEAT_COUNTS
+from sequencer.testing.simulation.features import FEATURES, WITH_EXECUTORS, Selection, draw_features
 
 SIMULATED_SECONDS = 60
 """The virtual duration of a run. Faults occur only in the first half."""
@@ -93,48 +90,59 @@ class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
     """The number of Byzantine validators. Each seed chooses them, within the tolerated power if possible."""
     behaviours: tuple[str, ...] = ()
     """The allowed Byzantine behaviours. An empty tuple allows all of them."""
-    external: Literal["never", "mixed", "always"] = "never"
-    """Which seeds have external rollups and their executors. "mixed" selects the odd seeds."""
-    epochs: Literal["never", "mixed", "always"] = "never"
-    """Which seeds have short epochs and a changing committee. "mixed" selects the seeds that leave 2 modulo 3."""
-    encrypted: Literal["never", "mixed", "always"] = "never"
-    """Which seeds have encrypted bundles. "mixed" selects the seeds that leave 3 or 4 modulo 5."""
-    evm: Literal["never", "mixed", "always"] = "never"
-    """Which seeds have EVM rollups. "mixed" selects the seeds that leave 1 or 4 modulo 7 and have no L1."""
-    optimistic: Literal["never", "mixed", "always"] = "never"
-    """Which seeds have an optimistic rollup. "mixed" selects the seeds that leave 4 or 7 modulo 8."""
-    validity: Literal["never", "mixed", "always"] = "never"
-    """Which seeds have two validity rollups. "mixed" selects the seeds that leave 6 modulo 8."""
+    external: Selection = "never"
+    """External rollups and their executors."""
+    epochs: Selection = "never"
+    """Short epochs and a changing committee."""
+    encrypted: Selection = "never"
+    evm: Selection = "never"
+    optimistic: Selection = "never"
+    """An optimistic rollup. Its VM can be `evm` unless that option is "never"."""
+    validity: Selection = "never"
+    l1: Selection = "never"
+    geth: Selection = "never"
+    """A rollup whose executors have simulated execution clients."""
+    executor_recovery: Selection = "never"
+    """An outage after which executors need their rollups' states from the other executors (A49)."""
+    backward_sync: Selection = "never"
+    light_client: Selection = "never"
+    init_economics: Selection = "never"
+    """The gas budgets, deposits, bonds and unbonding period of `sequencer init`."""
+    unreliable: Selection = "never"
+    """A validator with unreliable hardware, even if it has to take the place of a Byzantine one."""
 
     plan: tuple[Fault, ...] | None = None
     """A fixed list of faults to inject. If None, each seed generates its own."""
     max_submissions: int | None = None
     """The ordinary clients send new transactions only this many times. The shrinker sets it."""
 
+    def get_selections(self) -> dict[str, Selection]:
+        """Return the option of each feature."""
+        return {name: getattr(self, name) for name in FEATURES}
+
     def list_features(self, seed: int) -> tuple[str, ...]:
-        """Return the names of the options that are enabled in a seed."""
-        names = "external", "epochs", "encrypted", "evm", "optimistic", "validity"
-        return tuple(name for name in names if getattr(self, f"has_{name}")(seed))
+        """Return the features that a seed draws, and those that the planned faults and chosen behaviours need."""
+        names = draw_features(seed, self.get_selections())
+        kinds, behaviours = (
+            [CATALOGUE[each.kind] for each in self.plan or ()],
+            list(map(get_behaviour, self.behaviours)),
+        )
+        if any(each.targets_executors for each in kinds) and names.isdisjoint(WITH_EXECUTORS):
+            names.add("external")
+        if any(each.needs_epochs for each in kinds) or any(each.needs_epochs for each in behaviours):
+            names.add("epochs")
+        if any(each.needs_encrypted for each in behaviours):
+            names.add("encrypted")
+        return tuple(name for name in FEATURES if name in names)
 
-    def has_external(self, seed: int) -> bool:
-        """Return whether the seed runs external rollups, which a fixed plan with executor faults implies."""
-        is_planned = any(CATALOGUE[fault.kind].targets_executors for fault in self.plan or ())
-        is_planned &= not (self.has_optimistic(seed) or self.has_validity(seed))  # They have executors of their own.
-        return is_planned or self.external == "always" or (self.external == "mixed" and seed % 2 == 1)
+    def has(self, feature: str, seed: int) -> bool:
+        """Return whether a seed has a feature."""
+        return feature in self.list_features(seed)
 
-    def has_optimistic(self, seed: int) -> bool:
-        """Return whether the seed has an optimistic rollup. Its VM can be `evm` unless that option is "never"."""
-        return self.optimistic == "always" or (self.optimistic == "mixed" and seed % 8 in (4, 7))
-
-    def has_validity(self, seed: int) -> bool:
-        """Return whether the seed has validity rollups."""
-        return self.validity == "always" or (self.validity == "mixed" and seed % 8 == 6)
-
-    def has_epochs(self, seed: int) -> bool:
-        """Return whether the seed ends epochs, which a planned fault or chosen behaviour at their end implies."""
-        is_planned = any(CATALOGUE[fault.kind].needs_epochs for fault in self.plan or ())
-        is_chosen = any(get_behaviour(name).needs_epochs for name in self.behaviours)
-        return is_planned or is_chosen or self.epochs == "always" or (self.epochs == "mixed" and seed % 3 == 2)
+    def count_byzantine(self, seed: int) -> int:
+        """Return the number of Byzantine validators in a seed."""
+        lacks_room = self.has_jailing(seed) or not self.allows_unreliable()
+        return max(0, self.byzantine - (lacks_room and self.has("unreliable", seed)))
 
     def has_jailing(self, seed: int) -> bool:
         """Return whether the seed's faults can get validators jailed.
@@ -143,24 +151,11 @@ class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
         that tolerates more therefore has jailing only in its even seeds.
         """
         is_safe = set(self.get_powers()) == {1} and self.byzantine <= 1
-        return self.has_epochs(seed) and is_safe and (self.count_tolerated_faulty() == 1 or seed % 2 == 0)
-
-    def has_encrypted(self, seed: int) -> bool:
-        """Return whether the seed has encrypted bundles, which a chosen behaviour that needs them implies."""
-        is_chosen = any(get_behaviour(name).needs_encrypted for name in self.behaviours)
-        return is_chosen or self.encrypted == "always" or (self.encrypted == "mixed" and seed % 5 >= 3)
-
-    def has_evm(self, seed: int) -> bool:
-        """Return whether the seed has EVM rollups. With an L1, deposits fund their users."""
-        return self.evm == "always" or (self.evm == "mixed" and seed % 7 in (1, 4) and not self.has_l1(seed))
-
-    def has_l1(self, seed: int) -> bool:
-        """Return whether the seed has a simulated L1. Of the seeds with epochs, those that end in 50 to 99 do."""
-        return self.has_epochs(seed) and seed % 100 >= 50
+        return self.has("epochs", seed) and is_safe and (self.count_tolerated_faulty() == 1 or seed % 2 == 0)
 
     def count_nodes(self, seed: int) -> int:
         """Return the number of nodes that are or can become validators."""
-        return self.validators + CANDIDATE_COUNT * self.has_epochs(seed)
+        return self.validators + CANDIDATE_COUNT * self.has("epochs", seed)
 
     def get_powers(self) -> tuple[int, ...]:
         """Return the voting power of each validator."""
@@ -195,10 +190,9 @@ class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
         for name in (*self.faults, *(fault.kind for fault in self.plan or ())):
             if name not in CATALOGUE:
                 raise LocalError(f"faults: {name!r} is not one of {', '.join(CATALOGUE)}")
-        if self.evm != "never" and native.LOAD_ERROR is not None:
-            raise LocalError(f"evm: must be never, since {native.LOAD_ERROR}", check="vm.missing")
-        if self.validity != "never" and native.LOAD_ERROR is not None:
-            raise LocalError(f"validity: must be never, since {native.LOAD_ERROR}", check="vm.missing")
+        for name, selection in self.get_selections().items():
+            if selection != "never" and FEATURES[name].is_native and native.LOAD_ERROR is not None:
+                raise LocalError(f"{name}: must be never, since {native.LOAD_ERROR}", check="vm.missing")
         if not 0 <= self.byzantine <= self.validators:
             raise LocalError(f"byzantine: must be 0..{self.validators}, got {self.byzantine}")
         for name in self.behaviours:
@@ -207,17 +201,11 @@ class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
             except LocalError as error:
                 raise LocalError(f"behaviours: {error}") from error
         for fault in self.plan or ():
-            size = (
-                self.count_nodes(2)
-                + (
-                    EXECUTOR_COUNT
-                    + NEWCOMER_COUNT
-                    + len(EXTERNAL_EVM_ROLLUPS)
-                    + (len(SEATS) + 1) * (self.optimistic != "never")
-                    + sum(SEAT_COUNTS.values()) * (self.validity != "never")
-                )
-                * CATALOGUE[fault.kind].targets_executors
-            )
+            CATALOGUE[fault.kind].verify(fault)
+
+    def verify_targets(self, validators: int, executors: int) -> None:
+        """Raise `LocalError` if a planned fault names a node that a network of this size lacks."""
+        for fault in self.plan or ():
+            size = validators + executors * CATALOGUE[fault.kind].targets_executors
             if (node := max((*fault.nodes, *fault.targets), default=0)) >= size:
                 raise LocalError(f"plan: {fault.kind} {fault.number} targets node {node} of 0..{size - 1}")
-            CATALOGUE[fault.kind].verify(fault)

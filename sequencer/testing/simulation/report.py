@@ -19,8 +19,9 @@ def format_command(seed: int, options: SimulationOptions, mutant: str | None = N
     is_named = options.byzantine and (options.behaviours or mutant)
     behaviours = f" --behaviours {','.join(options.behaviours) or 'all'}" if is_named else ""
     seeds = f"--seeds {seed}:{seed + 1} --validators {options.validators}{powers}"
-    kinds = f" --external {options.external} --epochs {options.epochs} --encrypted {options.encrypted}"
-    kinds += f" --evm {options.evm} --optimistic {options.optimistic} --validity {options.validity}"
+    is_custom = mutant or options.faults != ALL_FAULTS or options.behaviours or options.byzantine > 1
+    selections = options.get_selections().items()
+    kinds = "".join(f" --{name.replace('_', '-')} {each}" for name, each in selections if each != "mixed" or is_custom)
     mutant_flag = f" --mutant {mutant}" if mutant else ""
     return f"sequencer simulate {seeds} --faults {faults}{byzantine}{behaviours}{kinds}{mutant_flag}"
 

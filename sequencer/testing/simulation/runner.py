@@ -14,9 +14,11 @@ from concurrent.futures import ProcessPoolExecutor
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, field
 from hashlib import sha256
+from itertools import combinations
 from statistics import median
 
 from sequencer.testing.simulation.checkers.history import Violation
+from sequencer.testing.simulation.features import FEATURES
 from sequencer.testing.simulation.options import SimulationOptions
 from sequencer.testing.simulation.refusals import count_refusals, list_refusals
 from sequencer.testing.simulation.runtime.node import SimulatedNode
@@ -79,6 +81,8 @@ class CampaignResult:
     """For each fault and behaviour, the number of seeds in which it affected a correct validator."""
     seeds_refusing: Counter[str] = field(default_factory=Counter)
     """For each refusal of `voting_rules.py`, the number of seeds in which it ran."""
+    pairs: set[tuple[str, str]] = field(default_factory=set)
+    """The pairs of features that some seed had."""
     failures: list[SeedResult] = field(default_factory=list)
     """The results of the seeds with violations."""
     _hashes: list[str] = field(default_factory=list)
@@ -107,6 +111,7 @@ class CampaignResult:
         self.seeds_enabled.update(result.enabled)
         self.seeds_fired.update(kind for kind in result.enabled if result.fired.get(kind))
         self.seeds_refusing.update(result.refusals.keys())
+        self.pairs.update(combinations(result.features, 2))
         self._hashes.append(result.trace_hash)
         if result.violations:
             self.failures.append(result)
@@ -152,6 +157,7 @@ class CampaignResult:
             "seeds_enabled": dict(sorted(self.seeds_enabled.items())),
             "seeds_fired": dict(sorted(self.seeds_fired.items())),
             "ineffective": self.get_ineffective(),
+            "unreached_pairs": ["+".join(each) for each in combinations(FEATURES, 2) if each not in self.pairs],
             "unreached_refusals": [name for name in list_refusals().values() if name not in self.seeds_refusing],
             "trace_hash": self.get_trace_hash(),
         }

@@ -12,12 +12,9 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import nullcontext
 from dataclasses import dataclass, replace
+from functools import partial
 
-from p2p.addresses import encode_peer_id
-from sequencer.protocol.chain.genesis import Genesis, GenesisValidator, ItemRules
-from sequencer.protocol.crypto.pvss import derive_public_key
-from sequencer.protocol.crypto.signatures import SCHEME
-from sequencer.protocol.ethereum.transaction import get_address
+from sequencer.protocol.chain.genesis import ItemRules
 from sequencer.protocol.host.events import ExecutorVotesReceived, ItemsGossiped
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.item import CheckedItem, check_item, check_plaintext
@@ -25,7 +22,7 @@ from sequencer.protocol.private_keys import PrivateKeys
 from sequencer.replica.attestation.attester import ExecutorIdentity
 from sequencer.replica.config import ReplicaConfig
 from sequencer.testing.simulated_proofs import accept_simulated_proofs
-from sequencer.testing.simulation.allocation import ACCOUNTS, FEE_BALANCE, GenesisAllocation
+from sequencer.testing.simulation.allocation import ACCOUNTS, GenesisAllocation
 from sequencer.testing.simulation.byzantine.adversary import ByzantineObserver, RecordingSigner, SimulatedAdversary
 from sequencer.testing.simulation.byzantine.node import ByzantineNode
 from sequencer.testing.simulation.byzantine.registry import draw_behaviours, get_behaviour
@@ -42,6 +39,7 @@ from sequencer.testing.simulation.checkers.evidence import EquivocationChecker, 
 from sequencer.testing.simulation.checkers.execution import AtomicityChecker, ExecutionChecker
 from sequencer.testing.simulation.checkers.history import RunHistory, Violation
 from sequencer.testing.simulation.checkers.inbox import InboxChecker
+from sequencer.testing.simulation.checkers.light_client import LightClientChecker
 from sequencer.testing.simulation.checkers.progress import (
     BanChecker,
     InclusionChecker,
@@ -55,33 +53,29 @@ from sequencer.testing.simulation.checkers.validator.monitors import make_monito
 from sequencer.testing.simulation.checkers.votes import DoubleSignChecker, VotingRulesChecker
 from sequencer.testing.simulation.checkers.waiting import WaitChecker
 from sequencer.testing.simulation.clients import STOP_US, Clients
-from sequencer.testing.simulation.encryption import POOR_BALANCE, EncryptingClients, make_decryption_key
-from sequencer.testing.simulation.evm.allocation import make_evm_rollups, make_external_evm_rollups
+from sequencer.testing.simulation.encryption import EncryptingClients, make_decryption_key
 from sequencer.testing.simulation.evm.checkers import EvmBlockChecker, EvmChecker
 from sequencer.testing.simulation.evm.clients import EvmClients
 from sequencer.testing.simulation.evm.wrappers import WrapperClients
 from sequencer.testing.simulation.executors.cluster import ExecutorCluster
-from sequencer.testing.simulation.executors.registration import ROLLUP_DEPOSIT, RollupTeam, list_newcomers
+from sequencer.testing.simulation.executors.registration import RollupTeam, list_newcomers
 from sequencer.testing.simulation.executors.workload import NetworkWorkload
+from sequencer.testing.simulation.faults.executors import plan_outage
 from sequencer.testing.simulation.faults.fault import Fault
+from sequencer.testing.simulation.faults.finalization_gap import FinalizationGap, lower_sync_limits
 from sequencer.testing.simulation.faults.injector import FaultInjector
 from sequencer.testing.simulation.faults.plan import plan_faults
 from sequencer.testing.simulation.faults.roles import draw_roles
-from sequencer.testing.simulation.l1 import L1_CONFIG, SimulatedL1, make_l1_key
-from sequencer.testing.simulation.operators import Operators, make_hosts
-from sequencer.testing.simulation.optimistic.allocation import OPTIMISTIC_ROLLUP, WATCHER, add_optimistic_rollup
+from sequencer.testing.simulation.genesis import make_genesis
+from sequencer.testing.simulation.l1 import SimulatedL1, make_l1_key
+from sequencer.testing.simulation.operators import Operators
+from sequencer.testing.simulation.optimistic.allocation import OPTIMISTIC_ROLLUP, WATCHER
 from sequencer.testing.simulation.optimistic.behaviours import SEAT_BEHAVIOURS, draw_seat_behaviour
 from sequencer.testing.simulation.optimistic.checkers import FinalityChecker
 from sequencer.testing.simulation.optimistic.clients import OptimisticClients
 from sequencer.testing.simulation.options import (
-    EPOCH_LENGTHS_MS,
-    JAIL_MIN_VIEWS,
-    NEVER_JAIL_VIEWS,
     SIMULATED_SECONDS,
-    UNBONDING_MS,
     SimulationOptions,
-    draw_gas_budget,
-    draw_parameters,
 )
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.runtime.network import DelayProfile, Route, SimulatedNetwork
@@ -91,7 +85,7 @@ from sequencer.testing.simulation.runtime.peers import find_route
 from sequencer.testing.simulation.runtime.scheduler import HEAL_US, MILLISECOND, SECOND, Scheduler
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme, SimulatedSigner
 from sequencer.testing.simulation.trace import Recorder, Trace
-from sequencer.testing.simulation.validity.allocation import RHO, add_validity_rollups, draw_validity_behaviour
+from sequencer.testing.simulation.validity.allocation import RHO, draw_validity_behaviour
 from sequencer.testing.simulation.validity.checkers import ValidityChecker
 from sequencer.testing.simulation.validity.clients import ValidityClients
 from sequencer.testing.simulation.vms import VMS, replay
@@ -107,7 +101,6 @@ MAX_EVENTS_PER_PAIR = 5_000
 """The event limit per pair of validators, which applies to large committees. A normal run needs 300 to 500."""
 MAX_WALL_OFFSET_MS = 100
 """Wall clocks of the nodes differ by at most this from true time."""
-GENESIS_TIME_MS = 1_700_000_000_000
 
 DELAY_PROFILES = (
     DelayProfile(500, 1_000, 20_000),
@@ -143,6 +136,7 @@ class SeedResult:
     """The sorted names of the enabled faults and behaviours."""
     behaviours: tuple[str, ...]
     """Those of the Byzantine validators."""
+    features: tuple[str, ...]
     submissions: int
     refusals: dict[str, int]
     """How often each refusal of `voting_rules.py` ran."""
@@ -172,6 +166,8 @@ class Simulation:
     finality: FinalityChecker | None = None
     validity_clients: ValidityClients | None = None
     validity: ValidityChecker | None = None
+    light_client: LightClientChecker | None = None
+    gap: FinalizationGap | None = None
 
     def __init__(self, seed: int, options: SimulationOptions) -> None:
         options.verify()
@@ -182,10 +178,10 @@ class Simulation:
         self._rng = random.Random(f"{seed}/run")
         scheme = SimulatedScheme()
         self._verifier = scheme.make_verifier()
-        self._has_external = options.has_external(seed)
-        self._has_optimistic = options.has_optimistic(seed)
-        self._has_epochs = options.has_epochs(seed)
-        self._has_encrypted = options.has_encrypted(seed)
+        self._has_external = options.has("external", seed)
+        self._has_optimistic = options.has("optimistic", seed)
+        self._has_epochs = options.has("epochs", seed)
+        self._has_encrypted = options.has("encrypted", seed)
         self._size = options.count_nodes(seed)
         allocation = GenesisAllocation(scheme, self.account_count, self._has_external)
         self.genesis = make_genesis(seed, options, scheme, allocation)
@@ -194,7 +190,7 @@ class Simulation:
         self.trace = Trace(self.scheduler)
         max_faulty_power = 1 if options.has_jailing(seed) else None
         self.roles = draw_roles(
-            random.Random(f"{seed}/cast"), options.get_powers(), options.byzantine, max_faulty_power
+            random.Random(f"{seed}/cast"), options.get_powers(), options.count_byzantine(seed), max_faulty_power
         )
         self.history = RunHistory(self.scheduler, self.genesis, self.roles.byzantine, self._verifier)
         self.history.on_failure = self.scheduler.stop
@@ -253,7 +249,7 @@ class Simulation:
         self.team = RollupTeam(self.scheduler, rng, self.clients.workload, self.reference, newcomers)
         if self._has_optimistic:
             self._attach_optimistic(scheme)
-        if options.has_validity(seed):
+        if options.has("validity", seed):
             self._attach_validity(scheme)
         if self.executors.nodes:
             self.observers.add(self.executors.checker)
@@ -268,6 +264,15 @@ class Simulation:
         if self.genesis.l1 is not None:
             self.observers.add(self.l1)
             self.observers.add(self.inbox)
+        if options.has("light_client", seed):
+            rng, is_expiring = random.Random(f"{seed}/light client"), options.has("init_economics", seed)
+            self.light_client = LightClientChecker(self.history, rng, self._verifier, is_expiring)
+            self.observers.add(self.light_client)
+        if options.has("backward_sync", seed) and self.correct:
+            rng = random.Random(f"{seed}/gap")
+            self.gap = FinalizationGap(self.scheduler, rng, self.network, rng.choice(self.correct).index)
+            self.observers.add(self.gap)
+        options.verify_targets(self._size, len(self.executors.nodes))
         self.injector = FaultInjector(seed, self.scheduler, self.network, self._all_nodes, self.history.faulty)
         self.plan = self._draw_plan() if options.plan is None else options.plan
 
@@ -312,7 +317,11 @@ class Simulation:
         # The watcher has to execute every block (W13), so it must not fall behind validators that prune.
         is_spared = self._has_optimistic and self.genesis.parameters.retain_heights < 1_000
         executors = len(self.executors.nodes) - is_spared
-        return plan_faults(self.seed, size, self.roles, drift_ms, self.options.faults, executors, self._has_epochs)
+        plan = plan_faults(self.seed, size, self.roles, drift_ms, self.options.faults, executors, self._has_epochs)
+        if self.options.has("executor_recovery", self.seed):
+            third_seats = tuple(node.index for node in self.executors.nodes if node.identity.index == 2)
+            plan += (plan_outage(random.Random(f"{self.seed}/outage"), third_seats),)
+        return plan
 
     def _attach_checkers(self, scheme: SimulatedScheme, allocation: GenesisAllocation) -> None:
         size, history = self._size, self.history
@@ -365,13 +374,14 @@ class Simulation:
 
     def _make_execution_observers(self) -> tuple[Observer, ...]:
         """Put the checker that needs no reference interpreter first, so that its rules name a violation."""
-        if not self.options.has_evm(self.seed):
+        if not self.options.has("evm", self.seed):
             return (self.execution,)
         rng = random.Random(f"{self.seed}/evm")
         self.evm_clients = EvmClients(self.scheduler, rng, self.history, self.reference, self.encrypting)
         self.evm_checker = EvmChecker(self.history)
         rng, workload = random.Random(f"{self.seed}/wrappers"), self.clients.workload
         self.wrappers = WrapperClients(self.scheduler, rng, workload, self.reference, self.evm_checker.counts)
+        self._end_checks.append(partial(self.wrappers.check_end, self.history))
         return self.evm_checker, self.execution, EvmBlockChecker(self.history, self.reference), self.wrappers
 
     def _make_encryption_observers(self, scheme: SimulatedScheme, workload: Workload) -> tuple[Observer, ...]:
@@ -420,7 +430,7 @@ class Simulation:
         if self.evm_clients is not None:
             self.evm_clients.start(self.nodes)
         if self.wrappers is not None:
-            self.wrappers.start(self.nodes)
+            self.wrappers.start(self.nodes, self.executors.nodes)
         if self.optimistic_clients is not None:
             self.optimistic_clients.start(self.nodes)
         if self.validity_clients is not None:
@@ -468,7 +478,10 @@ class Simulation:
     def _run_until(self, time_us: int) -> None:
         max_count = compute_event_limit(self._size)
         if not self.history.has_failed:
-            with nullcontext() if self.validity is None else accept_simulated_proofs():
+            with (
+                nullcontext() if self.validity is None else accept_simulated_proofs(),
+                nullcontext() if self.gap is None else lower_sync_limits(),
+            ):
                 self.scheduler.run_until(time_us, max_count)
         if self.scheduler.event_count > max_count and not self.history.has_failed:
             self.history.report("STOPPED", 0, -1, f"more than {max_count} events")
@@ -494,7 +507,11 @@ class Simulation:
         rare = Counter(
             state_sync=sum(node.snapshots_installed for node in self.correct),
             pruned=sum(node.blocks_pruned for node in self.correct),
+            backward_sync=0 if self.gap is None else len(self.gap.synced),
+            executor_recovery=sum(node.downloads for node in self.executors.nodes),
         )
+        if self.light_client is not None:
+            rare += self.light_client.counts
         rare += self.staking.count_changes() + self.team.count_changes() + self.l1.fired + self.inbox.counts
         return dict(sorted((self.injector.fired + self.adversary.fired + self.executors.fired + rare).items()))
 
@@ -518,6 +535,7 @@ class Simulation:
             faults=self.plan,
             enabled=self._get_enabled(),
             behaviours=tuple(sorted({name for names in self.behaviours.values() for name in names})),
+            features=self.options.list_features(self.seed),
             submissions=self.clients.submissions,
             refusals=dict(self.refusals),
             external={"seeds": 1, **self.executors.checker.counts} if self._has_external else {},
@@ -531,52 +549,3 @@ class Simulation:
 def compute_event_limit(validators: int) -> int:
     """Return the event count above which a run is assumed to be in a livelock."""
     return max(MAX_EVENT_COUNT, MAX_EVENTS_PER_PAIR * validators**2)
-
-
-def make_genesis(
-    seed: int, options: SimulationOptions, scheme: SimulatedScheme, allocation: GenesisAllocation
-) -> Genesis:
-    """Return the genesis for a seed. Each seed has its own chain id and therefore its own leader schedule."""
-    keys = [scheme.make_signer(f"val{index}").public_key for index in range(options.count_nodes(seed))]
-    validators = []
-    for index, power in enumerate(options.get_genesis_powers(seed)):
-        votes, data, open_host = (encode_peer_id(host.public_key) for host in make_hosts(scheme, index))
-        validators.append(GenesisValidator(f"val{index}", keys[index], power, votes, data, open_host))
-    if options.has_l1(seed):
-        validators = [replace(each, l1_address=get_address(make_l1_key(i))) for i, each in enumerate(validators)]
-    balances = [(key, FEE_BALANCE) for key in keys] if options.has_epochs(seed) else []
-    if options.has_encrypted(seed):
-        for index, each in enumerate(validators):
-            validators[index] = replace(each, encryption_key=derive_public_key(make_decryption_key(index)))
-        balances.append((scheme.make_signer("poor").public_key, POOR_BALANCE))
-    rng = random.Random(f"{seed}/parameters")
-    parameters = options.parameters or draw_parameters(
-        rng,
-        options.count_tolerated_faulty(),
-        options.has_external(seed) or options.has_optimistic(seed) or options.has_validity(seed),
-    )
-    if options.has_epochs(seed) and parameters.epoch_ms > SIMULATED_SECONDS * 1_000:
-        parameters = replace(parameters, epoch_ms=rng.choice(EPOCH_LENGTHS_MS), unbonding_ms=UNBONDING_MS)
-        parameters = replace(parameters, rollup_deposit=ROLLUP_DEPOSIT)
-        min_views = random.Random(f"{seed}/jailing").choice(JAIL_MIN_VIEWS)
-        parameters = replace(parameters, jail_min_views=min_views if options.has_jailing(seed) else NEVER_JAIL_VIEWS)
-    rollups = allocation.rollups
-    if options.has_evm(seed):
-        rollups += make_evm_rollups(is_funded=not options.has_l1(seed))
-        rollups += make_external_evm_rollups(scheme) if options.has_external(seed) else ()
-        parameters = parameters if options.parameters else draw_gas_budget(rng, parameters)
-    genesis = Genesis(
-        name=f"simulation {seed}",
-        time_ms=GENESIS_TIME_MS,
-        scheme=SCHEME,
-        validators=tuple(validators),
-        rollups=rollups,
-        fee_balances=tuple(sorted((*allocation.fee_balances, *balances))),
-        parameters=parameters,
-        l1=L1_CONFIG if options.has_l1(seed) else None,
-        allowed_validators=None,
-    )
-    if options.has_optimistic(seed):
-        rng = random.Random(f"{seed}/optimistic")
-        genesis = add_optimistic_rollup(genesis, rng, scheme, allocation.accounts, allows_evm=options.evm != "never")
-    return add_validity_rollups(genesis, scheme, allocation.accounts) if options.has_validity(seed) else genesis

@@ -16,13 +16,13 @@ from sequencer.protocol.items.outcome import Reason, Status
 from sequencer.protocol.primitives import Digest, Height, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.simulation.checkers.history import RunHistory
-from sequencer.testing.simulation.evm.allocation import BALANCE, FORCING_KEY, FUNDED_KEYS
+from sequencer.testing.simulation.evm.allocation import BALANCE, CONDITIONAL_KEY, FORCING_KEY, FUNDED_KEYS
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
 from sequencer_spec.generators.evm_programs import HEADER_BYTES, MARKER_BYTES, MARKER_CONTRACT
 
 _Legs = list[tuple[RollupId, IncludedTransaction]]
-_FORCING_USER = get_address(FORCING_KEY)
+_FORCING_USER, _CONDITIONAL_USER = get_address(FORCING_KEY), get_address(CONDITIONAL_KEY)
 
 
 class EvmChecker(Observer):
@@ -56,6 +56,7 @@ class EvmChecker(Observer):
                     self._unexplained.add(system)
         self._refill(block.header.time_ms)
         for result in block.results:
+            self.counts["conditions_failed"] += "CONDITION" in result.reason
             if result.reason in (Reason.GAS_FULL.value, Reason.UNDERPRICED.value):
                 self.counts[f"rejected_{result.reason.lower()}"] += 1
             elif result.status in (Status.COMMIT, Status.ABORT) and (legs := items.pop(result.item_id, None)):
@@ -102,6 +103,7 @@ class EvmChecker(Observer):
                 self._markers.append(
                     (included.item_id, rollup, leg.to, int.from_bytes(leg.data[:MARKER_BYTES]), is_committed)
                 )
+        self.counts["conditions_held"] += is_committed and legs[0][1].sender == _CONDITIONAL_USER
         kind = "bundles" if len(legs) > 1 else "transactions"
         self.counts[f"{kind}_{'committed' if is_committed else 'aborted'}"] += 1
 

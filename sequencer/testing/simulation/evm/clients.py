@@ -15,7 +15,7 @@ from typing import NamedTuple
 from msgspec import structs
 
 from sequencer.protocol.ethereum.authorization import Authorization
-from sequencer.protocol.ethereum.binding import NO_EXTRA, add_marker, compute_binding
+from sequencer.protocol.ethereum.binding import add_marker, compute_binding
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE
 from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS
 from sequencer.protocol.ethereum.transaction import (
@@ -27,11 +27,17 @@ from sequencer.protocol.ethereum.transaction import (
 )
 from sequencer.protocol.items.bundle import BundleHeader
 from sequencer.protocol.items.encrypted_bundle import compute_plaintext_marker
-from sequencer.protocol.items.evm_bundle import PLAINTEXT_MARKER_ADDRESS, encode_evm_item
+from sequencer.protocol.items.evm_bundle import (
+    PLAINTEXT_MARKER_ADDRESS,
+    EvmCondition,
+    EvmConditionKind,
+    encode_evm_item,
+    hash_conditions,
+)
 from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.clients import RETRY_US, START_US
 from sequencer.testing.simulation.encryption import EncryptingClients
-from sequencer.testing.simulation.evm.allocation import BALANCE, USER_KEYS
+from sequencer.testing.simulation.evm.allocation import BALANCE, CONDITIONAL_KEY, USER_KEYS
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.runtime.node import SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import SECOND, Scheduler
@@ -89,6 +95,8 @@ class EvmClients:
         self._nodes = nodes
         for user in self._users:
             self._scheduler.call_at(START_US + self._rng.randrange(RETRY_US), self._submit, user)
+        user = _User(len(self._users), CONDITIONAL_KEY, get_address(CONDITIONAL_KEY))
+        self._scheduler.call_at(START_US, self._submit_conditional, user)
 
     def check_end(self) -> None:
         """Report an item with a generous fee that was never executed (I13)."""
@@ -106,6 +114,15 @@ class EvmClients:
         if user.pending:
             self._rng.choice(self._nodes).submit(self._scheduler.now_us, tuple(each.data for each in user.pending))
         self._scheduler.call_after(self._rng.randint(RETRY_US // 3, RETRY_US), self._submit, user)
+
+    def _submit_conditional(self, user: _User) -> None:
+        """Send an item with conditions once, since they may never hold."""
+        user.nonces = {chain: self._read_nonce(chain, user.address) for chain in self._chains}
+        legs = [self._make_leg(user) for _ in range(self._rng.randint(1, 2))]
+        item = self._sign(user, legs, self._draw_conditions(user))
+        self._rng.choice(self._nodes).submit(self._scheduler.now_us, (item.data,))
+        if self._scheduler.now_us <= STOP_US:
+            self._scheduler.call_after(self._rng.randint(SECOND, RETRY_US), self._submit_conditional, user)
 
     def _list_pending(self, user: _User) -> list[_PendingItem]:
         def is_pending(item: _PendingItem) -> bool:
@@ -186,14 +203,30 @@ class EvmClients:
         authorization = Authorization(chain, target, nonce).sign(authority.key)
         return structs.replace(leg, type=SET_CODE, gas=leg.gas + 25_000, authorizations=(authorization,))
 
-    def _sign(self, user: _User, legs: list[Transaction]) -> _PendingItem:
+    def _sign(self, user: _User, legs: list[Transaction], conditions: Sequence[EvmCondition] = ()) -> _PendingItem:
         valid_until = FOREVER if len(legs) > 1 else 0
         if valid_until:
-            binding = compute_binding(self._history.genesis.chain_id, valid_until, NO_EXTRA, legs)
+            binding = compute_binding(self._history.genesis.chain_id, valid_until, hash_conditions(conditions), legs)
             legs = [add_marker(leg, binding) for leg in legs]
         return _PendingItem(
-            encode_evm_item([sign_transaction(leg, user.key).raw for leg in legs], valid_until), legs[0]
+            encode_evm_item([sign_transaction(leg, user.key).raw for leg in legs], valid_until, conditions), legs[0]
         )
+
+    def _draw_conditions(self, user: _User) -> list[EvmCondition]:
+        """Return conditions on values near the current ones, so that the order of items decides whether they hold."""
+        rng, conditions = self._rng, list[EvmCondition]()
+        for _ in range(rng.randint(1, 2)):
+            chain, kind = rng.choice(self._chains), rng.choice(list(EvmConditionKind))
+            account = self._reference.get_evm(chain).get_account(user.address)
+            seconds = self._history.genesis.time_ms // 1_000 + self._scheduler.now_us // SECOND + rng.randint(0, 3)
+            value = {
+                EvmConditionKind.MIN_TIMESTAMP: seconds,
+                EvmConditionKind.MAX_TIMESTAMP: seconds,
+                EvmConditionKind.BALANCE: account.balance,
+                EvmConditionKind.NONCE: account.nonce,
+            }.get(kind, rng.choice((0, 10)))
+            conditions.append(EvmCondition(chain, kind, value.to_bytes(32), user.address))
+        return conditions
 
     def _encrypt(self, user: _User, encrypting: EncryptingClients) -> _PendingItem:
         payer, channel = encrypting.payer, FIRST_CHANNEL + user.index

@@ -199,8 +199,9 @@ class RecoveryChecker(Observer):
         changed = reference.changed.get(rollup, 0)
         sources = [each for each in self._honest if each in node.others and not self._is_behind(each)]
         is_certified = rollup in reference.roots and reference.roots[rollup].height >= changed
-        needed = 1 if is_certified else reference.network.item_rules.executor_sets[rollup].threshold
-        return changed <= node.store.durable.height or len(sources) >= needed
+        seats = reference.network.item_rules.executor_sets[rollup]
+        signers = sum(each.identity.signer.public_key in seats.public_keys for each in sources)
+        return changed <= node.store.durable.height or (bool(sources) if is_certified else signers >= seats.threshold)
 
     def _is_behind(self, node: Executor) -> bool:
         return self._reference.height - node.store.durable.height > self._history.genesis.parameters.retain_heights

@@ -5,10 +5,12 @@ Permanent and Byzantine faults are in `sequencer.testing.simulation.executors.be
 
 from __future__ import annotations
 
-from sequencer.testing.simulation.faults.fault import FaultFields, FaultKind, PlanContext
+import random
+
+from sequencer.testing.simulation.faults.fault import Fault, FaultFields, FaultKind, PlanContext
 from sequencer.testing.simulation.faults.network import inject_delay, inject_partition
 from sequencer.testing.simulation.faults.process import inject_crash, inject_pause
-from sequencer.testing.simulation.runtime.scheduler import MILLISECOND
+from sequencer.testing.simulation.runtime.scheduler import MILLISECOND, SECOND
 
 
 def _draw_group(context: PlanContext) -> FaultFields:
@@ -21,6 +23,12 @@ def _draw_delay(context: PlanContext) -> FaultFields:
     start_us, end_us, group, _, _ = _draw_group(context)
     sources = tuple(range(context.validators)) if group else ()
     return start_us, end_us, sources, group, context.rng.randint(500, 5_000) * MILLISECOND
+
+
+def plan_outage(rng: random.Random, executors: tuple[int, ...]) -> Fault:
+    """Return an outage so long that validators with a short retention prune the executors' next block (A49)."""
+    start_us = rng.randint(2 * SECOND, 8 * SECOND)
+    return Fault(rng.choice(("executor_crash", "executor_isolation")), 9, start_us, start_us + 20 * SECOND, executors)
 
 
 KINDS = (

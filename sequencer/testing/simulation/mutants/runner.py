@@ -132,7 +132,7 @@ def _find_violation(seed: int, options: SimulationOptions, external: bool) -> tu
     """Return the rule and description of the seed's first violation, or two empty strings."""
     if external:
         try:
-            run_case(seed, options.has_optimistic(seed))
+            run_case(seed, options.has("optimistic", seed))
         except InvariantError as error:
             return error.rule, error.detail
         return "", ""

@@ -136,7 +136,8 @@ class LaneMonitor(DecisionMonitor):
     def _check_resent(self, node: SimulatedNode, model: ValidatorModel, peer: int, effects: tuple[Effect, ...]) -> None:
         """Check that a reconnecting peer is immediately sent the first batch that it lacks (L2b)."""
         tip = self._tips[node.index]
-        is_new = peer not in self._connected[node.index]
+        # A hello that arrives before its epoch starts is not shown to this monitor, but it starts the pushes.
+        is_new = peer not in self._connected[node.index] and peer not in self._pushed[node.index]
         delivered, held = model.reported.get(peer, (0, 0))
         following = max(delivered, held) + 1
         self._connected[node.index].add(peer)

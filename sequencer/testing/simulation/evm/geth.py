@@ -1,0 +1,86 @@
+"""A simulated execution client, which takes the place of geth beside each executor of a client rollup (A37).
+
+It runs the node's EVM under the Cancun rules. Like geth, it refuses a block that has an invalid transaction, which
+fails the run. Its blocks survive a crash of the executor.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
+
+from sequencer.protocol.chain.genesis import Rollup
+from sequencer.protocol.errors import InvariantViolation
+from sequencer.protocol.ethereum.block import MIN_BASE_FEE
+from sequencer.protocol.ethereum.hashing import keccak
+from sequencer.protocol.ethereum.state import list_account_entries, read_account, read_code
+from sequencer.protocol.ethereum.transaction import Fork, Transaction, decode_transaction
+from sequencer.protocol.host import execution_api as api
+from sequencer.protocol.items.wrapper import COURIER
+from sequencer.protocol.state.journal import Journal
+from sequencer.protocol.state.state_tree import StateTree, build_tree
+from sequencer.testing.simulation.evm.allocation import BALANCE
+from sequencer.vm.client.vm import get_block_gas_limit
+from sequencer.vm.evm.engine import Engine
+from sequencer.vm.evm.execution import REVERTED, Environment, run_to_end
+
+
+class ClientBlock(NamedTuple):
+    """A block and the state after it."""
+
+    head: api.ClientHead
+    timestamp: int
+    state: StateTree
+
+
+class SimulatedClient:
+    """One executor's chain of blocks."""
+
+    def __init__(self, rollup: Rollup) -> None:
+        self._rollup = rollup
+        state = build_tree((*rollup.state, *list_account_entries(COURIER, BALANCE)))
+        self.blocks = [ClientBlock(api.ClientHead(0, (keccak(b""),), MIN_BASE_FEE, ()), 0, state)]
+
+    def perform(self, call: api.ExecutionCall, peers: Iterable[SimulatedClient]) -> api.ExecutionCallResult:
+        """Return the result of a call. Raise `InvariantViolation` if geth would always refuse it."""
+        last = self.blocks[-1]
+        if not isinstance(call, api.OpenClient | api.FetchBlocks) and call.head != last.head.hash:
+            raise InvariantViolation("the executor called its client with another head than the last block")
+        match call:
+            case api.FetchBlocks(number, digest):
+                chains = (each.blocks[: number + 1] for each in peers)
+                if (chain := next((each for each in chains if each[-1].head.hash == digest), None)) is None:
+                    return api.ExecutionCallError("no executor serves the blocks")
+                self.blocks = chain
+            case api.ReadAccounts(_, addresses):
+                return api.ClientAccounts({each: _read(last.state, each) for each in addresses})
+            case api.SimulateBlock(_, timestamp, transactions):
+                return api.SimulatedBlock(self._build(timestamp, b"", transactions).head.receipts)
+            case api.SealBlock(_, timestamp, extra_data, raws):
+                self.blocks.append(self._build(timestamp, extra_data, list(map(decode_transaction, raws))))
+        return self.blocks[-1].head
+
+    def _build(self, timestamp: int, extra_data: bytes, transactions: Sequence[Transaction]) -> ClientBlock:
+        parent, parent_timestamp, state = self.blocks[-1]
+        if timestamp <= parent_timestamp:
+            raise InvariantViolation("the executor asked its client for a block that is not later than its parent")
+        limit, number, base_fee = get_block_gas_limit(self._rollup), parent.number + 1, parent.next_base_fee
+        environment = Environment(self._rollup.chain_id, number, timestamp, limit, base_fee)
+        journal, receipts, gas = Journal(state), [], 0
+        for each in transactions:
+            if each.nonce != read_account(journal, each.sender).nonce or gas + each.gas > limit:
+                raise InvariantViolation(f"the executor gave its client the invalid transaction 0x{each.hash.hex()}")
+            result = run_to_end(Engine(Fork.CANCUN).execute(journal, environment, each, {}))
+            output = result.output if result.error == REVERTED else None
+            receipts.append(api.ClientReceipt(each.hash, result.error is None, result.logs, output, result.error or ""))
+            gas += result.gas_used
+        digest = keccak(b"".join((parent.hash, timestamp.to_bytes(8), extra_data, *(each.hash for each in receipts))))
+        hashes = (*parent.hashes, digest)[-api.RECENT_HASHES :]
+        head = api.ClientHead(number, hashes, api.adjust_base_fee(base_fee, gas, limit), tuple(receipts))
+        journal.flush()
+        return ClientBlock(head, timestamp, journal.base)
+
+
+def _read(state: StateTree, address: bytes) -> api.ClientAccount:
+    account = read_account(state, address)
+    return api.ClientAccount(account.nonce, account.balance, bool(read_code(state, account.code_hash)))

@@ -1,0 +1,49 @@
+"""The optional parts of a simulated network. Each seed draws them independently, so that all combinations occur."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Mapping
+from typing import Literal, NamedTuple, TypeAlias
+
+Selection: TypeAlias = Literal["never", "mixed", "always"]
+"""Which seeds of a campaign have a feature. With "mixed", each seed draws it."""
+
+
+class Feature(NamedTuple):
+    """How seeds get one feature."""
+
+    probability: float
+    requires: str | None = None
+    """A feature that comes with this one."""
+    is_native: bool = False
+    """Whether it needs the native extension."""
+
+
+FEATURES = {
+    "external": Feature(0.3),
+    "epochs": Feature(0.2),
+    "encrypted": Feature(0.4),
+    "evm": Feature(0.2, is_native=True),
+    "optimistic": Feature(0.25),
+    "validity": Feature(0.2, is_native=True),
+    "l1": Feature(0.2, "epochs"),
+    "geth": Feature(0.17, "evm", is_native=True),
+    "executor_recovery": Feature(0.2, "external"),
+    "backward_sync": Feature(0.2),
+    "light_client": Feature(0.5),
+    "init_economics": Feature(0.25),
+    "unreliable": Feature(0.17),
+}
+"""By the name of its field in `SimulationOptions`. The rarest pair occurs about nine times in 300 seeds."""
+WITH_EXECUTORS = frozenset({"external", "optimistic", "validity", "geth"})
+
+
+def draw_features(seed: int, selections: Mapping[str, Selection]) -> set[str]:
+    """Return a seed's features. One that is only drawn is left out if it requires one that is "never"."""
+    names = set()
+    for name, (probability, requires, _) in FEATURES.items():
+        may_draw = selections[name] == "mixed" and selections[requires or name] != "never"
+        if selections[name] == "always" or (may_draw and random.Random(f"{seed}/has {name}").random() < probability):
+            names |= {name, requires or name}
+    return names
