@@ -12,6 +12,7 @@ from sequencer.cli.common import ExitCode
 from sequencer.cli.main import main
 from sequencer.cli.testing.simulate import NetworkFlags
 from sequencer.testing.simulation.failures.replay import Replay, write_replay
+from sequencer.testing.simulation.features import FEATURES
 from sequencer.testing.simulation.mutants.catalogue import MUTANTS
 from sequencer.testing.simulation.options import SIMULATION_PARAMETERS, SimulationOptions
 from sequencer.testing.simulation.report import format_command
@@ -42,6 +43,7 @@ FIELDS = {
     "seeds_enabled",
     "seeds_fired",
     "ineffective",
+    "unreached_pairs",
     "unreached_refusals",
     "trace_hash",
 }
@@ -49,7 +51,8 @@ FIELDS = {
 
 def read_options(arguments: list[str], defaults: SimulationOptions) -> SimulationOptions:
     parameters = parse_arguments(arguments)
-    return NetworkFlags(*(parameters[field.name] for field in fields(NetworkFlags))).to_options(defaults)
+    features = {name: parameters[name] for name in FEATURES}
+    return NetworkFlags(*(parameters[field.name] for field in fields(NetworkFlags))).to_options(defaults, features)
 
 
 def test_passing_run_prints_one_json_object_with_stable_fields(capsys: pytest.CaptureFixture[str]) -> None:

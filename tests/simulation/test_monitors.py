@@ -15,20 +15,21 @@ from sequencer.protocol.chain.vote import Certificate, Vote, VoteKind
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.host.effects import Broadcast, Effect, InstallSnapshot, Send
 from sequencer.protocol.host.events import Event, MessageReceived, PeerDisconnected, SnapshotInstalled, TimerFired
-from sequencer.protocol.host.peer_messages import MAX_SYNC_BLOCKS, PeerMessage, SyncRequest, SyncResponse
+from sequencer.protocol.host.peer_messages import MAX_SYNC_BLOCKS, Have, Hello, PeerMessage, SyncRequest, SyncResponse
 from sequencer.protocol.host.recovery import EMPTY_RECOVERY
 from sequencer.protocol.primitives import Digest, View
 from sequencer.protocol.signing import SignatureKind, compute_signing_bytes, encode_signers
 from sequencer.testing.simulation.checkers.validator.decisions import VoteMonitor
 from sequencer.testing.simulation.checkers.validator.forwarding import ForwardingMonitor
 from sequencer.testing.simulation.checkers.validator.knowledge import SYNC_TIMEOUT_MS, ModelTracker
+from sequencer.testing.simulation.checkers.validator.lanes import LaneMonitor
 from sequencer.testing.simulation.checkers.validator.timing import TimeoutMonitor
 from sequencer.testing.simulation.options import SimulationOptions
 from sequencer.testing.simulation.runner import run_seed
 from sequencer.testing.simulation.runtime.node import SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import HEAL_US
 from sequencer_spec.consensus.voting import MAX_FUTURE_VIEWS
-from tests.support.core.checkers import CheckerHarness
+from tests.support.core.checkers import CheckerHarness, make_batch
 
 A = bytes([1]) * 32
 BYZANTINE = 3
@@ -313,3 +314,18 @@ def test_actual_view_stays_between_the_models_certain_and_possible_views(monkeyp
     run_seed(9, SimulationOptions(4, byzantine=1))
     assert compared
     assert outside == []
+
+
+@pytest.mark.parametrize(("is_reconnected", "rules"), [(False, []), (True, ["L2b"])])
+def test_L2b_hello_after_a_push_needs_a_resend_only_on_a_new_connection(is_reconnected: bool, rules: list[str]) -> None:
+    harness, batch = CheckerHarness(), make_batch(0, 1)
+    node, monitor, model = harness.nodes[0], LaneMonitor(harness.epoch, 4), ModelTracker(harness.epoch, 4).models[0]
+    node.store.append(batch)
+    node.store.sync()
+    monitor.on_decided(node, model, None, ())
+    monitor.on_push(node, model, 1, batch)
+    if is_reconnected:
+        monitor.on_decided(node, model, PeerDisconnected(1), ())
+    hello = Hello(1, harness.genesis.chain_id, 0, 1, 0, 0, ZERO_DIGEST, (), (), Have((), ()))
+    monitor.on_decided(node, model, MessageReceived(1, hello), ())
+    assert harness.rules == rules

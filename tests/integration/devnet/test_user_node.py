@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shlex
 import sys
+from functools import partial
 from pathlib import Path
 
 import psutil
@@ -25,7 +26,7 @@ def test_js_libp2p_peer_holds_its_seat_through_link_faults_a_pause_and_a_restart
         devnet.wait_for_height(["val0"], devnet.get_height("val0") + 2, max_seconds=90)
 
     with Devnet(validators=2, rollups="alpha", commands={"val1": shlex.join(["node", str(VOTER)])}) as devnet:
-        for inject in (lambda: devnet.partition("val1", "val0", one_way=True), lambda: devnet.pause("val1")):
+        for inject in (partial(devnet.partition, "val1", "val0", one_way=True), partial(devnet.pause, "val1")):
             inject()
             wait_until(lambda: not devnet.call("val0", "seq_status")["peers"], 60, "val0 to lose its peer")
             devnet.heal()

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 from collections import Counter
-from typing import Literal
 
 import pytest
 
@@ -49,20 +48,12 @@ def test_I15_seed_with_evm_rollups_repeats_its_trace() -> None:
     assert run_seed(1, options).trace_hash == run_seed(1, options).trace_hash
 
 
-@pytest.mark.parametrize("evm", ["mixed", "always"])
-def test_seeds_have_both_evm_rollups_and_an_l1_only_on_request(evm: Literal["mixed", "always"]) -> None:
-    options = SimulationOptions(epochs="mixed", evm=evm)
-    seeds = [seed for seed in range(300) if options.has_evm(seed)]
-    assert len(seeds) >= 60
-    assert any(map(options.has_l1, seeds)) == (evm == "always")
-
-
 def test_command_without_the_engine_says_so_and_refuses_only_an_explicit_request(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr(native, "LOAD_ERROR", "cargo is missing")
-    command = ["simulate", "--seeds", "22:23", "--faults", "none", "--json"]
-    assert SimulationOptions(evm="mixed").has_evm(22)
+    seed = next(each for each in range(100) if SimulationOptions(evm="mixed").has("evm", each))
+    command = ["simulate", "--seeds", f"{seed}:{seed + 1}", "--faults", "none", "--json"]
     assert main(command) == ExitCode.OK
     captured = capsys.readouterr()
     assert json.loads(captured.out)["evm"] == {}

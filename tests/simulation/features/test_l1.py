@@ -15,14 +15,14 @@ from tests.support.tools import needs_engine
 
 pytestmark = pytest.mark.slow
 
-QUIET = SimulationOptions(epochs="always", faults=())
+QUIET = SimulationOptions(l1="always", faults=())
 
 
 def test_B4_B7_entries_of_every_kind_run_despite_outages_reorganizations_and_a_byzantine_validator() -> None:
     fired = Counter[str]()
     expected = {"l1_deposit", "l1_forced_item", "l1_checkpoint", "l1_outage", "l1_reorganization"}
     for seed in range(52, 72):
-        result = run_seed(seed, SimulationOptions(epochs="always", byzantine=1))
+        result = run_seed(seed, SimulationOptions(l1="always", byzantine=1))
         assert result.violations == ()
         fired.update(result.fired)
         if expected <= fired.keys():
@@ -44,6 +44,6 @@ def test_B5_lost_deposit_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @needs_engine
 def test_B5_B8_deposits_fund_evm_users_whose_traffic_runs_beside_forced_transactions() -> None:
-    result = Simulation(50, SimulationOptions(epochs="always", evm="always", faults=())).run()
+    result = Simulation(50, SimulationOptions(l1="always", evm="always", faults=())).run()
     assert result.violations == ()
     assert result.evm["transactions_committed"] > result.evm["forced"] > 0

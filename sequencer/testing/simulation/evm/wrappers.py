@@ -27,8 +27,8 @@ from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.clients import RETRY_US, START_US
 from sequencer.testing.simulation.evm.allocation import CLIENT_ROLLUP, WRAPPING_KEYS
 from sequencer.testing.simulation.evm.clients import GENEROUS_FEE, STOP_US
-from sequencer.testing.simulation.evm.geth import SimulatedClient
 from sequencer.testing.simulation.executors.behaviours import Executor
+from sequencer.testing.simulation.executors.client import SimulatedClient
 from sequencer.testing.simulation.executors.workload import make_marked_leg
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode

@@ -17,12 +17,13 @@ from sequencer.protocol.host.effects import Effect
 from sequencer.protocol.host.events import Event, MessageReceived
 from sequencer.protocol.host.peer_messages import PeerMessage, SyncResponse
 from sequencer.replica.sync import backward_sync, block_sync, servers
+from sequencer.testing.simulation.checkers import amplification
 from sequencer.testing.simulation.runtime.network import LOST, SimulatedNetwork
 from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import SECOND, Scheduler
 
 _LIMITS = (
-    ("MAX_SYNC_BLOCKS", 4, (block_sync, servers)),
+    ("MAX_SYNC_BLOCKS", 4, (block_sync, servers, amplification)),
     ("MAX_SYNC_HEADERS", 5, (backward_sync, servers, interface)),
 )
 GAP_US = 10 * SECOND

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
+from sequencer.node.executor.client_genesis import COURIER_BALANCE
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.errors import InvariantViolation
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE
@@ -19,7 +20,6 @@ from sequencer.protocol.host import execution_api as api
 from sequencer.protocol.items.wrapper import COURIER
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import StateTree, build_tree
-from sequencer.testing.simulation.evm.allocation import BALANCE
 from sequencer.vm.client.vm import get_block_gas_limit
 from sequencer.vm.evm.engine import Engine
 from sequencer.vm.evm.execution import REVERTED, Environment, run_to_end
@@ -38,7 +38,7 @@ class SimulatedClient:
 
     def __init__(self, rollup: Rollup) -> None:
         self._rollup = rollup
-        state = build_tree((*rollup.state, *list_account_entries(COURIER, BALANCE)))
+        state = build_tree((*rollup.state, *list_account_entries(COURIER, COURIER_BALANCE)))
         self.blocks = [ClientBlock(api.ClientHead(0, (keccak(b""),), MIN_BASE_FEE, ()), 0, state)]
 
     def perform(self, call: api.ExecutionCall, peers: Iterable[SimulatedClient]) -> api.ExecutionCallResult:

@@ -1,0 +1,71 @@
+"""Seeds combine all features, each feature reaches its code, and its checker notices a bug there."""
+
+from __future__ import annotations
+
+from itertools import combinations
+from typing import Any
+
+import pytest
+
+from sequencer.protocol.light import receipts
+from sequencer.protocol.parameters import Parameters
+from sequencer.replica.attestation import execution_session
+from sequencer.testing.simulation.features import FEATURES
+from sequencer.testing.simulation.options import SimulationOptions
+from sequencer.testing.simulation.runner import run_seed
+from sequencer.testing.simulation.simulator import Simulation
+from tests.support.tools import needs_engine
+
+MIXED: dict[str, Any] = dict.fromkeys(FEATURES, "mixed")
+
+
+def test_300_seeds_have_every_pair_of_features_and_the_first_20_have_every_feature() -> None:
+    drawn = list(map(SimulationOptions(**MIXED).list_features, range(300)))
+    assert {pair for names in drawn for pair in combinations(names, 2)} == set(combinations(FEATURES, 2))
+    assert {name for names in drawn[:20] for name in names} == set(FEATURES)
+
+
+def test_turning_a_feature_off_removes_only_the_features_that_require_it() -> None:
+    full, reduced = SimulationOptions(**MIXED), SimulationOptions(**{**MIXED, "epochs": "never"})
+    for seed in range(50):
+        assert set(reduced.list_features(seed)) == set(full.list_features(seed)) - {"epochs", "l1"}
+
+
+@pytest.mark.parametrize(("validators", "byzantine"), [(4, 0), (7, 1)])
+def test_unreliable_validator_replaces_a_byzantine_one_only_if_both_are_too_many(
+    validators: int, byzantine: int
+) -> None:
+    roles = Simulation(0, SimulationOptions(validators, byzantine=1, unreliable="always")).roles
+    assert (len(roles.byzantine), len(roles.unreliable)) == (byzantine, 1)
+
+
+def test_seed_with_the_economics_of_init_has_the_default_bond() -> None:
+    genesis = Simulation(0, SimulationOptions(optimistic="always", init_economics="always")).genesis
+    assert genesis.parameters.executor_bond == Parameters().executor_bond
+
+
+def test_R2_validator_that_missed_a_gap_between_finalizations_syncs_backwards() -> None:
+    result = run_seed(1, SimulationOptions(faults=(), backward_sync="always"))
+    assert (result.violations, result.fired["backward_sync"]) == ((), 1)
+
+
+@pytest.mark.slow
+@needs_engine
+def test_A38_A49_one_seed_reaches_execution_clients_recovery_conditions_and_the_light_client() -> None:
+    result = run_seed(1, SimulationOptions(faults=(), geth="always", executor_recovery="always", light_client="always"))
+    assert result.violations == ()
+    assert {"executor_recovery", "light_client_receipts"} <= result.fired.keys()
+    assert all(result.evm[name] for name in ("geth_bundles_checked", "conditions_held", "conditions_failed"))
+
+
+@pytest.mark.slow
+@needs_engine
+def test_I16_executors_that_ignore_their_clients_receipts_are_reported(monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in ("judge", "find_false_yes"):
+        monkeypatch.setattr(execution_session, name, lambda *_: None)
+    assert {each.rule for each in run_seed(1, SimulationOptions(faults=(), geth="always")).violations} == {"I16"}
+
+
+def test_E8_receipt_that_the_light_client_refuses_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(receipts, "encode_leg_leaf", lambda *_: b"")
+    assert {each.rule for each in run_seed(0, SimulationOptions(faults=(), light_client="always")).violations} == {"E8"}
