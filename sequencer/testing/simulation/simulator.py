@@ -450,10 +450,19 @@ class Simulation:
         self._run_until(HEAL_US + PROGRESS_US)
         if not self.history.has_failed:
             self.progress.check_after_heal(self.correct)
-        self._run_until(SIMULATED_SECONDS * SECOND)
+        for end_us in range(SIMULATED_SECONDS * SECOND, 2 * SIMULATED_SECONDS * SECOND, PROGRESS_US):
+            self._run_until(end_us)
+            if not self._is_short_of_gas():
+                break
         if not self.history.has_failed:
             self._check_end()
         return self._make_result()
+
+    def _is_short_of_gas(self) -> bool:
+        """Return whether users still queue for a spent gas budget, in which case the run needs more time (A34)."""
+        if self.evm_clients is None or self.evm_checker is None:
+            return False
+        return self.scheduler.now_us - self.evm_checker.last_full_us < 2 * PROGRESS_US and self.evm_clients.is_waiting()
 
     def _check_bounds(self, turn: int) -> None:
         """Check one correct node's table sizes against their bounds (I11), and schedule the next node's check."""

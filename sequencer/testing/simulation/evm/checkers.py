@@ -39,6 +39,8 @@ class EvmChecker(Observer):
         """The rollup, address and slot of each unchecked marker, and whether it must be set."""
         self._unexplained: set[SystemTransaction] = set()
         """The system transactions of the current height whose legs have not been found."""
+        self.last_full_us = 0
+        """When a spent budget last caused a rejection."""
         self.counts: Counter[str] = Counter(seeds=1)
 
     def on_executed(self, node: SimulatedNode, block: ExecutedBlock) -> None:
@@ -57,6 +59,8 @@ class EvmChecker(Observer):
         self._refill(block.header.time_ms)
         for result in block.results:
             self.counts["conditions_failed"] += "CONDITION" in result.reason
+            if result.reason == Reason.GAS_FULL.value:
+                self.last_full_us = self._history.now_us
             if result.reason in (Reason.GAS_FULL.value, Reason.UNDERPRICED.value):
                 self.counts[f"rejected_{result.reason.lower()}"] += 1
             elif result.status in (Status.COMMIT, Status.ABORT) and (legs := items.pop(result.item_id, None)):

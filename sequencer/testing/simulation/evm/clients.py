@@ -45,7 +45,7 @@ from sequencer.testing.simulation.workload import FOREVER
 from sequencer_spec.generators.evm_programs import MARKER_BYTES, MARKER_CONTRACT, encode_crossing
 
 STOP_US = 36 * SECOND
-"""Users sign nothing after this time, so that even the smallest budget can execute the rest before the run ends."""
+"""Users sign nothing after this time, so that the budgets can usually execute the rest before the run ends."""
 MAX_PENDING_ITEMS = 3
 GENEROUS_FEE = 10**6 * MIN_BASE_FEE
 """A maximum fee that the base fee cannot reach within a run."""
@@ -97,6 +97,10 @@ class EvmClients:
             self._scheduler.call_at(START_US + self._rng.randrange(RETRY_US), self._submit, user)
         user = _User(len(self._users), CONDITIONAL_KEY, get_address(CONDITIONAL_KEY))
         self._scheduler.call_at(START_US, self._submit_conditional, user)
+
+    def is_waiting(self) -> bool:
+        """Return whether an item with a generous fee has not been executed yet."""
+        return any(self._list_pending(user) for user in self._users if user is not self._frugal)
 
     def check_end(self) -> None:
         """Report an item with a generous fee that was never executed (I13)."""

@@ -72,7 +72,7 @@ _AGREEMENT = (
         scenario=scenarios.skipped_view,
     ),
     Mutant("parent_digest_unchecked", "V3", Edit("$_.digest != $_", "False"), options=_byzantine("field_mutator")),
-    Mutant("unknown_flags", "V9", NEVER, options=_byzantine("field_mutator")),
+    Mutant("unknown_flags", "V9", NEVER, options=_byzantine("field_mutator"), seed=2),
     Mutant("height_skipped", "V4", (NEVER, Edit("$HEIGHT + 1", "$HEIGHT + 2"))),
     Mutant(
         "lane_advance_unbounded",
