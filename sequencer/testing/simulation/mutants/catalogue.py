@@ -82,7 +82,7 @@ _AGREEMENT = (
     ),
     Mutant("availability_unchecked", "V6", Edit("$_ if $_ else $ACCEPT", "$ACCEPT"), killed_by=("V6", "I8")),
     Mutant("weak_quorum_of_one", "V6", Edit("$_ + 1", "1"), killed_by=("V6", "I8"), seed=0),
-    Mutant("early_block_accepted", "V7", NEVER, options=_byzantine("field_mutator")),
+    Mutant("early_block_accepted", "V7", NEVER, options=_byzantine("field_mutator"), seed=4),
     Mutant("vote_before_persist", "V10", Edit("$EFFECTS.append($A)", "$EFFECTS.insert(-1, $A)")),
     Mutant("notarize_after_nullify", "V11", Edit("$_.NULLIFY not in $_", "True"), killed_by=("V11", "I9")),
     # The second edit drops the logged certificate, which would otherwise move the validator to the next view.
@@ -386,8 +386,8 @@ _RESERVES = (
 
 _WITH_EPOCHS = SimulationOptions(epochs="always")
 _EPOCHS = (
-    Mutant("closing_flag_unchecked", "E3", NEVER, options=_MUTATED_EPOCHS),
-    Mutant("suffix_batches_accepted", "E4", Edit("$_ != $_", "False"), options=_MUTATED_EPOCHS, seed=1),
+    Mutant("closing_flag_unchecked", "E3", NEVER, options=_MUTATED_EPOCHS, seed=1),
+    Mutant("suffix_batches_accepted", "E4", Edit("$_ != $_", "False"), options=_MUTATED_EPOCHS, seed=3),
     # The engine would refuse the block and stop the node, so its check is removed too.
     Mutant("suffix_executed", "E4", (ALWAYS, NEVER), options=_WITH_EPOCHS, seed=0),
     Mutant("epoch_entered_early", "E5", Edit("$_ and $_ and $_", "self.is_closed"), options=_WITH_EPOCHS),
@@ -457,7 +457,7 @@ _ENCRYPTION = (
 
 _WITH_EVM = SimulationOptions(evm="always", faults=())
 _EVM = (
-    Mutant("evm_abort_reverts_one_rollup", "A32", Edit("$_.items()", "list($MATCH)[-1:]"), options=_WITH_EVM, seed=1),
+    Mutant("evm_abort_reverts_one_rollup", "A32", Edit("$_.items()", "list($MATCH)[-1:]"), options=_WITH_EVM, seed=3),
     Mutant("evm_abort_keeps_remote_writes", "A32", Edit("$_.setdefault($_, $_)", "None"), options=_WITH_EVM),
     Mutant(
         "evm_abort_burns_no_fee", "A32", Edit("max(0, $PRICE - $_)", "$PRICE"), killed_by=("I27",), options=_WITH_EVM
