@@ -226,7 +226,8 @@ class Checker:
             committed = (
                 each for each in self.workload.submissions[first:] if each.decision and each.decision.is_committed
             )
-            return sorted(set(rollups or wanted).difference(*(each.marker.rollups for each in committed)))
+            missing = set(rollups or wanted).difference(*(each.marker.rollups for each in committed))
+            return sorted(name for name in missing if not self.workload.is_finished(name))
 
         self._require(find_missing, "no new bundle committed on")
 

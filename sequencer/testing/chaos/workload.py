@@ -11,7 +11,7 @@ from __future__ import annotations
 import secrets
 import threading
 import time
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -22,6 +22,7 @@ from typing import Any
 from sequencer.api.contracts import compute_create2_address
 from sequencer.api.encoding import to_hex
 from sequencer.api.keys import read_key
+from sequencer.execution.security.segments import MAX_UNPROVEN_STEPS
 from sequencer.protocol.chain.genesis import Genesis, LegFormat, Rollup
 from sequencer.protocol.codec import decode
 from sequencer.protocol.committee import Committee, Validators, make_committee
@@ -45,6 +46,8 @@ ABORT_PERIOD = 4
 ENCRYPTION_PERIOD = 3
 MAX_PENDING_PAYMENTS = 4
 """The undecided bundles on a validity rollup, which admits fewer than the checker would send."""
+MAX_PAYMENTS = 3 * MAX_UNPROVEN_STEPS // 4
+"""All bundles of a run on a validity rollup, which stops admitting them if nobody runs a prover."""
 RESEND_SECONDS = 2.0
 CLIENT_START_SECONDS = 30.0
 
@@ -78,6 +81,7 @@ class Workload:
         self.genesis = Genesis.from_bytes(Path(ready["genesis"]).read_bytes())
         self.submissions: list[Submission] = []
         self._pending: dict[str, Submission] = {}
+        self._payments: Counter[str] = Counter()
         self._lock = threading.Lock()
         self._legs = Legs(self.genesis)
         self.native_rollups = [rollup for rollup in self._legs.rollups if rollup.leg_format is LegFormat.OPERATIONS]
@@ -112,6 +116,10 @@ class Workload:
         with self._lock:
             return list(self._pending.values())
 
+    def is_finished(self, rollup: str) -> bool:
+        """Return whether a rollup gets no further bundles."""
+        return self._payments[rollup] >= MAX_PAYMENTS
+
     def send_next(self, validator: str, url: str) -> None:
         """Sign and submit one bundle, unless all payers are busy. Raise `CallError` if the submission fails."""
         self._refresh_recipients(url)
@@ -120,8 +128,10 @@ class Workload:
             if not self._channels or (self.groups[group][0].chain_id and not self._senders):
                 return
             backlog = sum(each.group == group for each in self._pending.values())
-            if takes_one_payment(self.groups[group][-1]) and backlog >= MAX_PENDING_PAYMENTS:
-                return
+            if takes_one_payment(last := self.groups[group][-1]):
+                if backlog >= MAX_PENDING_PAYMENTS or self.is_finished(last.name):
+                    return
+                self._payments[last.name] += 1
             submission = self._sign(group, number)
             submission.sent_at = time.monotonic()
             submission.resend_at = submission.sent_at + RESEND_SECONDS

@@ -20,7 +20,7 @@ from sequencer.testing.chaos.schedule import Episode, Network, draw_schedule
 from sequencer.testing.devnet import Devnet
 from sequencer.testing.devnet.api import wait_until
 from sequencer.testing.rpc import call
-from tests.support.tools import TOOL_PATH, needs_foundry
+from tests.support.tools import TOOL_PATH, needs_engine, needs_foundry
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 SEED, MINUTES = 1, 0.15
@@ -156,3 +156,12 @@ def test_checker_fails_with_two_byzantine_validators_of_four() -> None:
                 devnet.change_setting(name, "devnet.accomplices", [accomplice])
                 devnet.restart(name)
             wait_until(lambda: bool(checker.violations) or "dead" in devnet.states.values(), 120, "a fork")
+
+
+@needs_engine
+def test_validity_rollup_that_has_had_all_its_bundles_is_not_taken_for_stalled(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(workload, "MAX_PAYMENTS", 3)
+    rollups = "alpha,rho:transfer:executors=1:security=validity"
+    with Devnet(validators=1, rollups=rollups) as devnet, Checker(devnet) as checker:
+        wait_until(lambda: checker.workload.is_finished("rho"), 60, "the last payment")
+    assert sum("rho" in each.marker.rollups for each in checker.workload.submissions) == 3

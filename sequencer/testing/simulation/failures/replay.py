@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from sequencer.protocol.errors import LocalError, SequencerError
 from sequencer.testing.simulation.options import SimulationOptions
-from sequencer.testing.simulation.simulator import SeedResult
+from sequencer.testing.simulation.simulator import SeedResult, Simulation
 
 MAX_BYTES = 1 << 20
 
@@ -53,7 +53,7 @@ def read_replay(path: Path) -> Replay:
         raise LocalError(f"{path}: is larger than {MAX_BYTES} bytes")
     try:
         replay = msgspec.json.decode(path.read_bytes(), type=Replay)
-        replay.options.verify()
+        Simulation(replay.seed, replay.options)  # Only the seed's network shows which nodes a fault may name.
     except (msgspec.DecodeError, UnicodeDecodeError, SequencerError) as error:
         raise LocalError(f"{path}: {error}") from error
     return replay
