@@ -153,6 +153,13 @@ class NetworkFlags:
         options.verify()
         if self.behaviours is not None and not options.byzantine:
             raise CommandError("--behaviours requires --byzantine")
+        if features["unreliable"] == "always":
+            if not faults:
+                raise CommandError("--unreliable always needs faults of disks or clocks; remove --faults none")
+            if options.byzantine and not options.allows_unreliable():
+                raise CommandError(
+                    "--unreliable always would replace a Byzantine validator in every seed; raise --validators"
+                )
         corrupting = [name for name in faults if name in CORRUPTING_FAULTS]
         if corrupting and self.faults not in (None, "all") and not options.allows_unreliable():
             raise CommandError(
@@ -209,7 +216,8 @@ def _run_campaign(
         print_diagnostic(
             f"{kind} had an effect in only {result.seeds_fired[kind]} of {result.seeds_enabled[kind]} seeds"
         )
-    print_result(result.to_json(), as_json)
+    if as_json or keep_going or not failures:  # The totals of a stopped campaign would only hide its report.
+        print_result(result.to_json(), as_json)
     return not result.violations and not result.get_ineffective()
 
 

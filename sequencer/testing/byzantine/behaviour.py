@@ -10,7 +10,7 @@ Behaviours name peers by id and lanes by index. They act only in the epochs in w
 from __future__ import annotations
 
 import random
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from typing import TypeVar
 
@@ -239,6 +239,9 @@ def rewrite_effects(behaviours: Sequence[Behaviour], effects: tuple[Effect, ...]
         for effect in effects:
             if isinstance(effect, UpdateMembership):
                 behaviour.enter_epoch(effect.membership.committee)
-            rewritten.extend(behaviour.on_effect(effect) if behaviour.is_active else (effect,))
+            result: object = behaviour.on_effect(effect) if behaviour.is_active else (effect,)
+            if not isinstance(result, Iterable):
+                raise TypeError(f"{type(behaviour).__name__}.on_effect must return effects, such as (effect,)")
+            rewritten.extend(result)
         effects = tuple(rewritten)
     return effects

@@ -38,7 +38,9 @@ def parse_commands(entries: Sequence[str], validators: int) -> dict[str, list[st
     for entry in entries:
         name, _, text = entry.partition("=")
         if name not in (f"val{index}" for index in range(1, validators)) or name in commands:
-            remedy = "name each validator at most once, and leave val0, which serves the devnet's RPC"
+            remedy = (
+                f"name each of the {validators} validators at most once, and leave val0, which serves the devnet's RPC"
+            )
             raise DevnetError(f"--node {entry}: expected NAME=COMMAND; {remedy}", "usage")
         try:
             command = commands[name] = shlex.split(text)
@@ -94,7 +96,10 @@ def run_user_node(home: Path) -> int:
         if select.select([STDIN], [], [], POLL_SECONDS)[0] and not os.read(STDIN, READ_BYTES):
             _stop_group(program)
     if not is_listening:
-        _report(error="node_failed", message=f"its command did not listen on port {port}; {read_log_tail(home)}")
+        exited = "" if program.returncode is None else f"exited with status {program.returncode} and "
+        _report(
+            error="node_failed", message=f"its command {exited}did not listen on port {port}; {read_log_tail(home)}"
+        )
     return 1 if program.returncode is None else program.returncode % 256
 
 

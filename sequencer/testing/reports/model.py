@@ -76,6 +76,8 @@ class Report:
     nodes: Sequence[NodeHistory] = ()
     findings: Sequence[Finding] = ()
     """The first is the one that the other fields explain."""
+    cause: str = ""
+    """Why the bundle is shown, if the first finding does not name it."""
     bundle_id: str = ""
     bundle_history: Sequence[str] = ()
     """Sentences in the order of events."""
@@ -94,6 +96,7 @@ class Report:
         for finding in self.findings:
             first.setdefault(finding.rule, finding)
         lines = list(map(str, first.values()))[:MAX_FINDINGS_PRINTED]
+        lines += [self.cause] * bool(self.cause)
         if self.bundle_id:
             lines += [
                 f"This is the history of bundle {self.bundle_id}:",

@@ -69,24 +69,6 @@ class GenesisAllocation:
         """Return a generator of random transactions between these accounts."""
         return Workload(genesis, self.accounts, self.sign, rng, MIX)
 
-    def get_conserved(self) -> list[tuple[RollupId, str, tuple[str, ...], int]]:
-        """Return (rollup, asset, keys, total) tuples: the keys that can hold the asset, and their initial sum (A20)."""
-        return [
-            (rollup.id, asset, keys, total)
-            for rollup in self.rollups
-            for asset in ASSETS
-            for keys, total in [self._sum_asset(rollup, asset)]
-            if keys
-        ]
-
     def sign(self, address: Address, message: bytes) -> Signature:
         """Return an account's signature."""
         return self._signers[address].sign(message)
-
-    def _sum_asset(self, rollup: Rollup, asset: str) -> tuple[tuple[str, ...], int]:
-        entries = [
-            (key, value)
-            for key, value in rollup.state
-            if isinstance(value, int) and (key.startswith(f"balance/{asset}/") or key.endswith(f"/{asset}"))
-        ]
-        return tuple(key for key, _ in entries), sum(value for _, value in entries)

@@ -23,10 +23,10 @@ _KINDS: tuple[type, ...] = voting_rules.Reject, voting_rules.Wait, PeerError
 
 @cache
 def list_refusals() -> dict[int, str]:
-    """Return a name such as "check_cut:165" for the line of each refusal."""
+    """Return a name such as "Reject('V5') in check_cut:165" for the line of each refusal."""
     names, source = {kind.__name__ for kind in _KINDS}, ast.parse(inspect.getsource(voting_rules))
     return {
-        node.lineno: f"{function.name}:{node.lineno}"
+        node.lineno: f"{ast.unparse(node)} in {function.name}:{node.lineno}"
         for function in source.body
         if isinstance(function, ast.FunctionDef)
         for node in ast.walk(function)

@@ -185,8 +185,9 @@ class Simulation:
         self._size = options.count_nodes(seed)
         allocation = GenesisAllocation(scheme, self.account_count, self._has_external)
         self.genesis = make_genesis(seed, options, scheme, allocation)
-        self._checked: dict[tuple[bytes, bytes], CheckedItem] = {}
+        self.checked: dict[tuple[bytes, bytes], CheckedItem] = {}
         """Stateless validation has the same result on every node, so the nodes share a cache."""
+        self.plaintexts: list[CheckedItem] = []
         self.trace = Trace(self.scheduler)
         max_faulty_power = 1 if options.has_jailing(seed) else None
         self.roles = draw_roles(
@@ -298,12 +299,13 @@ class Simulation:
     def _check_item(self, item: bytes, rules: ItemRules | None = None) -> CheckedItem:
         """Check an item, by default under the directory of the next block that the reference interpreter applies."""
         rules = rules or self.reference.network.item_rules
-        if (key := (item, rules.directory_digest)) not in self._checked:
-            self._checked[key] = check_item(item, rules, self._verifier)
-        return self._checked[key]
+        if (key := (item, rules.directory_digest)) not in self.checked:
+            self.checked[key] = check_item(item, rules, self._verifier)
+        return self.checked[key]
 
     def _check_plaintext(self, item: bytes, encrypted: Bundle) -> CheckedItem:
-        return check_plaintext(item, encrypted, self.reference.network.item_rules, self._verifier)
+        self.plaintexts.append(check_plaintext(item, encrypted, self.reference.network.item_rules, self._verifier))
+        return self.plaintexts[-1]
 
     def _find_route(self, source: int, target: int) -> Route:
         return find_route(source, self._all_nodes[source].directory, target, self._all_nodes[target].directory)

@@ -16,6 +16,7 @@ from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.simulation.allocation import GenesisAllocation
 from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.checkers.log import LogObserver
+from sequencer.testing.simulation.workload import ASSETS
 
 
 class AssetChecker(LogObserver):
@@ -25,9 +26,9 @@ class AssetChecker(LogObserver):
         self, history: RunHistory, allocation: GenesisAllocation, check: Callable[[bytes], CheckedItem]
     ) -> None:
         super().__init__(history, check)
-        self._conserved = allocation.get_conserved()
-        self._held = Counter({(rollup, asset): total for rollup, asset, _, total in self._conserved})
-        for rollup in (each for each in history.genesis.rollups if each.is_secured):
+        self._conserved = [each.id for each in allocation.rollups]
+        self._held = Counter[tuple[RollupId, str]]()
+        for rollup in (each for each in history.genesis.rollups if each.is_secured or each.id in self._conserved):
             self._held.update({(rollup.id, asset): total for asset, total in sum_assets(rollup.state).items()})
         self._in_outbox: Counter[tuple[RollupId, str]] = Counter()
         """The part of `_held` that has been sent but not yet delivered."""
@@ -61,10 +62,15 @@ class AssetChecker(LogObserver):
 
     def check_balances(self, engine: ExecutionEngine) -> None:
         """Compare the ledger with the balances and pools of an engine that has executed the latest block."""
-        for rollup, asset, keys, _ in self._conserved:
-            if rollup in engine.local_rollups:
+        for rollup in (each for each in self._conserved if each in engine.local_rollups):
+            entries = engine.get_state(rollup).get_entries()
+            for asset in ASSETS:
                 total = self._held[rollup, asset] - self._in_outbox[rollup, asset]
-                if (actual := sum(int(engine.get_state_value(rollup, key) or 0) for key in keys)) != total:
+                if (actual := sum(int(value) for key, value in entries if _holds(key, asset))) != total:
                     name = engine.genesis.get_rollup(rollup).name
                     detail = f"the supply of {asset} on {name} should be {total}, but is {actual}"
                     self._history.report_shared("A20", engine.height, detail)
+
+
+def _holds(key: str, asset: str) -> bool:
+    return key.startswith(f"balance/{asset}/") or (key.startswith("pool/") and key.endswith(f"/{asset}"))

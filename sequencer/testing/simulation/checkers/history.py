@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from sequencer.protocol.chain.batch import Batch, BatchHeader, decode_payload
 from sequencer.protocol.chain.block import BlockHeader, FinalizedBlock, Proposal
@@ -18,7 +18,7 @@ from sequencer.protocol.errors import UnknownEpochError
 from sequencer.protocol.host.effects import Effect, StoreExecution
 from sequencer.protocol.host.peer_messages import BlockHeaders, PeerMessage
 from sequencer.protocol.host.recovery import VoteRecord
-from sequencer.protocol.primitives import Digest, Epoch, Height, StateValue
+from sequencer.protocol.primitives import Digest, Epoch, Height, RollupId, StateValue
 from sequencer.testing.simulation.checkers.epoch_history import EpochHistory
 from sequencer.testing.simulation.runtime.node import Observer
 from sequencer.testing.simulation.runtime.scheduler import Scheduler
@@ -55,10 +55,25 @@ def format_value(value: StateValue | None) -> str:
     return "absent" if value is None else str(value)
 
 
-def describe_difference(expected: Mapping[str, StateValue], actual: Mapping[str, StateValue]) -> str:
-    """Describe the first key in which two different states differ."""
-    key = min(key for key in {*expected, *actual} if expected.get(key) != actual.get(key))
-    return f"{key} should be {format_value(expected.get(key))}, but is {format_value(actual.get(key))}"
+class Difference(NamedTuple):
+    """A key whose value after a block is not that of the reference interpreter."""
+
+    height: Height
+    rollup: RollupId
+    key: str
+    expected: StateValue | None
+    actual: StateValue | None
+
+    def __str__(self) -> str:
+        return f"{self.key} should be {format_value(self.expected)}, but is {format_value(self.actual)}"
+
+
+def list_differences(
+    height: Height, rollup: RollupId, expected: Mapping[str, StateValue], actual: Mapping[str, StateValue]
+) -> list[Difference]:
+    """Return the differences between two states, sorted by key."""
+    keys = sorted({key for key, _ in expected.items() ^ actual.items()})
+    return [Difference(height, rollup, key, expected.get(key), actual.get(key)) for key in keys]
 
 
 class RunHistory(Observer):

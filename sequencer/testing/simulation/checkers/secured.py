@@ -13,7 +13,7 @@ from sequencer.protocol.items.item import CheckedItem
 from sequencer.protocol.items.steps import L1_DESTINATION
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, RollupId, StateValue
 from sequencer.protocol.results.executed import ExecutedBlock
-from sequencer.testing.simulation.checkers.history import RunHistory
+from sequencer.testing.simulation.checkers.history import RunHistory, list_differences
 from sequencer.testing.simulation.checkers.log import LogObserver
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.runtime.node import SimulatedNode
@@ -76,5 +76,5 @@ class SecuredChecker(LogObserver):
 
     def _check_reference(self, system: dict[str, StateValue], rule: str) -> None:
         if system != (expected := self._reference.system_state):
-            key = min(key for key in system | expected if system.get(key) != expected.get(key))
-            self._report(rule, f"the system key {key} differs from the reference interpreter's")
+            difference = list_differences(self._height, SYSTEM_NAMESPACE, expected, system)[0]
+            self._report(rule, f"the system key {difference}")

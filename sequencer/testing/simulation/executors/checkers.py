@@ -13,7 +13,7 @@ from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, Height, RollupId
 from sequencer.protocol.results.executed import Decision, ExecutedBlock
-from sequencer.testing.simulation.checkers.history import RunHistory, describe_difference
+from sequencer.testing.simulation.checkers.history import Difference, RunHistory, list_differences
 from sequencer.testing.simulation.clients import RETRY_US, Clients
 from sequencer.testing.simulation.executors.behaviours import Executor
 from sequencer.testing.simulation.executors.workload import make_marked_leg
@@ -52,6 +52,8 @@ class ExecutorChecker(Observer):
         self._compromised = {rollup for rollup, count in forgers.items() if count >= sets[rollup].threshold}
         self._markers: set[tuple[RollupId, str]] = set()
         self._expected: dict[Height, _Expected] = {}
+        self.differences: list[Difference] = []
+        """Those of the first wrong state."""
         self.counts: Counter[str] = Counter()
         """How often each feature and outcome occurred."""
 
@@ -93,6 +95,8 @@ class ExecutorChecker(Observer):
             return
         state = dict(node.replica.engine.get_state(rollup).get_entries())
         self.counts["executor_states_checked"] += 1
+        differences = list_differences(height, rollup, expected.states.get(rollup, state), state)
+        self.differences = self.differences or differences
         if rollup not in expected.states:
             report("A12", height, node.index, f"still executes rollup {rollup} after a false verdict")
         elif wrong := {key for key in state if key.startswith(MARKER)} ^ {
@@ -103,10 +107,8 @@ class ExecutorChecker(Observer):
                 "has the writes of the uncommitted" if min(wrong) in state else "lacks the writes of the committed"
             )
             report("I16", height, node.index, f"its state {problem} bundle {next(ids, min(wrong))}")
-        elif state != expected.states[rollup]:
-            report(
-                "I16", height, node.index, f"on rollup {rollup}, {describe_difference(expected.states[rollup], state)}"
-            )
+        elif differences:
+            report("I16", height, node.index, str(differences[0]))
 
     def _classify(self, decision: Decision, height: Height) -> Iterator[str]:
         """Yield the names of the counters to which a decision contributes."""

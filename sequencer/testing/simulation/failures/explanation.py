@@ -11,7 +11,7 @@ from sequencer.api.errors import explain_abort
 from sequencer.protocol.chain.block import Proposal
 from sequencer.protocol.chain.vote import Vote, VoteKind
 from sequencer.protocol.items.attestation import ExecutorCertificate, VerdictAttestation
-from sequencer.protocol.items.item import ItemKind, decode_certificate_item
+from sequencer.protocol.items.item import ItemKind, SignedBundle, decode_certificate_item
 from sequencer.protocol.items.leaves import get_envelope_kind
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import SYSTEM_NAME, Digest, Epoch, RollupId, View
@@ -20,7 +20,10 @@ from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.reports.model import Finding, Message, NodeHistory, Report, Span, Value
 from sequencer.testing.simulation.checkers.history import Violation, format_value
 from sequencer.testing.simulation.executors.behaviours import Executor
+from sequencer.testing.simulation.failures.attribution import find_suspect, index_items
 from sequencer.testing.simulation.failures.transcript import ConsensusMessage, Transcript, get_view
+from sequencer.testing.simulation.faults.finalization_gap import CATCH_UP_US, GAP_US
+from sequencer.testing.simulation.faults.plan import CATALOGUE
 from sequencer.testing.simulation.options import SimulationOptions
 from sequencer.testing.simulation.runner import deferred_gc, run_simulation
 from sequencer.testing.simulation.runtime.scheduler import SECOND
@@ -51,6 +54,8 @@ def read_rule_titles() -> dict[str, str]:
 class _Explanation:
     def __init__(self, simulation: Simulation, transcript: Transcript) -> None:
         self._simulation, self._transcript, self._history = simulation, transcript, simulation.history
+        self._differences = transcript.differences or simulation.executors.checker.differences
+        self._items = dict(index_items((*simulation.checked.values(), *simulation.plaintexts)))
         self._rollups = {each.id: each.name for each in simulation.reference.network.rollups}
         self._nodes = [NodeHistory(f"val{node.index}", self._describe_role(node.index)) for node in simulation.nodes]
         for node in simulation.executors.nodes:
@@ -72,8 +77,16 @@ class _Explanation:
             node.heights = self._transcript.heights[index]
         self._add_faults()
         report.notes = [f"val{node} is Byzantine: {', '.join(each)}." for node, each in simulation.behaviours.items()]
+        committee = simulation.genesis.committee
+        if 3 * sum(committee.validators[each].power for each in simulation.behaviours) >= committee.total_power:
+            report.notes.append(
+                "A third or more of the voting power is Byzantine, which the protocol does not tolerate."
+            )
         if violations := self._history.violations[:MAX_FINDINGS]:
             report.findings = list(dict.fromkeys(map(self._make_finding, violations)))
+            for each in (*simulation.nodes, *simulation.executors.nodes):
+                if each.index == violations[0].node and each.snapshots_installed:
+                    report.notes.append(f"{self._nodes[each.index].name} had skipped blocks by state sync.")
             self._add_bundle(report, violations)
             self._add_messages(report, *self._find_view(violations[0]))
         return report
@@ -83,13 +96,21 @@ class _Explanation:
         for fault in self._simulation.plan:
             sides = [[node for node in side if node in names] for side in (fault.nodes, fault.targets) if side]
             label = f"{fault.kind} {' | '.join(','.join(names[node] for node in side) for side in sides)}"
-            label += f", magnitude {fault.magnitude}" * bool(fault.magnitude)
+            action = (CATALOGUE[fault.kind].inject.__doc__ or "").partition("\n")[0]
+            if "`magnitude`" in action:
+                label += f": {action.replace('`magnitude`', f'{fault.magnitude:,}')}"
             for node in sides[0] if sides and fault.start_us <= self._history.now_us else ():
                 self._nodes[node].faults.append(Span(fault.start_us / SECOND, fault.end_us / SECOND, label))
+        if (gap := self._simulation.gap) is not None and gap.start_us <= self._history.now_us:
+            label = f"isolation {names[gap.victim]}, and all finalize votes are lost for {GAP_US // SECOND} s"
+            span = Span(gap.start_us / SECOND, (gap.start_us + GAP_US + CATCH_UP_US) / SECOND, label)
+            self._nodes[gap.victim].faults.append(span)
 
     def _make_finding(self, violation: Violation) -> Finding:
         if violation.node >= 0:
             place = f"on {self._nodes[violation.node].name}"
+            if violation.node >= len(self._simulation.nodes):
+                place += f" ({self._nodes[violation.node].role})"
         elif violation.unit == "height" and violation.number in self._transcript.blocks:
             place = f"on the common chain, first executed by val{self._transcript.blocks[violation.number][1]},"
         else:
@@ -98,7 +119,7 @@ class _Explanation:
             place += f" {'in' if violation.unit in ('view', 'epoch') else 'at'} {violation.unit} {violation.number}"
         title = read_rule_titles().get(violation.rule)
         rule = f"Rule {title}" if title else "The run"
-        return Finding(rule, f"{place}, after {violation.time_ms / 1_000:.3f} s", violation.detail)
+        return Finding(rule, f"{place}, after {violation.time_ms / 1_000:.3f} s", _shorten(violation.detail))
 
     def _find_view(self, violation: Violation) -> tuple[Epoch, View]:
         """Return the view that a violation names, or that of its block, or else the last one with a correct vote."""
@@ -135,21 +156,29 @@ class _Explanation:
                 format_value(expected),
                 format_value(actual),
             )
-            for height, rollup, key, expected, actual in transcript.differences[:MAX_VALUES]
+            for height, rollup, key, expected, actual in self._differences[:MAX_VALUES]
         ]
         ordered = (result.item_id for _, _, block in transcript.blocks.values() for result in block.results)
         known = {each.hex()[:8]: each for each in (*clients.bundles, *transcript.submissions, *ordered) if any(each)}
         words = (word for each in violations for word in re.findall(r"\b[0-9a-f]{8}\b", each.detail))
-        wrong_keys = {each.key for each in transcript.differences}
         found = [known[word] for word in words if word in known]
-        found += [each for each in clients.bundles if clients.get_marker(each) in wrong_keys]
-        found.sort(key=lambda each: clients.get_marker(each) not in wrong_keys)
+        wrong_keys = {each.key for each in self._differences}
+        blocks = (block for _, (_, _, block) in sorted(transcript.blocks.items()))
+        is_explained = bool(found) and clients.get_marker(found[0]) in wrong_keys
+        if not is_explained and (suspect := find_suspect(self._differences, blocks, self._items)):
+            item_id, (height, rollup, key, _, _) = suspect
+            found.insert(0, item_id)
+            report.cause = (
+                f"The first wrong state that was seen is that of {self._name(rollup)} after block {height}. "
+                f"The likely cause is bundle {item_id.hex()[:8]}, which uses the key {_shorten(key)}."
+            )
         if found:
             report.bundle_id, report.bundle_history = found[0].hex()[:8], list(self._list_steps(found[0]))
 
     def _list_steps(self, item_id: Digest) -> Iterator[str]:
         transcript, clients = self._transcript, self._simulation.clients
-        if bundle := clients.bundles.get(item_id):
+        item = self._items.get(item_id)
+        if bundle := item.bundle if isinstance(item, SignedBundle) else clients.bundles.get(item_id):
             legs = (f"{self._name(leg.rollup)} ({', '.join(op.name for op in leg.operations)})" for leg in bundle.legs)
             yield f"Its legs are: {'; '.join(legs)}."
         if item_id in transcript.submissions:
@@ -158,9 +187,9 @@ class _Explanation:
         marker, is_decided = clients.get_marker(item_id), False
         for height, (seconds, _, block) in sorted(transcript.blocks.items()):
             events = list(self._list_events(item_id, block))
-            for each in transcript.differences:
+            for each in self._differences:
                 if (each.height, each.key) == (height, marker):
-                    verb = "did not apply" if each.actual is None else "wrongly left"
+                    verb = "wrongly ended without" if each.actual is None else "wrongly ended with"
                     events.append(f"{verb} its writes on {self._name(each.rollup)}")
             yield from (f"At {seconds:.3f} s, block {height} {event}." for event in events)
             is_decided |= any(each.item_id == item_id for each in block.decisions)

@@ -4,29 +4,19 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Iterator
-from typing import NamedTuple
 
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.chain.block import Proposal
 from sequencer.protocol.chain.vote import Certificate, Vote
 from sequencer.protocol.host.effects import RespondToSubmission
 from sequencer.protocol.host.peer_messages import PeerMessage
-from sequencer.protocol.primitives import Digest, Epoch, Height, RollupId, StateValue, View
+from sequencer.protocol.primitives import Digest, Epoch, Height, View
 from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.testing.simulation.checkers.history import Difference, list_differences
 from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
 from sequencer.testing.simulation.simulator import Simulation
 
 ConsensusMessage = Proposal | Vote | Certificate
-
-
-class Difference(NamedTuple):
-    """A key whose value after a block is not that of the reference interpreter."""
-
-    height: Height
-    rollup: RollupId
-    key: str
-    expected: StateValue | None
-    actual: StateValue | None
 
 
 class Transcript(Observer):
@@ -76,8 +66,7 @@ class Transcript(Observer):
         reference = self._simulation.reference
         for rollup in sorted(reference.network.item_rules.embedded_rollups.intersection(engine.local_rollups)):
             expected, actual = reference.get_state(rollup, None), dict(engine.get_state(rollup).get_entries())
-            for key in sorted({key for key, _ in expected.items() ^ actual.items()}):
-                yield Difference(engine.height, rollup, key, expected.get(key), actual.get(key))
+            yield from list_differences(engine.height, rollup, expected, actual)
 
 
 class _Listener(Observer):

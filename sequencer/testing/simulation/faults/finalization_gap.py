@@ -46,15 +46,16 @@ class FinalizationGap(Observer):
 
     def __init__(self, scheduler: Scheduler, rng: random.Random, network: SimulatedNetwork, victim: int) -> None:
         self._scheduler, self._network = scheduler, network
-        self._start_us = rng.randint(SECOND, 10 * SECOND)
+        self.start_us = rng.randint(SECOND, 10 * SECOND)
+        self.victim = victim
         self.synced: set[int] = set()
         """The nodes that have synced backwards."""
         network.intercept = self._intercept
-        scheduler.call_at(self._start_us, self._isolate, victim)
+        scheduler.call_at(self.start_us, self._isolate, victim)
 
     def _intercept(self, source: int, target: int, message: PeerMessage) -> int | None:
         is_finalize = isinstance(message, Vote) and message.kind is VoteKind.FINALIZE
-        return LOST if is_finalize and 0 <= self._scheduler.now_us - self._start_us < GAP_US else None
+        return LOST if is_finalize and 0 <= self._scheduler.now_us - self.start_us < GAP_US else None
 
     def _isolate(self, victim: int) -> None:
         pairs = [(min(victim, each), max(victim, each)) for each in range(self._network.validators) if each != victim]

@@ -1,0 +1,61 @@
+"""Find the item that most likely caused wrong values in a rollup's state."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+
+from sequencer.protocol.items.cross_rollup import MessageDelivery
+from sequencer.protocol.items.evm_bundle import EvmBundle
+from sequencer.protocol.items.item import CheckedItem, SignedBundle
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.primitives import Digest, Height, RollupId
+from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.testing.simulation.checkers.history import Difference
+
+
+def index_items(items: Iterable[CheckedItem]) -> Iterator[tuple[Digest, CheckedItem]]:
+    """Yield the items that can write to a rollup, with their ids."""
+    for item in items:
+        if isinstance(item, SignedBundle | EvmBundle):
+            yield item.id, item
+        elif isinstance(item, MessageDelivery):
+            yield item.message.id, item
+
+
+def find_suspect(
+    differences: Sequence[Difference], blocks: Iterable[ExecutedBlock], items: Mapping[Digest, CheckedItem]
+) -> tuple[Digest, Difference] | None:
+    """Return an item that names a wrong key, and that key's difference.
+
+    The only item that names some key is preferred. Otherwise the latest is, and within a block an uncommitted one.
+    """
+    latest: dict[Digest, tuple[Height, bool]] = {}
+    for block in blocks:
+        if differences and (height := block.header.height) <= differences[0].height:
+            latest |= {each.item_id: (height, True) for each in block.results if each.status is Status.PENDING}
+            latest |= {each.item_id: (height, each.status is not Status.COMMIT) for each in block.decisions}
+    ranked = []
+    for difference in differences:
+        users = [each for each in latest if each in items and _names_key(items[each], difference)]
+        ranked += [((len(users) == 1, latest[each], -len(users)), (each, difference)) for each in users]
+    return max(ranked, key=lambda each: each[0])[1] if ranked else None
+
+
+def _names_key(item: CheckedItem, difference: Difference) -> bool:
+    """A key is either an argument, or a prefix followed by assets, addresses and slots from the arguments."""
+    values = list(_list_values(item, difference.rollup))
+    if difference.key.startswith("kv/"):
+        return difference.key in values
+    text = " ".join(each.hex() if isinstance(each, bytes) else str(each) for each in values)
+    return bool(values) and all(part in text for part in difference.key.replace("-", "/").split("/")[1:])
+
+
+def _list_values(item: CheckedItem, rollup: RollupId) -> Iterator[object]:
+    if isinstance(item, SignedBundle):
+        for leg in item.bundle.legs:
+            if leg.rollup == rollup:
+                yield from (leg.signer, *leg.entries, *(value for each in leg.operations for value in each.arguments))
+    elif isinstance(item, EvmBundle):  # Its calls can reach rollups on which it has no leg.
+        yield from (value for each in item.transactions for value in (each.sender, each.raw))
+    elif isinstance(item, MessageDelivery) and item.message.destination == rollup:
+        yield from (item.message.asset, item.message.to)
