@@ -102,7 +102,7 @@ def collect_hello_certificates(
             break
     anchor = () if finalization is None else (finalization,)
     # mutant: no_certificate_forwarding.3
-    return (*anchor, *above[-(MAX_HELLO_CERTIFICATES - 1) :])
+    return (*anchor, *above[len(anchor) - MAX_HELLO_CERTIFICATES :])
 
 
 def find_exit_certificate(

@@ -42,7 +42,7 @@ def render_page(report: Report) -> str:
 def _list_sections(report: Report) -> Iterator[tuple[str, str, str]]:
     if report.bundle_id:
         steps = "".join(f"<li>{escape(step)}</li>" for step in report.bundle_history)
-        yield "bundle", f"Bundle {report.bundle_id}", f"<ol>{steps}</ol>"
+        yield "bundle", f"Bundle {report.bundle_id}", f"<p>{escape(report.cause)}</p><ol>{steps}</ol>"
     if report.values:
         yield "values", "Expected and actual values", _render_table(("Value", "Expected", "Actual"), report.values)
     if report.nodes:

@@ -119,7 +119,7 @@ def test_start_page_of_a_node_links_to_a_live_dashboard_without_controls(network
     expect(page.locator("#endpoints tbody tr").first).to_contain_text(f"901{network.ready['rpc']}/evm/evm-a")
     expect(page.locator("#nodes tbody tr")).to_have_count(2)
     expect(page.locator("#epochs")).to_be_hidden()
-    expect(page.locator("#nodes tbody tr").first).to_contain_text("val0 serving")
+    expect(page.locator("#nodes tbody tr").first).to_contain_text("val0 power 1")
     expect(page.locator("#slashings")).to_be_hidden()
 
 

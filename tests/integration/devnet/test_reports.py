@@ -11,14 +11,17 @@ from pathlib import Path
 
 import pytest
 
+from sequencer.protocol.items.cross_rollup import CrossRollupMessage
 from sequencer.testing.chaos.checker import Checker, ViolationError
 from sequencer.testing.devnet import Devnet
 from sequencer.testing.reports.page import render_page
 from sequencer.testing.reports.storage import FAILURES_VARIABLE
+from sequencer.testing.simulation.allocation import REKEYED_ROLLUP
 from sequencer.testing.simulation.failures.explanation import explain_seed, read_rule_titles
 from sequencer.testing.simulation.mutants.catalogue import MUTANTS
 from sequencer.testing.simulation.options import SimulationOptions
 from sequencer.testing.simulation.runner import run_seed
+from sequencer.vm.journal_vm import JournalVM
 from tests.support.tools import needs_chromium, needs_engine
 
 pytestmark = pytest.mark.slow
@@ -88,6 +91,20 @@ def test_transcript_changes_nothing_and_reports_only_real_differences() -> None:
     assert ("A17" in report.findings[0].rule, report.values) == (True, [])
 
 
+def test_wrong_balance_on_an_executor_is_traced_to_an_item_without_a_marker(monkeypatch: pytest.MonkeyPatch) -> None:
+    credit = JournalVM.credit_message
+
+    def credit_twice(vm: JournalVM, message: CrossRollupMessage) -> None:
+        for _ in range(1 + (message.destination == REKEYED_ROLLUP)):
+            credit(vm, message)
+
+    monkeypatch.setattr(JournalVM, "credit_message", credit_twice)
+    _, report = explain_seed(1, SimulationOptions(external="always", faults=()))
+    assert "(executor of epsilon)" in report.findings[0].place
+    assert f"bundle {report.bundle_id}, which uses the key balance/" in report.cause
+    assert report.values
+
+
 @needs_chromium
 def test_pages_show_the_offending_view_and_bundle_without_loading_anything() -> None:
     from playwright.sync_api import sync_playwright
@@ -99,7 +116,7 @@ def test_pages_show_the_offending_view_and_bundle_without_loading_anything() -> 
         page.on("request", lambda request: requests.append(request.url))
         for name, selector, pattern in (
             ("parent_digest_unchecked", ".finding", r"The parent is justified.* on val\d in view \d+"),
-            ("abort_skips_a_rollup", "#bundle", r"(?s)ordered it.*aborted it.*wrongly left its writes"),
+            ("abort_skips_a_rollup", "#bundle", r"(?s)ordered it.*aborted it.*wrongly ended with its writes"),
         ):
             with (mutant := MUTANTS[name]).apply():
                 _, report = explain_seed(mutant.seed, mutant.options)

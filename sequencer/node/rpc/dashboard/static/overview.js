@@ -42,7 +42,7 @@ export function listTransactions(transactions) {
     transactions.map(({ id, height, rollups, isDecrypted, status, reason }) => [
       hashLink(id),
       heightLink(height),
-      (rollups.join(", ") || "system") + (isDecrypted ? " (decrypted)" : ""),
+      [...(rollups.length ? rollups : ["system"]).flatMap((name, index) => [index ? ", " : "", html("span", { class: "name" }, name)]), isDecrypted && " (decrypted)"],
       [statusLabel(status), reason && reasonLabel(status, reason)],
     ]),
   );

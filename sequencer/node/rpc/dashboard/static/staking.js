@@ -26,7 +26,8 @@ function describeStatus({ is_slashed: isSlashed, is_jailed: isJailed, is_offline
 export function describeStake(stake) {
   const title = `${stake.account} has ${formatAmount(stake.bonded)} bonded and ${formatAmount(stake.unbonding)} unbonding.`;
   const power = stake.power === stake.next_power ? stake.power : `${stake.power} → ${stake.next_power}`;
-  return html("span", { class: "muted", title }, describeStatus(stake), `, power ${power}`);
+  const status = describeStatus(stake);
+  return html("span", { class: "muted", title }, status !== "serving" && [status, ", "], `power ${power}`);
 }
 
 function listSlashings(slashings, stakes) {
