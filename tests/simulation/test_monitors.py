@@ -8,12 +8,13 @@ from __future__ import annotations
 from typing import cast
 
 import pytest
+from msgspec.structs import replace
 
 from sequencer.protocol.chain.block import FinalizedBlock, Proposal
 from sequencer.protocol.chain.snapshot import SnapshotManifest
 from sequencer.protocol.chain.vote import Certificate, Vote, VoteKind
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
-from sequencer.protocol.host.effects import Broadcast, Effect, InstallSnapshot, Send
+from sequencer.protocol.host.effects import BanPeer, Broadcast, Effect, InstallSnapshot, Send
 from sequencer.protocol.host.events import Event, MessageReceived, PeerDisconnected, SnapshotInstalled, TimerFired
 from sequencer.protocol.host.peer_messages import MAX_SYNC_BLOCKS, Have, Hello, PeerMessage, SyncRequest, SyncResponse
 from sequencer.protocol.host.recovery import EMPTY_RECOVERY
@@ -328,4 +329,21 @@ def test_L2b_hello_after_a_push_needs_a_resend_only_on_a_new_connection(is_recon
         monitor.on_decided(node, model, PeerDisconnected(1), ())
     hello = Hello(1, harness.genesis.chain_id, 0, 1, 0, 0, ZERO_DIGEST, (), (), Have((), ()))
     monitor.on_decided(node, model, MessageReceived(1, hello), ())
+    assert harness.rules == rules
+
+
+@pytest.mark.parametrize(("is_forged", "rules"), [(True, []), (False, ["V2"])])
+def test_V2_second_proposal_may_get_the_vote_only_if_the_first_was_invalid(is_forged: bool, rules: list[str]) -> None:
+    harness = make_harness(monitor_votes=True)
+    get_leader = harness.genesis.committee.get_leader
+    view = next(each for each in range(2, 9) if get_leader(each) in (1, 2))
+    entry, leader = certify(harness, VoteKind.NULLIFY, view - 1), get_leader(view)
+    first = make_proposal(
+        harness,
+        view,
+        replace(entry, signer_bitmap=encode_signers((0,)), signatures=entry.signatures[:1]) if is_forged else entry,
+    )
+    harness.observers.on_handled(harness.nodes[0], MessageReceived(leader, first), (BanPeer(leader, "invalid"),))
+    second = Proposal(replace(first.header, time_ms=first.header.time_ms + 1), (entry,), bytes(64))
+    receive(harness, leader, second, Vote(VoteKind.NOTARIZE, 0, view, second.header.digest, bytes(64)))
     assert harness.rules == rules

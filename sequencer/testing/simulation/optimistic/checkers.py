@@ -50,8 +50,8 @@ class FinalityChecker(SecuredChecker):
 
     @property
     def is_watched(self) -> bool:
-        """Whether some honest node has skipped no block, as the guarantee assumes."""
-        return any(not node.snapshots_installed for node in self._watchers)
+        """Whether some honest node has lost no block to pruning, as the guarantee assumes."""
+        return any(not node.snapshots_installed and not node.has_missed_blocks for node in self._watchers)
 
     def on_block(self, block: ExecutedBlock) -> None:
         super().on_block(block)

@@ -23,7 +23,7 @@ from sequencer.ordering.consensus.vote_signer import VoteSigner
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.vote import Certificate, Vote
 from sequencer.protocol.host.effects import Send
-from sequencer.protocol.host.peer_messages import MAX_HELLO_VOTES, BlockHeaders, GetCertificates
+from sequencer.protocol.host.peer_messages import MAX_HELLO_CERTIFICATES, MAX_HELLO_VOTES, BlockHeaders, GetCertificates
 from tests.support.core.committee import make_genesis, name_digest
 from tests.support.core.consensus import (
     CONFLICTING,
@@ -232,6 +232,10 @@ def make_stalled_node(views: int) -> ConsensusHarness:
         node.core.on_certificate(certify(NOTARIZE, view, parent.digest), at(1))
     node.drain()
     return node
+
+
+def test_F5_hello_without_a_finalization_has_room_for_one_more_notarization() -> None:
+    assert len(make_stalled_node(2 * MAX_HELLO_CERTIFICATES).core.get_hello_certificates()) == MAX_HELLO_CERTIFICATES
 
 
 def build_hello(node: ConsensusHarness) -> None:

@@ -21,7 +21,7 @@ from sequencer.protocol.chain.batch import Batch
 from sequencer.protocol.chain.block import BlockHeader, Proposal
 from sequencer.protocol.chain.commitment import Commitment
 from sequencer.protocol.chain.vote import Certificate, Vote, VoteKind
-from sequencer.protocol.host.effects import Broadcast, Effect, InstallSnapshot, PersistBatch, Send
+from sequencer.protocol.host.effects import BanPeer, Broadcast, Effect, InstallSnapshot, PersistBatch, Send
 from sequencer.protocol.host.events import Event, MessageReceived, PeerDisconnected, SnapshotInstalled
 from sequencer.protocol.host.peer_messages import GetBatches, Have, Hello, PeerMessage, SyncRequest, SyncResponse
 from sequencer.protocol.host.recovery import RecordKind, VoteRecord
@@ -264,6 +264,8 @@ class ModelTracker(Observer):
             handler = self._message_handlers.get(type(received))
             if handler is not None:
                 handler(node, model, event.peer, received)
+            if isinstance(received, Proposal) and any(isinstance(each, BanPeer) for each in effects):
+                self._forget_invalid(model, received)
         elif isinstance(event, PeerDisconnected):
             model.reported.pop(event.peer, None)
             if model.sync_request[0] == event.peer:
@@ -421,6 +423,12 @@ class ModelTracker(Observer):
             self._learn_certificate(node, model, peer, certificate, is_certainly_read=is_near)
         if is_near and is_authentic:
             self._record_proposal(node, model, proposal)
+
+    def _forget_invalid(self, model: ValidatorModel, refused: Proposal) -> None:
+        """A proposal that was refused for a forged certificate is not its view's first valid one (V2)."""
+        first = model.proposals.get(refused.header.view)
+        if first and first[0] is refused and not all(map(self._history.is_valid_certificate, refused.justification)):
+            del model.proposals[refused.header.view]
 
     def _is_valid(self, peer: int, proposal: Proposal) -> bool:
         """Return whether the proposal is well-formed and signed by `peer`. Honest peers are not verified (V2)."""
