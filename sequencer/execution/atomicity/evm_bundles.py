@@ -18,6 +18,7 @@ from sequencer.execution.atomicity.development.settings import read_settings
 from sequencer.execution.atomicity.outcome import COMMIT, BundleOutcome, ExecutionConfig, apply_commit_rule
 from sequencer.execution.atomicity.state_growth import STATE_FULL
 from sequencer.execution.atomicity.state_quota import Growth, find_full_namespace, measure_growth, record_growth
+from sequencer.protocol.ethereum import admission
 from sequencer.protocol.ethereum.block import IncludedTransaction
 from sequencer.protocol.ethereum.block_inputs import Linkage
 from sequencer.protocol.ethereum.cross_chain import SystemTransaction, compute_alias
@@ -32,7 +33,7 @@ from sequencer.protocol.primitives import RollupId
 from sequencer.protocol.results.executed import Decision
 from sequencer.protocol.state.journal import Journal
 from sequencer.vm.evm.execution import Environment, Execution, Sliced
-from sequencer.vm.evm.legs import check_deadline, describe_funds, describe_output, make_receipt, run_legs, run_wrapper
+from sequencer.vm.evm.legs import check_deadline, describe_output, make_receipt, run_legs, run_wrapper
 from sequencer.vm.evm.vm import EvmVM
 from sequencer.vm.interface import VM, BlockContext, LegFailure
 
@@ -85,9 +86,8 @@ class EvmRunner:
         ahead of the state.
         """
         timestamp, valid_until = self.block.time_ms // 1_000, bundle.terms.valid_until
-        if not bundle.is_plain and timestamp > valid_until:
-            detail = f"bundle expired: validUntil {valid_until}, block timestamp {timestamp}"
-            return Rejection(Reason.EXPIRED, "item.body.valid_until", detail)
+        if not bundle.is_plain and (problem := admission.check_expiry(valid_until, timestamp)):
+            return Rejection(Reason.EXPIRED, "item.body.valid_until", problem[1])
         if self.config.is_development and (rejection := self._check_size(bundle)):
             return rejection
         costs: dict[bytes, int] = {}
@@ -97,19 +97,20 @@ class EvmRunner:
                 return Rejection(Reason.BAD_BINDING, path, "transaction is marked as forced; send it through the L1")
             account = read_account(self.vms[rollup].state, transaction.sender)
             if payer not in costs:  # The stateless checks cover the nonces of a sender's later legs.
-                nonces = f"next nonce {account.nonce}, tx nonce {transaction.nonce}"
-                if transaction.nonce < account.nonce:
-                    return Rejection(Reason.SEQUENCE_USED, path, f"nonce too low: {nonces}")
-                if transaction.nonce > account.nonce and reserved is None:
-                    return Rejection(Reason.SEQUENCE_GAP, path, f"nonce too high: {nonces}")
+                if problem := admission.check_nonce(
+                    transaction.nonce, account.nonce, may_be_ahead=reserved is not None
+                ):
+                    reason = Reason.SEQUENCE_USED if transaction.nonce < account.nonce else Reason.SEQUENCE_GAP
+                    return Rejection(reason, path, problem[1])
                 state = self.vms[rollup].state
                 is_contract = account.code_hash != EMPTY_CODE_HASH and not is_delegated(state, account)
-                if is_contract and not (self.config.is_development and get_impersonated_sender(transaction)):
-                    return Rejection(Reason.BAD_SIGNATURE, path, "sender not an eoa")
+                problem = admission.check_eoa(is_contract)
+                if problem and not (self.config.is_development and get_impersonated_sender(transaction)):
+                    return Rejection(Reason.BAD_SIGNATURE, path, problem[1])
                 costs[payer] = reserved.get(payer, 0) if reserved else 0
             costs[payer] += bundle.get_max_cost(transaction)
-            if account.balance < costs[payer]:
-                return Rejection(Reason.UNFUNDED, path, describe_funds(transaction, account.balance, costs[payer]))
+            if problem := admission.check_funds(transaction.sender, account.balance, costs[payer]):
+                return Rejection(Reason.UNFUNDED, path, problem[1])
         if bundle.is_plain and (failure := self._check_conditions(bundle)):
             detail = f"conditional rejected: expected {failure.expected}, found {failure.actual}"
             return Rejection(Reason.CONDITION_FAILED, f"item.body.{failure.path}", detail)
@@ -132,11 +133,8 @@ class EvmRunner:
     def check_fees(self, bundle: EvmBundle) -> Rejection | None:
         """Return a rejection if a leg cannot pay the base fee of its block."""
         for index, demand in enumerate(bundle.demands):
-            if demand.max_fee < (base_fee := self.vms[demand.budget].base_fee):
-                detail = (
-                    f"max fee per gas less than block base fee: maxFeePerGas: {demand.max_fee}, baseFee: {base_fee}"
-                )
-                return Rejection(Reason.UNDERPRICED, f"item.transactions[{index}]", detail)
+            if problem := admission.check_fee(demand.max_fee, self.vms[demand.budget].base_fee):
+                return Rejection(Reason.UNDERPRICED, f"item.transactions[{index}]", problem[1])
         return None
 
     def check_capacity(self, bundle: EvmBundle, is_decrypted: bool = False) -> Rejection | None:

@@ -56,6 +56,25 @@ def get_markers(transaction: Transaction) -> list[tuple[bytes, ...]]:
     return [keys for address, keys in transaction.access_list if address == MARKER_ADDRESS]
 
 
+def check_markers(legs: Sequence[Transaction], binding: bytes) -> tuple[int, str] | None:
+    """Return the index of the first leg that is not marked with exactly this binding, and the reason."""
+    for index, leg in enumerate(legs):
+        if get_markers(leg) != [(binding,)]:
+            remedy = f"its 0xb0d1 access list entry must be 0x{binding.hex()}"
+            return index, f"transaction is not bound to this bundle; {remedy}"
+    return None
+
+
+def check_nonce_order(legs: Sequence[Transaction]) -> tuple[int, str] | None:
+    """Return the index of the first leg that does not follow its sender's earlier leg on its chain, and the reason."""
+    last: dict[tuple[int | None, bytes], int] = {}
+    for index, leg in enumerate(legs):
+        if (earlier := last.get((leg.chain_id, leg.sender), leg.nonce - 1)) != leg.nonce - 1:
+            return index, f"has nonce {leg.nonce}, but follows its sender's leg with nonce {earlier}"
+        last[leg.chain_id, leg.sender] = leg.nonce
+    return None
+
+
 def add_marker(transaction: Transaction, binding: bytes) -> Transaction:
     """Return an unsigned transaction with the marker entry appended to its access list."""
     return structs.replace(transaction, access_list=(*transaction.access_list, (MARKER_ADDRESS, (binding,))))

@@ -15,7 +15,8 @@ from msgspec import Meta
 
 from sequencer.protocol.chain.genesis import ItemRules
 from sequencer.protocol.codec import U64, WireStruct, cached_property, decode, encode
-from sequencer.protocol.ethereum.binding import NO_EXTRA, compute_binding, get_markers
+from sequencer.protocol.ethereum import admission
+from sequencer.protocol.ethereum.binding import NO_EXTRA, check_markers, check_nonce_order, compute_binding, get_markers
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.signatures import SignedDigest, recover_addresses
@@ -335,9 +336,8 @@ def make_evm_bundle(
         if gas > (cap := rules.max_item_gas):
             detail = f"transaction gas limit too high (cap: {cap}, tx: {gas}); the cap covers a whole bundle"
             return Rejection(Reason.OVERSIZE, path, detail)
-        if transaction.max_fee_per_gas < MIN_BASE_FEE and not rules.is_development:
-            fees = f"maxFeePerGas: {transaction.max_fee_per_gas}, baseFee: {MIN_BASE_FEE}"
-            return Rejection(Reason.UNDERPRICED, path, f"max fee per gas less than block base fee: {fees}")
+        if not rules.is_development and (problem := admission.check_fee(transaction.max_fee_per_gas, MIN_BASE_FEE)):
+            return Rejection(Reason.UNDERPRICED, path, problem[1])
         if transaction.authorizations and terms.valid_until:
             detail = "transaction type not supported in a bundle; send the EIP-7702 transaction alone first"
             return Rejection(Reason.BAD_BINDING, path, detail)
@@ -347,21 +347,15 @@ def make_evm_bundle(
             detail = _describe_chain_ids(condition.chain_id, rules.evm_rollups)
             return Rejection(Reason.WRONG_CHAIN, f"item.body.conditions[{index}]", detail)
     bundle = EvmBundle(tuple(transactions), tuple(rollups), terms, item)
-    return _check_nonce_order(bundle) or bundle
+    return _reject_leg(check_nonce_order(transactions)) or bundle
 
 
 def _describe_chain_ids(chain_id: int, known: Mapping[int, RollupId]) -> str:
     return f"invalid chain id for signer: have {chain_id} want {' or '.join(map(str, known)) or 'an EVM rollup'}"
 
 
-def _check_nonce_order(bundle: EvmBundle) -> Rejection | None:
-    following: dict[tuple[bytes, int], int] = {}
-    for index, (sender, nonce) in enumerate(bundle.nonces):
-        if following.get(sender, nonce) != nonce:
-            detail = f"has nonce {nonce}, but follows its sender's leg with nonce {following[sender] - 1}"
-            return Rejection(Reason.BAD_BINDING, f"item.transactions[{index}]", detail)
-        following[sender] = nonce + 1
-    return None
+def _reject_leg(found: tuple[int, str] | None) -> Rejection | None:
+    return found and Rejection(Reason.BAD_BINDING, f"item.transactions[{found[0]}]", found[1])
 
 
 def check_binding(bundle: EvmBundle, network_id: Digest) -> Rejection | None:
@@ -375,8 +369,4 @@ def check_binding(bundle: EvmBundle, network_id: Digest) -> Rejection | None:
         return None
     extra = hash_conditions(bundle.terms.conditions)
     binding = compute_binding(network_id, bundle.terms.valid_until, extra, bundle.transactions)
-    for index, transaction in enumerate(bundle.transactions):
-        if get_markers(transaction) != [(binding,)]:
-            detail = f"transaction is not bound to this bundle; its 0xb0d1 access list entry must be 0x{binding.hex()}"
-            return Rejection(Reason.BAD_BINDING, f"item.transactions[{index}]", detail)
-    return None
+    return _reject_leg(check_markers(bundle.transactions, binding))

@@ -17,7 +17,8 @@ from sequencer.protocol.chain.genesis import ItemRules
 from sequencer.protocol.codec import U64_MAX, decode, encode
 from sequencer.protocol.crypto.hashing import Tag, hash_tagged
 from sequencer.protocol.errors import DecodeError
-from sequencer.protocol.ethereum.binding import NO_EXTRA, compute_binding, get_markers
+from sequencer.protocol.ethereum import admission
+from sequencer.protocol.ethereum.binding import NO_EXTRA, check_markers, check_nonce_order, compute_binding, get_markers
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.mailbox import MAX_MESSAGES, Message
@@ -174,9 +175,8 @@ def check_transaction_rules(
     if transaction.sender == COURIER:
         return Rejection(Reason.BAD_SIGNATURE, path, "invalid sender: only executors send from the courier's account")
     has_own_fees = chain_id in rules.client_rollups or (rules.is_development and chain_id in rules.evm_rollups)
-    if transaction.max_fee_per_gas < MIN_BASE_FEE and not has_own_fees:
-        fees = f"maxFeePerGas: {transaction.max_fee_per_gas}, baseFee: {MIN_BASE_FEE}"
-        return Rejection(Reason.UNDERPRICED, path, f"max fee per gas less than block base fee: {fees}")
+    if not has_own_fees and (problem := admission.check_fee(transaction.max_fee_per_gas, MIN_BASE_FEE)):
+        return Rejection(Reason.UNDERPRICED, path, problem[1])
     if any(address in (PLAINTEXT_MARKER_ADDRESS, FORCED_ONLY_ADDRESS) for address, _ in transaction.access_list):
         return Rejection(Reason.BAD_BINDING, path, "transaction is marked as encrypted or forced; remove the marker")
     if is_plain and get_markers(transaction):
@@ -247,13 +247,6 @@ def _check_bound(bundle: Bundle, wrapper: Wrapper, rules: ItemRules) -> Rejectio
         return Rejection(Reason.MALFORMED, "item.body.legs", detail)
     transactions = [leg.transaction for leg in wrapper.legs]
     binding = compute_binding(rules.chain_id, valid_until, compute_extra(parts), transactions)
-    following: dict[tuple[RollupId, bytes], int] = {}
-    for position, rollup, transaction, _ in wrapper.legs:
-        path = f"item.body.legs[{position}].entries"
-        if following.get((rollup, transaction.sender), transaction.nonce) != transaction.nonce:
-            return Rejection(Reason.BAD_BINDING, path, "must have the nonce that follows its sender's earlier leg")
-        following[rollup, transaction.sender] = transaction.nonce + 1
-        if get_markers(transaction) != [(binding,)]:
-            detail = f"transaction is not bound to this bundle; its 0xb0d1 access list entry must be 0x{binding.hex()}"
-            return Rejection(Reason.BAD_BINDING, path, detail)
+    if found := check_nonce_order(transactions) or check_markers(transactions, binding):
+        return Rejection(Reason.BAD_BINDING, f"item.body.legs[{wrapper.legs[found[0]].position}].entries", found[1])
     return None

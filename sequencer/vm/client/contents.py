@@ -11,6 +11,8 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from msgspec import structs
 
+from sequencer.protocol.ethereum import admission
+from sequencer.protocol.ethereum.admission import Problem
 from sequencer.protocol.ethereum.mailbox import read_taken
 from sequencer.protocol.ethereum.transaction import Transaction, sign_transaction
 from sequencer.protocol.host.execution_api import ClientAccount, ClientReceipt
@@ -19,10 +21,8 @@ from sequencer.protocol.items.wrapper import COURIER, COURIER_KEY, EthereumLeg, 
 from sequencer.protocol.primitives import RollupId
 from sequencer.vm.evm.legs import (
     UNTAKEN,
-    Problem,
     check_deadline,
     check_sent,
-    describe_funds,
     describe_output,
     make_failure,
 )
@@ -85,17 +85,10 @@ class BlockContents:
 
     def _admit(self, transaction: Transaction, accounts: dict[bytes, ClientAccount]) -> Problem | None:
         nonce, balance, has_code = accounts[transaction.sender]
-        if has_code:
-            return "NOT_EOA", "sender not an eoa"
-        if transaction.max_fee_per_gas < self._base_fee:
-            fees = f"maxFeePerGas: {transaction.max_fee_per_gas}, baseFee: {self._base_fee}"
-            return "UNDERPRICED", f"max fee per gas less than block base fee: {fees}"
-        if transaction.nonce != nonce:
-            order = "low" if transaction.nonce < nonce else "high"
-            return "NONCE", f"nonce too {order}: next nonce {nonce}, tx nonce {transaction.nonce}"
-        if balance < (cost := transaction.gas * transaction.max_fee_per_gas + transaction.value):
-            return "INSUFFICIENT", describe_funds(transaction, balance, cost)
-        accounts[transaction.sender] = ClientAccount(nonce + 1, balance - cost)
+        problem = admission.check_eoa(has_code) or admission.check_fee(transaction.max_fee_per_gas, self._base_fee)
+        if problem := problem or admission.check_account(transaction, nonce, balance):
+            return problem
+        accounts[transaction.sender] = ClientAccount(nonce + 1, balance - admission.compute_cost(transaction))
         return None
 
 

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
-from typing import TypeAlias
 
+from sequencer.protocol.ethereum import admission
+from sequencer.protocol.ethereum.admission import Problem
 from sequencer.protocol.ethereum.block import MAX_REVERT_DATA_BYTES, IncludedTransaction, Log
 from sequencer.protocol.ethereum.mailbox import read_sent, read_taken
 from sequencer.protocol.ethereum.revert import describe_revert
@@ -17,8 +18,6 @@ from sequencer.vm.evm.mailbox import Mailbox
 from sequencer.vm.evm.vm import ChainFinder, EvmVM
 from sequencer.vm.interface import BlockContext, LegFailure
 
-Problem: TypeAlias = tuple[str, str]
-"""A failure code and its explanation."""
 UNTAKEN = "UNTAKEN_MESSAGE", "no later leg took its message"
 
 
@@ -91,12 +90,8 @@ def check_sent(leg: EthereumLeg, logs: Iterable[Log]) -> Problem | None:
 def check_sender(vm: EvmVM, transaction: Transaction) -> Problem | None:
     """Apply the checks that admission applies to an item of kind 7, and that nobody has applied to a wrapper."""
     account = read_account(vm.state, transaction.sender)
-    if account.code_hash != EMPTY_CODE_HASH and not is_delegated(vm.state, account):
-        return "NOT_EOA", "sender not an eoa"
-    if transaction.max_fee_per_gas < vm.base_fee:
-        fees = f"maxFeePerGas: {transaction.max_fee_per_gas}, baseFee: {vm.base_fee}"
-        return "UNDERPRICED", f"max fee per gas less than block base fee: {fees}"
-    return None
+    is_contract = account.code_hash != EMPTY_CODE_HASH and not is_delegated(vm.state, account)
+    return admission.check_eoa(is_contract) or admission.check_fee(transaction.max_fee_per_gas, vm.base_fee)
 
 
 def _run_leg(
@@ -108,11 +103,8 @@ def _run_leg(
     find_chain: ChainFinder | None,
 ) -> Sliced[Problem | None]:
     nonce, balance, _ = read_account(vm.state, transaction.sender)
-    if nonce != transaction.nonce:
-        order = "low" if transaction.nonce < nonce else "high"
-        return "NONCE", f"nonce too {order}: next nonce {nonce}, tx nonce {transaction.nonce}"
-    if balance < (cost := transaction.gas * transaction.max_fee_per_gas + transaction.value):
-        return "INSUFFICIENT", describe_funds(transaction, balance, cost)
+    if problem := admission.check_account(transaction, nonce, balance):
+        return problem
     if mailbox.open:
         vm.inputs.messages[transaction.hash] = dict(mailbox.open)
     environment, messages = vm.get_environment(block), mailbox.make_transient_storage()
@@ -143,13 +135,6 @@ def make_receipt(
     logs = execution.logs if execution and is_committed else ()
     revert_data = execution.output[:MAX_REVERT_DATA_BYTES] if execution and execution.error == REVERTED else b""
     return IncludedTransaction(transaction.raw, transaction.sender, item_id, is_committed, gas, logs, revert_data)
-
-
-def describe_funds(transaction: Transaction, balance: int, cost: int) -> str:
-    """Return geth's message for a sender who lacks wei."""
-    return (
-        f"insufficient funds for gas * price + value: address 0x{transaction.sender.hex()} have {balance} want {cost}"
-    )
 
 
 def describe_output(output: bytes) -> str:

@@ -6,10 +6,11 @@ from msgspec import structs
 
 from sequencer.api import ethereum as api
 from sequencer.api.errors import RevertError
-from sequencer.node.rpc.eth.chain import Chain, PeerStates, make_error, make_missing_peer_error
+from sequencer.node.rpc.eth.chain import Chain, PeerStates, make_error, make_missing_peer_error, require
 from sequencer.node.rpc.eth.overrides import override_accounts, override_block
 from sequencer.node.rpc.eth.scheduling import ExecutionSlots, run_sliced
 from sequencer.protocol.errors import DecodeError
+from sequencer.protocol.ethereum import admission
 from sequencer.protocol.ethereum import state as layout
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE
 from sequencer.protocol.ethereum.revert import describe_revert
@@ -146,11 +147,8 @@ class CallState:
         check_call(transaction, self.vm)
         fee, balance = transaction.max_fee_per_gas, layout.read_account(self.vm.state, transaction.sender).balance
         if 0 < fee < self.min_fee:
-            fees = f"maxFeePerGas: {fee}, baseFee: {self.environment.base_fee}"
-            raise make_error(f"max fee per gas less than block base fee: {fees}")
-        if balance < (cost := gas * fee + transaction.value):
-            funds = f"address 0x{transaction.sender.hex()} have {balance} want {cost}"
-            raise make_error(f"insufficient funds for gas * price + value: {funds}")
+            require(admission.check_fee(fee, self.environment.base_fee))
+        require(admission.check_funds(transaction.sender, balance, gas * fee + transaction.value))
 
     async def run(self, transaction: Transaction, tracer: Tracer | None = None) -> Execution:
         """Apply a checked transaction as if it were sent alone. If it sends a message, it only pays (A32, A35)."""

@@ -16,6 +16,7 @@ from sequencer.node.http.limits import RpcLimits
 from sequencer.node.rpc.eth.backend import EvmBackend
 from sequencer.node.rpc.eth.pool import MempoolView, Pool
 from sequencer.protocol.chain.genesis import Genesis, Rollup
+from sequencer.protocol.ethereum.admission import Problem
 from sequencer.protocol.ethereum.block import EMPTY_LIST_ROOT, EvmBlock, Header
 from sequencer.protocol.ethereum.chain_settings import ChainSettings, read_chain_settings
 from sequencer.protocol.ethereum.state import read_head
@@ -27,6 +28,12 @@ from sequencer.vm.evm.vm import EvmVM, seal_genesis
 
 PeerStates: TypeAlias = Mapping[int, StateTree | None]
 """The states of other chains at one height, by chain id. None stands for one that the node does not have."""
+
+
+def require(problem: Problem | None) -> None:
+    """Raise the error for a check that has failed."""
+    if problem is not None:
+        raise make_error(problem[1])
 
 
 def make_error(message: str) -> RpcError:

@@ -207,7 +207,7 @@ class EthereumService:
 
     async def _simulate_bundle(self, params: api.BundleParams) -> api.SimulatedBundle:
         if self._list_external(params.bundle):
-            return await simulation.simulate_bundle(self._find_source, params.bundle)
+            return await simulation.simulate_bundle(self._node, self._find_source, params.bundle)
         return await bundles.simulate_bundle(self._slots, self._get_embedded_chain(), params)
 
     async def _get_bundle(self, params: api.HashParams) -> api.BundleReport | None:

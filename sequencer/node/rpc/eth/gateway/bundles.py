@@ -11,10 +11,11 @@ import trio
 from sequencer.api import ethereum as api
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.node.rpc.backend import RpcBackend, UnavailableError
-from sequencer.node.rpc.eth.chain import make_error
+from sequencer.node.rpc.eth.chain import make_error, require
 from sequencer.node.rpc.eth.gateway.payer import PLAIN_CHANNEL, Payer
 from sequencer.node.rpc.eth.gateway.simulation import Simulation, SourceFinder, parse_leg, simulate
 from sequencer.protocol.errors import DecodeError, SequencerError
+from sequencer.protocol.ethereum import admission
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.items.bundle import MAX_CHANNEL, Leg
 from sequencer.protocol.items.evm_bundle import compute_evm_bundle_id
@@ -106,14 +107,15 @@ class BundleTable:
         deadline = trio.current_time() + NONCE_WAIT_SECONDS
         while True:
             state = self._node.get_executed_state()
-            if submission.valid_until < (now := state.time_ms // 1_000):
-                raise make_error(f"bundle expired: validUntil {submission.valid_until}, block timestamp {now}")
+            require(admission.check_expiry(submission.valid_until, state.time_ms // 1_000))
             for rollup in (self._find_source(each.chain_id, "$").rollup for each in submission.transactions):
                 if state.is_suspended(rollup.id):
                     raise UnavailableError(f"{rollup.name} is suspended; retry later")
             simulation = await simulate(submission.transactions, self._find_source)
-            is_early = simulation.failure is not None and simulation.failure.actual.startswith("nonce too high")
-            if not is_early or trio.current_time() > deadline:
+            if not simulation.failure or simulation.failure.code != "NONCE" or trio.current_time() > deadline:
+                return simulation
+            leg = submission.transactions[len(simulation.results) - 1]
+            if leg.nonce < (await self._find_source(leg.chain_id, "$").read_account(leg.sender)).nonce:
                 return simulation
             await trio.sleep(NONCE_POLL_SECONDS)
 

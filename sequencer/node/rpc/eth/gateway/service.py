@@ -18,7 +18,7 @@ from sequencer.node.rpc.eth.gateway.payer import PLAIN_CHANNEL, Payer
 from sequencer.node.rpc.eth.gateway.simulation import SourceFinder
 from sequencer.node.rpc.eth.gateway.transactions import ENTRY_HEADER_BYTES, MAX_PAYLOAD_BYTES, Entry, TransactionPool
 from sequencer.node.rpc.eth.scheduling import ExecutionSlots, run_sliced
-from sequencer.node.rpc.eth.sources.interface import ExecutedSource
+from sequencer.node.rpc.eth.sources.interface import ChainSource
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.crypto.signatures import Signer
 from sequencer.protocol.errors import DecodeError, LocalError
@@ -50,7 +50,7 @@ _FAILURES = (RpcError, DecodeError, LocalError)
 class Gateway:
     """Accepts transactions for one rollup, whose `Pool` it is, and bundles that have a leg there."""
 
-    source: ExecutedSource
+    source: ChainSource
     """Set by the creator, because a source needs its pool."""
 
     def __init__(

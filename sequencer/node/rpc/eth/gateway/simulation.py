@@ -6,6 +6,7 @@ own external rollup, or the legs on all embedded rollups, which can call each ot
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import TypeAlias
@@ -14,13 +15,23 @@ from msgspec import structs
 
 from sequencer.api import ethereum as api
 from sequencer.api.encoding import from_json
+from sequencer.node.rpc.backend import RpcBackend
 from sequencer.node.rpc.eth.calls import guess_gas_limit, read_call
-from sequencer.node.rpc.eth.chain import make_error
+from sequencer.node.rpc.eth.chain import make_error, require
 from sequencer.node.rpc.eth.sources.interface import ChainSource
 from sequencer.protocol.errors import DecodeError
-from sequencer.protocol.ethereum.binding import add_marker, get_markers
+from sequencer.protocol.ethereum import admission
+from sequencer.protocol.ethereum.binding import (
+    NO_EXTRA,
+    add_marker,
+    check_markers,
+    check_nonce_order,
+    compute_binding,
+    get_markers,
+)
 from sequencer.protocol.ethereum.block import Log
 from sequencer.protocol.ethereum.mailbox import Message, read_sent
+from sequencer.protocol.ethereum.state import EMPTY_CODE_HASH, Account
 from sequencer.protocol.ethereum.transaction import (
     SET_CODE,
     Fork,
@@ -132,7 +143,7 @@ async def _lower_gas(
     return step
 
 
-async def simulate_bundle(find_source: SourceFinder, bundle: api.RawBundle) -> api.SimulatedBundle:
+async def simulate_bundle(node: RpcBackend, find_source: SourceFinder, bundle: api.RawBundle) -> api.SimulatedBundle:
     """Serve `seq_simulateRawBundle` for a bundle that touches an external rollup."""
     legs, open_legs = [], []
     for index, value in enumerate(bundle.txs):
@@ -140,6 +151,13 @@ async def simulate_bundle(find_source: SourceFinder, bundle: api.RawBundle) -> a
         if isinstance(value, dict) and not api.read_quantity(value.get("gas") or 0, "$"):
             open_legs.append(index)
     _check_gas(leg.min_gas if index in open_legs else leg.gas for index, leg in enumerate(legs))
+    if bundle.valid_until is not None and all(leg.raw for leg in legs):
+        _refuse_leg(check_markers(legs, compute_binding(node.genesis.chain_id, bundle.valid_until, NO_EXTRA, legs)))
+    if bundle.valid_until:
+        require(admission.check_expiry(bundle.valid_until, node.get_executed_state().time_ms // 1_000))
+    await _check_senders(bundle, legs, open_legs, find_source)
+    for index in open_legs:  # The sender need not afford the gas with which an estimate starts.
+        legs[index] = structs.replace(legs[index], max_fee_per_gas=0, max_priority_fee_per_gas=0)
     simulation = await simulate(legs, find_source, open_legs, check_nonces=False)
     if simulation.failure is None:
         _check_gas(simulation.limits)
@@ -148,6 +166,34 @@ async def simulate_bundle(find_source: SourceFinder, bundle: api.RawBundle) -> a
         "reason": simulation.reason,
         "legs": [_describe_leg(simulation, index, leg) for index, leg in enumerate(legs)],
     }
+
+
+async def _check_senders(
+    bundle: api.RawBundle, legs: Sequence[Transaction], open_legs: Collection[int], find_source: SourceFinder
+) -> None:
+    """Raise `RpcError` unless the senders could submit the legs, as on an embedded rollup (A31)."""
+    accounts: dict[tuple[int | None, bytes], Account] = {}
+    costs, numbered = Counter[object](), []
+    for index, (value, leg) in enumerate(zip(bundle.txs, legs, strict=True)):
+        source, key = find_source(leg.chain_id, f"$.bundle.txs[{index}].chainId"), (leg.chain_id, leg.sender)
+        account = accounts.get(key) or await source.read_account(leg.sender)
+        nonce = account.nonce if isinstance(value, dict) and value.get("nonce") is None else leg.nonce
+        accounts[key] = account._replace(nonce=nonce + 1)
+        numbered.append(structs.replace(leg, nonce=nonce))
+        _refuse_leg(check_nonce_order(numbered))
+        gas = leg.min_gas if index in open_legs else leg.gas
+        costs[key] += gas * (leg.max_fee_per_gas or await source.get_base_fee())
+        problem = (
+            admission.check_nonce(nonce, account.nonce, may_be_ahead=True)
+            or admission.check_eoa(account.code_hash != EMPTY_CODE_HASH)
+            or admission.check_funds(leg.sender, account.balance, costs[key])
+        )
+        _refuse_leg(problem and (index, problem[1]))
+
+
+def _refuse_leg(found: tuple[int, str] | None) -> None:
+    if found is not None:
+        raise make_error(f"{found[1]} (at txs[{found[0]}])")
 
 
 def _check_gas(limits: Iterable[int]) -> None:
@@ -162,7 +208,7 @@ def _read_leg(value: object, path: str) -> Transaction:
         if call.sender is None:
             raise DecodeError(f"{path}.from", "is missing")
         leg = read_call(call, {}, 0, MAX_WRAPPER_GAS, path)
-        if not (call.gas and (call.gas_price or call.max_fee_per_gas)):  # The sender need not afford the cap.
+        if not (call.gas_price or call.max_fee_per_gas):
             leg = structs.replace(leg, max_fee_per_gas=0, max_priority_fee_per_gas=0)
         leg = leg if get_markers(leg) else add_marker(leg, bytes(32))
     else:

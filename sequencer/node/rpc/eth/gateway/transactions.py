@@ -13,15 +13,15 @@ from itertools import count, islice, takewhile
 
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.results.submissions import BundleStatus
-from sequencer.node.rpc.eth.chain import make_error
+from sequencer.node.rpc.eth.chain import make_error, require
 from sequencer.ordering.mempool.evm_index import MAX_RECENT_HASHES
 from sequencer.ordering.mempool.replacement import PRICE_BUMP_PERCENT
+from sequencer.protocol.ethereum import admission
 from sequencer.protocol.ethereum.state import EMPTY_CODE_HASH, Account
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS
 from sequencer.protocol.parameters import MAX_ITEM_BYTES
 from sequencer.protocol.primitives import Digest
-from sequencer.vm.evm.legs import describe_funds
 
 MAX_TRANSACTIONS, MAX_BYTES = 8_192, 16 << 20
 MAX_PER_SENDER = 1_024
@@ -72,19 +72,17 @@ class TransactionPool:
 
     def add(self, transaction: Transaction, account: Account, base_fee: int, now: float) -> None:
         """Accept a transaction that has passed the stateless checks, or raise `RpcError` with geth's message."""
-        if account.code_hash != EMPTY_CODE_HASH:
-            raise make_error("sender not an eoa")
+        require(admission.check_eoa(account.code_hash != EMPTY_CODE_HASH))
         self._advance(transaction.sender, account.nonce)
         queue = self._queues.get(transaction.sender) or _Queue(account.nonce, now)
-        if transaction.nonce < queue.nonce:
-            raise make_error(f"nonce too low: next nonce {queue.nonce}, tx nonce {transaction.nonce}")
+        require(admission.check_nonce(transaction.nonce, queue.nonce, may_be_ahead=True))
         if transaction.hash in self.entries:
             raise make_error("already known")
         if (replaced := queue.entries.get(transaction.nonce)) is not None:
             _check_replacement(replaced, transaction)
         others = [each.transaction for each in queue.entries.values() if each is not replaced]
-        if account.balance < (cost := sum(map(_compute_cost, (transaction, *others)))):
-            raise make_error(describe_funds(transaction, account.balance, cost))
+        cost = sum(map(admission.compute_cost, (transaction, *others)))
+        require(admission.check_funds(transaction.sender, account.balance, cost))
         is_gapped = transaction.nonce > queue.nonce + sum(1 for _ in queue.list_executable())
         share = PARKED_SHARE if is_gapped or transaction.max_fee_per_gas < base_fee else 1
         is_full = len(self.entries) * share >= MAX_TRANSACTIONS or self._bytes * share >= MAX_BYTES
@@ -182,10 +180,6 @@ class TransactionPool:
             self.dropped[transaction.hash] = status
             if len(self.dropped) > MAX_RECENT_HASHES:
                 del self.dropped[next(iter(self.dropped))]
-
-
-def _compute_cost(transaction: Transaction) -> int:
-    return transaction.gas * transaction.max_fee_per_gas + transaction.value
 
 
 def _check_replacement(entry: Entry, new: Transaction) -> None:

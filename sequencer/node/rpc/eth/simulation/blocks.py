@@ -19,6 +19,7 @@ from sequencer.node.rpc.eth.overrides import override_block
 from sequencer.node.rpc.eth.scheduling import ExecutionSlots
 from sequencer.node.rpc.eth.tracing.recorder import Recorder
 from sequencer.protocol.codec import U64_MAX
+from sequencer.protocol.ethereum import admission
 from sequencer.protocol.ethereum import state as layout
 from sequencer.protocol.ethereum.base_fee import encode_excess
 from sequencer.protocol.ethereum.block import BLOOM_BYTES, EvmBlock, Header, IncludedTransaction, Log, compute_bloom
@@ -133,14 +134,11 @@ class _Simulation:
             raise RpcError(next(codes, error.code), f"{error} (at {path})") from None
         if self._request.validation:
             nonce, base_fee = layout.read_account(state.vm.state, transaction.sender).nonce, state.environment.base_fee
-            nonces = f"next nonce {nonce}, tx nonce {transaction.nonce} (at {path})"
-            if transaction.nonce < nonce:
-                raise RpcError(SimulationCode.NONCE_TOO_LOW, f"nonce too low: {nonces}")
-            if transaction.nonce > nonce:
-                raise RpcError(SimulationCode.NONCE_TOO_HIGH, f"nonce too high: {nonces}")
-            if transaction.max_fee_per_gas < base_fee:
-                fees = f"maxFeePerGas: {transaction.max_fee_per_gas}, baseFee: {base_fee} (at {path})"
-                raise RpcError(SimulationCode.FEE_TOO_LOW, f"max fee per gas less than block base fee: {fees}")
+            if problem := admission.check_nonce(transaction.nonce, nonce):
+                code = SimulationCode.NONCE_TOO_LOW if transaction.nonce < nonce else SimulationCode.NONCE_TOO_HIGH
+                raise RpcError(code, f"{problem[1]} (at {path})")
+            if problem := admission.check_fee(transaction.max_fee_per_gas, base_fee):
+                raise RpcError(SimulationCode.FEE_TOO_LOW, f"{problem[1]} (at {path})")
         return structs.replace(transaction, chain_id=self._chain.rollup.chain_id)
 
     async def _run(self, transaction: Transaction) -> Execution:

@@ -26,7 +26,7 @@ from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum.binding import add_marker, get_markers
-from sequencer.protocol.ethereum.state import read_account, read_head
+from sequencer.protocol.ethereum.state import make_account_key, read_account, read_head
 from sequencer.protocol.ethereum.transaction import (
     InvalidTransactionError,
     Transaction,
@@ -179,6 +179,10 @@ async def _run(base: EvmRunner, bundle: EvmBundle) -> EvmResult:
     runner = _copy_runner(base)
     if rejection := base.check(bundle, reserved={}):
         raise make_rejection_error(rejection)
+    for rollup, leg in reversed(list(zip(bundle.rollups, bundle.transactions, strict=True))):
+        vm = runner.vms[rollup]  # In this order, each sender is left with the nonce of its first leg.
+        account = read_account(vm.state, leg.sender)._replace(nonce=leg.nonce)
+        vm.apply_writes({make_account_key(leg.sender): account.to_bytes()})
     return await run_sliced(runner.apply(bundle))
 
 

@@ -22,16 +22,17 @@ from sequencer.node.rpc.backend import RpcBackend, UnavailableError
 from sequencer.node.rpc.eth.objects import Json, format_transaction
 from sequencer.node.rpc.eth.pool import Pool
 from sequencer.node.rpc.eth.sources.forwarded import ForwardedSource, convert_error, format_call
-from sequencer.node.rpc.eth.sources.local import check_nonce
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.errors import DecodeError
+from sequencer.protocol.ethereum import admission
+from sequencer.protocol.ethereum.admission import Problem
 from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS
 from sequencer.protocol.ethereum.state import EMPTY_CODE_HASH, Account
 from sequencer.protocol.items.wrapper import COURIER, MAX_WRAPPER_GAS
 from sequencer.protocol.primitives import Digest
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.errors import ResponseError, UnreachableError
-from sequencer.vm.evm.legs import Problem, describe_output
+from sequencer.vm.evm.legs import describe_output
 
 ClientCall: TypeAlias = Callable[[str, list[Any]], Awaitable[Any]]
 """Calls a method of an execution client, and raises like `RpcCaller.call`."""
@@ -79,7 +80,7 @@ class _CallResult(Struct, rename="camel"):
 
 
 class GethSource(ForwardedSource):
-    """An `ExecutedSource`."""
+    """A `ChainSource`."""
 
     def __init__(self, node: RpcBackend, rollup: Rollup, client: ClientCall, pool: Pool, limits: RpcLimits) -> None:
         super().__init__(rollup)
@@ -174,16 +175,13 @@ class GethSource(ForwardedSource):
             nonce, balance, code_hash = account = accounts.get(sender) or await self.read_account(sender)
             accounts[sender] = account._replace(nonce=nonce + 1)
             costs[sender] += (call.gas or 0) * (call.max_fee_per_gas or 0) + (call.value or 0)
-            if code_hash != EMPTY_CODE_HASH:
-                return "NOT_EOA", "sender not an eoa"
-            if call.max_fee_per_gas is not None and call.max_fee_per_gas < (base_fee := await self.get_base_fee()):
-                fees = f"maxFeePerGas: {call.max_fee_per_gas}, baseFee: {base_fee}"
-                return "UNDERPRICED", f"max fee per gas less than block base fee: {fees}"
-            if call.nonce is not None and (problem := check_nonce(nonce, call.nonce)):
+            problem = admission.check_eoa(code_hash != EMPTY_CODE_HASH)
+            if call.max_fee_per_gas is not None:
+                problem = problem or admission.check_fee(call.max_fee_per_gas, await self.get_base_fee())
+            if call.nonce is not None:
+                problem = problem or admission.check_nonce(call.nonce, nonce)
+            if problem := problem or admission.check_funds(sender, balance, costs[sender]):
                 return problem
-            if balance < costs[sender]:
-                funds = f"address 0x{sender.hex()} have {balance} want {costs[sender]}"
-                return "INSUFFICIENT", f"insufficient funds for gas * price + value: {funds}"
         return None
 
 

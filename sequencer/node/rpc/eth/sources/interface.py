@@ -37,10 +37,6 @@ class ChainSource(Protocol):
     async def run_steps(self, steps: Sequence[api.LegStep]) -> api.StepResult:
         """Simulate transactions one after another in the next block."""
 
-
-class ExecutedSource(ChainSource, Protocol):
-    """The source of a rollup that this node executes, which its gateway can therefore trust."""
-
     async def read_account(self, address: bytes) -> Account:
         """Return an account at the head. The code hash is that of no code if the account may send transactions."""
 

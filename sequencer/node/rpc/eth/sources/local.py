@@ -14,17 +14,19 @@ from sequencer.node.rpc.eth.calls import check_call, read_call
 from sequencer.node.rpc.eth.chain import Chain
 from sequencer.node.rpc.eth.objects import Json, format_header, format_log
 from sequencer.node.rpc.eth.scheduling import ExecutionSlots, run_sliced
+from sequencer.protocol.ethereum import admission
 from sequencer.protocol.ethereum import state as layout
+from sequencer.protocol.ethereum.admission import Problem
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.primitives import Digest
 from sequencer.vm.evm.execution import REVERTED, Environment, Execution
-from sequencer.vm.evm.legs import Problem, check_sender, describe_funds, describe_output
+from sequencer.vm.evm.legs import check_sender, describe_output
 from sequencer.vm.evm.mailbox import Mailbox
 from sequencer.vm.evm.vm import EvmVM
 
 
 class LocalSource:
-    """An `ExecutedSource`. On an embedded rollup, `run_steps` accepts steps for all embedded rollups."""
+    """A `ChainSource`. On an embedded rollup, `run_steps` accepts steps for all embedded rollups."""
 
     def __init__(self, node: RpcBackend, chain: Chain, slots: ExecutionSlots) -> None:
         self.rollup = chain.rollup
@@ -91,20 +93,11 @@ class LocalSource:
         return {self.rollup.chain_id: (vm, vm.get_environment(runner.block))}
 
 
-def check_nonce(expected: int, nonce: int) -> Problem | None:
-    """Return a failure with geth's message unless a transaction has its sender's next nonce."""
-    order = "low" if nonce < expected else "high"
-    return None if nonce == expected else ("NONCE", f"nonce too {order}: next nonce {expected}, tx nonce {nonce}")
-
-
 def _check_sender(vm: EvmVM, transaction: Transaction) -> Problem | None:
     """Apply the checks of A47. A transaction without fees is free."""
     nonce, balance, _ = layout.read_account(vm.state, transaction.sender)
     priced = structs.replace(transaction, max_fee_per_gas=transaction.max_fee_per_gas or vm.base_fee)
-    if problem := check_sender(vm, priced) or check_nonce(nonce, transaction.nonce):
-        return problem
-    cost = transaction.gas * transaction.max_fee_per_gas + transaction.value
-    return ("INSUFFICIENT", describe_funds(transaction, balance, cost)) if balance < cost else None
+    return check_sender(vm, priced) or admission.check_account(transaction, nonce, balance)
 
 
 def _describe(execution: Execution) -> api.StepResult:

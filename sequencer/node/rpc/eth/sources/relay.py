@@ -14,6 +14,9 @@ from sequencer.node.http.guard import EVM_PATH_PREFIX
 from sequencer.node.rpc.backend import NotExecutedError, UnavailableError
 from sequencer.node.rpc.eth.sources.forwarded import ForwardedSource, convert_error, format_call
 from sequencer.protocol.chain.genesis import Rollup
+from sequencer.protocol.ethereum.authorization import DELEGATION_PREFIX
+from sequencer.protocol.ethereum.hashing import keccak
+from sequencer.protocol.ethereum.state import Account
 from sequencer.protocol.primitives import Digest
 from sequencer.sdk.errors import ResponseError, UnreachableError
 from sequencer.sdk.transport import RpcCaller
@@ -58,6 +61,16 @@ class RelaySource(ForwardedSource):
     async def list_arrivals(self, seen: int | None) -> tuple[list[Digest], int]:
         hashes, position = from_json(await self.call(GET_ARRIVALS, [seen]), tuple[list[api.Hash], int], "result")
         return hashes, position
+
+    async def read_account(self, address: bytes) -> Account:
+        nonce = api.read_quantity(await self.call("eth_getTransactionCount", [address, "latest"]), "result")
+        balance = api.read_quantity(await self.call("eth_getBalance", [address, "latest"]), "result")
+        code = api.read_data(await self.call("eth_getCode", [address, "latest"]), "result")
+        return Account(nonce, balance, keccak(b"" if code.startswith(DELEGATION_PREFIX) else code))
+
+    async def get_base_fee(self) -> int:
+        history = await self.call("eth_feeHistory", ["0x1", "latest", []])
+        return api.read_quantity(history["baseFeePerGas"][-1], "result")
 
     async def run_steps(self, steps: Sequence[api.LegStep]) -> api.StepResult:
         encoded = [{"call": format_call(step.call), "inbox": step.inbox} for step in steps]

@@ -13,7 +13,7 @@ from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.ethereum import MAX_CALL_AUTHORIZATIONS, HashParams
 from sequencer.node.http.cpu_budget import cpu_checkpoint, run_metered_thread
 from sequencer.node.rpc.eth.calls import UNTAKEN_MESSAGE, open_state
-from sequencer.node.rpc.eth.chain import Chain, make_error
+from sequencer.node.rpc.eth.chain import Chain, make_error, require
 from sequencer.node.rpc.eth.scheduling import ExecutionSlots
 from sequencer.node.rpc.eth.tracing.recorder import (
     UNDONE,
@@ -26,6 +26,7 @@ from sequencer.node.rpc.eth.tracing.recorder import (
     split_object,
 )
 from sequencer.protocol.errors import DecodeError
+from sequencer.protocol.ethereum import admission
 from sequencer.protocol.ethereum.state import read_account
 from sequencer.protocol.ethereum.transaction import (
     InvalidTransactionError,
@@ -175,9 +176,7 @@ async def trace_raw_transaction(slots: ExecutionSlots, chain: Chain, params: api
     transaction = recover_authorities(transaction)
     async with slots.hold():
         state = await open_state(chain, "pending" if params.block is None else params.block)
-        if transaction.nonce != (nonce := read_account(state.vm.state, transaction.sender).nonce):
-            problem = "nonce too low" if transaction.nonce < nonce else "nonce too high"
-            raise make_error(f"{problem}: next nonce {nonce}, tx nonce {transaction.nonce}")
+        require(admission.check_nonce(transaction.nonce, read_account(state.vm.state, transaction.sender).nonce))
         state.check(transaction, transaction.gas)
         execution = await Recorder(chain).trace_call(state, transaction, _make_tracer(chain, params.types))
         return await _format_call(execution, params.types)
