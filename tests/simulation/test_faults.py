@@ -145,7 +145,7 @@ def test_recovery_truncates_at_a_corrupt_block_unless_a_snapshot_covers_it() -> 
     store = simulation.nodes[0].store
     newest = max(store.durable.blocks)
     assert store.corrupt_record(random.Random(3))
-    unreadable = [height for height in store.durable.blocks if not store.load_blocks(height, 1)]
+    unreadable = [height for height in store.durable.blocks if not store.read_blocks(height, 1)]
     store.drop_unreadable()
     kept = max(store.durable.blocks)
     assert unreadable == [] or kept < newest or unreadable[0] <= store.load().snapshot_header.height  # type: ignore[union-attr] # a snapshot exists at this height

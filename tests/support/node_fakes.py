@@ -20,23 +20,27 @@ from sequencer.protocol.chain.genesis import ItemRules
 from sequencer.protocol.crypto.signatures import verify_ed25519_batch
 from sequencer.protocol.host.effects import (
     Effect,
-    LoadBatches,
-    LoadEpochChanges,
-    LoadSnapshot,
-    LoadSnapshotChunk,
     SaveSnapshot,
     Send,
 )
 from sequencer.protocol.host.events import (
-    BatchesLoaded,
-    BlocksLoaded,
-    EpochChangesLoaded,
     Event,
-    SnapshotChunkLoaded,
-    SnapshotLoaded,
 )
-from sequencer.protocol.host.peer_messages import GetBlockHeaders, PeerMessage
+from sequencer.protocol.host.peer_messages import (
+    Batches,
+    EpochChanges,
+    GetBatches,
+    GetBlockHeaders,
+    GetEpochChanges,
+    GetSnapshot,
+    GetSnapshotChunk,
+    PeerMessage,
+    SnapshotChunk,
+    SnapshotOffer,
+    SyncRequest,
+)
 from sequencer.protocol.host.recovery import EMPTY_RECOVERY, RecoveredState
+from sequencer.protocol.host.stored_data import StoredBlocks
 from sequencer.protocol.items.attestation import ExecutorVote
 from sequencer.protocol.primitives import Height, Instant, ValidatorIndex
 from sequencer.protocol.results.executed import ExecutedBlock
@@ -95,21 +99,21 @@ class GatedStore:
     def save_snapshot(self, effect: SaveSnapshot) -> None:
         assert self.gate.wait(60)
 
-    def load_blocks(self, request: int, from_height: Height, count: int) -> BlocksLoaded:
+    def load_blocks(self, request: SyncRequest) -> StoredBlocks:
         self.loads += 1
-        return BlocksLoaded(request, self.blocks, None, self.oldest, self.oldest)
+        return StoredBlocks(self.blocks, None, self.oldest, self.oldest)
 
-    def load_batches(self, effect: LoadBatches) -> BatchesLoaded:
-        return BatchesLoaded(effect.request, self.batches)
+    def load_batches(self, request: GetBatches) -> Batches:
+        return Batches(request.lane, self.batches)
 
-    def load_epoch_changes(self, effect: LoadEpochChanges) -> EpochChangesLoaded:
-        return EpochChangesLoaded(effect.request, ())
+    def load_epoch_changes(self, request: GetEpochChanges) -> EpochChanges:
+        return EpochChanges(())
 
-    def load_snapshot(self, effect: LoadSnapshot) -> SnapshotLoaded:
-        return SnapshotLoaded(effect.request, 1, len(self.blocks), None)
+    def load_snapshot(self, request: GetSnapshot) -> SnapshotOffer:
+        return SnapshotOffer(1, len(self.blocks), None)
 
-    def load_snapshot_chunk(self, effect: LoadSnapshotChunk) -> SnapshotChunkLoaded:
-        return SnapshotChunkLoaded(effect.request, effect.height, effect.index, self.snapshot)
+    def load_snapshot_chunk(self, request: GetSnapshotChunk) -> SnapshotChunk:
+        return SnapshotChunk(request.height, request.index, self.snapshot)
 
     def close(self) -> None:
         pass

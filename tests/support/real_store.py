@@ -26,11 +26,6 @@ from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.host.effects import (
     Effect,
     InstallSnapshot,
-    LoadBatches,
-    LoadBlocks,
-    LoadEpochChanges,
-    LoadSnapshot,
-    LoadSnapshotChunk,
     PersistBatch,
     PersistBlock,
     PersistEpoch,
@@ -40,13 +35,23 @@ from sequencer.protocol.host.effects import (
     StoreEvidence,
     StoreExecution,
 )
-from sequencer.protocol.host.events import EpochChangesLoaded, SnapshotChunkLoaded, SnapshotLoaded
+from sequencer.protocol.host.peer_messages import (
+    Batches,
+    EpochChanges,
+    GetBatches,
+    GetEpochChanges,
+    GetSnapshot,
+    GetSnapshotChunk,
+    SnapshotChunk,
+    SnapshotOffer,
+    SyncRequest,
+)
 from sequencer.protocol.host.recovery import RecoveredState, VoteRecord
+from sequencer.protocol.host.stored_data import StoredBlocks
 from sequencer.protocol.primitives import Digest
 from sequencer.replica.config import ReplicaConfig
 from sequencer.testing.simulation.runtime.corruption import frame_record, frame_vote
 from sequencer.testing.simulation.runtime.node import Environment, SimulatedNode
-from sequencer.testing.simulation.runtime.scheduler import MILLISECOND
 from sequencer.testing.simulation.runtime.store import SimulatedSnapshot, SimulatedStore, StoreRecord
 
 # These limits are far below the defaults, so that a one-minute run rotates and prunes segments.
@@ -142,17 +147,20 @@ class RealStore(SimulatedStore):
         super().load()  # This drops the simulated blocks that a snapshot has replaced.
         return self.real.load()
 
-    def load_batches(self, effect: LoadBatches) -> tuple[Batch, ...]:
-        return self.real.load_batches(effect).batches
+    def load_blocks(self, request: SyncRequest) -> StoredBlocks:
+        return self.real.load_blocks(request)
 
-    def load_epoch_changes(self, effect: LoadEpochChanges) -> EpochChangesLoaded:
-        return self.real.load_epoch_changes(effect)
+    def load_batches(self, request: GetBatches) -> Batches:
+        return self.real.load_batches(request)
 
-    def load_snapshot(self, effect: LoadSnapshot) -> SnapshotLoaded:
-        return self.real.load_snapshot(effect)
+    def load_epoch_changes(self, request: GetEpochChanges) -> EpochChanges:
+        return self.real.load_epoch_changes(request)
 
-    def load_snapshot_chunk(self, effect: LoadSnapshotChunk) -> SnapshotChunkLoaded:
-        return self.real.load_snapshot_chunk(effect)
+    def load_snapshot(self, request: GetSnapshot) -> SnapshotOffer:
+        return self.real.load_snapshot(request)
+
+    def load_snapshot_chunk(self, request: GetSnapshotChunk) -> SnapshotChunk:
+        return self.real.load_snapshot_chunk(request)
 
 
 class NodeOnRealStore(SimulatedNode):
@@ -183,10 +191,6 @@ class NodeOnRealStore(SimulatedNode):
     def _on_store_execution(self, effect: StoreExecution) -> None:
         self.store.executions.append(effect)
         super()._on_store_execution(effect)
-
-    def _on_load_blocks(self, effect: LoadBlocks) -> None:
-        event = self.store.real.load_blocks(effect.request, effect.from_height, effect.count)
-        self._scheduler.call_after(MILLISECOND, self._handle_if_current, self._incarnation, event)
 
 
 @contextmanager

@@ -17,9 +17,7 @@ import trio
 from p2p.network import Network
 from sequencer.node.store.interface import Store
 from sequencer.protocol.chain.evidence import Evidence
-from sequencer.protocol.host.effects import LoadBatches, LoadEpochChanges, LoadSnapshot, LoadSnapshotChunk
 from sequencer.protocol.host.peer_messages import (
-    EpochChanges,
     EvidenceMessage,
     GetBatches,
     GetEpochChanges,
@@ -30,9 +28,12 @@ from sequencer.protocol.host.peer_messages import (
     SyncResponse,
     encode_message,
 )
+from sequencer.protocol.host.stored_data import StoreRequest, load_requested
 from sequencer.protocol.primitives import Height
 from sequencer.replica.certification.evidence_pool import MAX_RELAYED_EVIDENCE_BYTES
-from sequencer.replica.sync.servers import make_batches_response, make_blocks_response, make_chunk, make_offer
+from sequencer.replica.sync.servers import (
+    make_response,
+)
 
 MAX_REQUESTS_PER_FOLLOWER = 8
 MAX_REQUESTS = 1_024
@@ -52,7 +53,6 @@ The peer requests one block at a time, so a weight alone would not put it first.
 MIN_RESPONSE_COST_BYTES = 80 << 10
 """The minimum charge for a response, because even an empty one needs a store read."""
 
-FollowerRequest: TypeAlias = SyncRequest | GetBatches | GetEpochChanges | GetSnapshot | GetSnapshotChunk
 REQUEST_NAMES: dict[type, str] = {
     SyncRequest: "blocks",
     GetBatches: "batches",
@@ -77,7 +77,7 @@ class ChainProgress(Protocol):
 
 @dataclass(slots=True)
 class _QueuedRequest:
-    request: FollowerRequest
+    request: StoreRequest
     deadline: float
     seen_height: Height = 0
     """The chain height at the last read that found no block. The request is retried above this height."""
@@ -107,7 +107,7 @@ class FollowerServer:
         self._height: Height = 0
         self.lowest_requested: dict[str, Height] = {}
         """The lowest block height that each connected follower has requested, for metrics."""
-        self._cached_response: tuple[FollowerRequest, Height, bytes] | None = None
+        self._cached_response: tuple[StoreRequest, Height, bytes] | None = None
         """The latest request, chain height and payload. Followers at the head all send the same request."""
         self._queue: OrderedDict[_RequestKey, _QueuedRequest] = OrderedDict()
         self._virtual_time = 0
@@ -123,7 +123,7 @@ class FollowerServer:
 
     def receive(self, peer_id: str, message: PeerMessage) -> None:
         """Queue a follower's request without blocking. It replaces a queued request of the same type and lane."""
-        if not isinstance(message, FollowerRequest):
+        if not isinstance(message, StoreRequest):
             self.reject(peer_id)
             return
         if isinstance(message, SyncRequest):
@@ -240,20 +240,9 @@ class FollowerServer:
             self._cached_response = (pending.request, seen_height, payload)
         return payload
 
-    def _load(self, request: FollowerRequest) -> PeerMessage:
+    def _load(self, request: StoreRequest) -> PeerMessage:
         """Read the response from the store. This runs in a worker thread."""
-        store = self._store
-        match request:
-            case SyncRequest(from_height, count):
-                return make_blocks_response(store.load_blocks(0, from_height, count))
-            case GetBatches(lane, tip_digest, low, high, _):
-                return make_batches_response(lane, store.load_batches(LoadBatches(0, lane, tip_digest, low, high)))
-            case GetEpochChanges(first):
-                return EpochChanges(store.load_epoch_changes(LoadEpochChanges(0, first)).changes)
-            case GetSnapshot(above):
-                return make_offer(store.load_snapshot(LoadSnapshot(0, above)))
-            case GetSnapshotChunk(height, index):
-                return make_chunk(store.load_snapshot_chunk(LoadSnapshotChunk(0, height, index)))
+        return make_response(load_requested(self._store, request))
 
     def _requeue(self, key: _RequestKey, pending: _QueuedRequest) -> None:
         """Return a request to the queue, unless the follower has sent a newer one."""

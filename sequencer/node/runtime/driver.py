@@ -14,8 +14,7 @@ import time
 from collections import Counter, deque
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractContextManager
-from functools import partial
-from typing import Protocol, TypeAlias, TypeVar
+from typing import Protocol, TypeVar
 
 import trio
 from prometheus_client import CollectorRegistry, Histogram
@@ -39,11 +38,7 @@ from sequencer.protocol.host.effects import (
     Effect,
     FetchRollupState,
     InstallSnapshot,
-    LoadBatches,
-    LoadBlocks,
-    LoadEpochChanges,
-    LoadSnapshot,
-    LoadSnapshotChunk,
+    LoadForPeer,
     PublishExecutorVotes,
     PublishItems,
     RaiseAlarm,
@@ -60,12 +55,14 @@ from sequencer.protocol.host.events import (
     Continued,
     Event,
     ItemsSubmitted,
+    LoadedForPeer,
     RollupStateFetched,
     SnapshotInstalled,
     TimerFired,
 )
 from sequencer.protocol.host.execution_api import ExecutionCall
 from sequencer.protocol.host.peer_messages import PeerMessage
+from sequencer.protocol.host.stored_data import load_requested
 from sequencer.protocol.items.attestation import ExecutorVote
 from sequencer.protocol.primitives import Instant, ValidatorIndex
 from sequencer.protocol.results.executed import ExecutedBlock
@@ -82,7 +79,6 @@ MAX_PENDING_SUBMISSION_BYTES = 64 << 20
 _ROUNDING_SECONDS = 0.000_5
 """Added to deadlines so that the clock, truncated to milliseconds, has reached the timer."""
 
-LoadEffect: TypeAlias = LoadBlocks | LoadBatches | LoadEpochChanges | LoadSnapshot | LoadSnapshotChunk
 _T = TypeVar("_T")
 
 
@@ -290,7 +286,7 @@ class Driver:
                 self.call_client(call)
             case RespondToSubmission(request, submissions):
                 self._respond(request, submissions)
-            case LoadBlocks() | LoadBatches() | LoadEpochChanges() | LoadSnapshot() | LoadSnapshotChunk():
+            case LoadForPeer():
                 self._start(self._load, effect)
             case InstallSnapshot(manifest):
                 self._start(self._recover, manifest.commitment)
@@ -315,22 +311,9 @@ class Driver:
         assert self._nursery is not None
         self._nursery.start_soon(work, *arguments)
 
-    async def _load(self, effect: LoadEffect) -> None:
-        work = partial(self._read, effect)
-        self.event_queue.put_nowait(await trio.to_thread.run_sync(work, limiter=self._load_limiter))
-
-    def _read(self, effect: LoadEffect) -> Event:
-        match effect:
-            case LoadBlocks(request, from_height, count):
-                return self._store.load_blocks(request, from_height, count)
-            case LoadBatches():
-                return self._store.load_batches(effect)
-            case LoadEpochChanges():
-                return self._store.load_epoch_changes(effect)
-            case LoadSnapshot():
-                return self._store.load_snapshot(effect)
-            case LoadSnapshotChunk():
-                return self._store.load_snapshot_chunk(effect)
+    async def _load(self, effect: LoadForPeer) -> None:
+        data = await trio.to_thread.run_sync(load_requested, self._store, effect.request, limiter=self._load_limiter)
+        self.event_queue.put_nowait(LoadedForPeer(effect.peer, effect.request, data))
 
     async def _recover(self, commitment: Commitment) -> None:
         """Reload the replica's state from the store after a snapshot from peers was installed (R2)."""

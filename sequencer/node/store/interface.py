@@ -10,10 +10,6 @@ from typing import Protocol, TypeAlias
 
 from sequencer.protocol.host.effects import (
     InstallSnapshot,
-    LoadBatches,
-    LoadEpochChanges,
-    LoadSnapshot,
-    LoadSnapshotChunk,
     PersistBatch,
     PersistBlock,
     PersistClaims,
@@ -27,15 +23,9 @@ from sequencer.protocol.host.effects import (
     StoreExecution,
     StoreStates,
 )
-from sequencer.protocol.host.events import (
-    BatchesLoaded,
-    BlocksLoaded,
-    EpochChangesLoaded,
-    SnapshotChunkLoaded,
-    SnapshotLoaded,
-)
 from sequencer.protocol.host.peer_messages import MAX_SYNC_HEADERS
 from sequencer.protocol.host.recovery import RecoveredState
+from sequencer.protocol.host.stored_data import ServingStore
 from sequencer.protocol.primitives import Height
 
 PersistEffect: TypeAlias = (
@@ -54,7 +44,7 @@ StoreEffect: TypeAlias = PersistEffect | StoreExecution | StoreStates | StoreCom
 """Any write. The last four need not be durable, because their data can be recomputed or fetched from peers."""
 
 
-class Store(Protocol):
+class Store(ServingStore, Protocol):
     """A node's persistent state.
 
     Methods block, and different threads may call them at the same time.
@@ -75,26 +65,6 @@ class Store(Protocol):
 
     def save_snapshot(self, effect: SaveSnapshot) -> None:
         """Durably save a snapshot, or raise `StoreError`. The blocks up to its height must already be durable."""
-
-    def load_blocks(self, request: int, from_height: Height, count: int) -> BlocksLoaded:
-        """Return up to `count` blocks, and the newest commitment certificate at or below the last one (R2).
-
-        If none has a finalization certificate, the blocks at `list_header_only_heights` follow without their batches.
-        The blocks end at a closing block at the latest, whose proof is then attached (E6). `request` is an id that is
-        echoed in the result.
-        """
-
-    def load_batches(self, effect: LoadBatches) -> BatchesLoaded:
-        """Return a lane's batches from the requested tip backwards, stopping at the first missing one (L6)."""
-
-    def load_epoch_changes(self, effect: LoadEpochChanges) -> EpochChangesLoaded:
-        """Return the consecutive proofs from the requested epoch on that fit one message (E6)."""
-
-    def load_snapshot(self, effect: LoadSnapshot) -> SnapshotLoaded:
-        """Return the manifest of the newest certified snapshot above a height, and the range of stored blocks."""
-
-    def load_snapshot_chunk(self, effect: LoadSnapshotChunk) -> SnapshotChunkLoaded:
-        """Return a snapshot chunk without verifying it. Its data is empty if the chunk does not exist."""
 
     def close(self) -> None:
         """Close all files and release the directory lock."""

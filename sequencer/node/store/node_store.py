@@ -48,10 +48,6 @@ from sequencer.protocol.chain.vote import Certificate
 from sequencer.protocol.errors import InvariantViolation, LocalError, StoreError
 from sequencer.protocol.host.effects import (
     InstallSnapshot,
-    LoadBatches,
-    LoadEpochChanges,
-    LoadSnapshot,
-    LoadSnapshotChunk,
     PersistBatch,
     PersistBlock,
     PersistClaims,
@@ -65,15 +61,20 @@ from sequencer.protocol.host.effects import (
     StoreExecution,
     StoreStates,
 )
-from sequencer.protocol.host.events import (
-    BatchesLoaded,
-    BlocksLoaded,
-    EpochChangesLoaded,
-    SnapshotChunkLoaded,
-    SnapshotLoaded,
+from sequencer.protocol.host.peer_messages import (
+    MAX_EPOCH_CHANGES_PER_RESPONSE,
+    Batches,
+    EpochChanges,
+    GetBatches,
+    GetEpochChanges,
+    GetSnapshot,
+    GetSnapshotChunk,
+    SnapshotChunk,
+    SnapshotOffer,
+    SyncRequest,
 )
-from sequencer.protocol.host.peer_messages import MAX_EPOCH_CHANGES_PER_RESPONSE
 from sequencer.protocol.host.recovery import EMPTY_RECOVERY, FinalizedMark, RecoveredState, VoteRecord
+from sequencer.protocol.host.stored_data import StoredBlocks
 from sequencer.protocol.light.follower import MAX_RECENT_EPOCHS
 from sequencer.protocol.primitives import Digest, Epoch, Height, View
 from sequencer.protocol.results.executed import ExecutedBlock
@@ -421,46 +422,44 @@ class NodeStore:
         with self._snapshot_lock:
             self._snapshots.save(header, commitment, state, self._get_certified_height())
 
-    def load_blocks(self, request: int, from_height: Height, count: int) -> BlocksLoaded:
-        """Return blocks from `from_height`, and the newest commitment certificate at or below the last one."""
-        blocks = self.reader.get_blocks(from_height, count, MAX_LOAD_BYTES)
+    def load_blocks(self, request: SyncRequest) -> StoredBlocks:
+        """Return the requested blocks, and the newest commitment certificate at or below the last one."""
+        blocks = self.reader.get_blocks(request.from_height, request.count, MAX_LOAD_BYTES)
         until = blocks[-1].header.height if blocks else 0
         change = self._epoch_changes.get(blocks[-1].header.epoch) if blocks and blocks[-1].header.is_closing else None
-        return BlocksLoaded(
-            request, blocks, self.reader.get_newest_certificate(until), *self._get_stored_heights(), change
-        )
+        return StoredBlocks(blocks, self.reader.get_newest_certificate(until), *self._get_stored_heights(), change)
 
-    def load_epoch_changes(self, effect: LoadEpochChanges) -> EpochChangesLoaded:
+    def load_epoch_changes(self, request: GetEpochChanges) -> EpochChanges:
         """Return the consecutive proofs from the requested epoch on that fit one message (E6)."""
-        changes = self._epoch_changes.get_range(effect.first, MAX_EPOCH_CHANGES_PER_RESPONSE, MAX_LOAD_BYTES)
-        return EpochChangesLoaded(effect.request, changes)
+        changes = self._epoch_changes.get_range(request.first, MAX_EPOCH_CHANGES_PER_RESPONSE, MAX_LOAD_BYTES)
+        return EpochChanges(changes)
 
     def _get_stored_heights(self) -> tuple[Height, Height]:
         """Return the lowest and highest stored block heights, or (0, 0) if there are no blocks."""
         oldest, newest = self.reader.get_block_heights()
         return (oldest, newest) if newest else (0, 0)
 
-    def load_snapshot(self, effect: LoadSnapshot) -> SnapshotLoaded:
-        """Return the manifest of the newest certified snapshot above `effect.above`, if there is one (R2)."""
-        manifest = find_provable_snapshot(self._snapshots, self.reader, effect.above)
-        return SnapshotLoaded(effect.request, *self._get_stored_heights(), manifest)
+    def load_snapshot(self, request: GetSnapshot) -> SnapshotOffer:
+        """Return the manifest of the newest certified snapshot above `request.above`, if there is one (R2)."""
+        manifest = find_provable_snapshot(self._snapshots, self.reader, request.above)
+        return SnapshotOffer(*self._get_stored_heights(), manifest)
 
-    def load_snapshot_chunk(self, effect: LoadSnapshotChunk) -> SnapshotChunkLoaded:
+    def load_snapshot_chunk(self, request: GetSnapshotChunk) -> SnapshotChunk:
         """Return a snapshot chunk without verifying it. Its data is empty if the chunk does not exist."""
-        data = self._snapshots.read_chunk(effect.height, effect.index)
-        return SnapshotChunkLoaded(effect.request, effect.height, effect.index, data)
+        data = self._snapshots.read_chunk(request.height, request.index)
+        return SnapshotChunk(request.height, request.index, data)
 
-    def load_batches(self, effect: LoadBatches) -> BatchesLoaded:
+    def load_batches(self, request: GetBatches) -> Batches:
         """Return a lane's batches from the requested tip backwards, stopping at the first missing one."""
         batches: list[Batch] = []
-        digest = effect.tip_digest
-        for position in range(effect.high, effect.low - 1, -1):
+        digest = request.tip_digest
+        for position in range(request.high, request.low - 1, -1):
             batch = self.reader.get_batch(digest)
-            if batch is None or (batch.header.lane, batch.header.position) != (effect.lane, position):
+            if batch is None or (batch.header.lane, batch.header.position) != (request.lane, position):
                 break
             batches.append(batch)
             digest = batch.header.parent
-        return BatchesLoaded(effect.request, tuple(batches))
+        return Batches(request.lane, tuple(batches))
 
     def get_statistics(self) -> StoreStatistics:
         """Return the current metrics. Any thread may call this."""

@@ -26,9 +26,10 @@ from sequencer.protocol.host.executed_states import ExecutedStates
 from sequencer.protocol.host.execution_api import ExecutionCall
 from sequencer.protocol.host.peer_messages import PeerMessage
 from sequencer.protocol.host.recovery import VoteRecord
+from sequencer.protocol.host.stored_data import StoreRequest
 from sequencer.protocol.items.attestation import ExecutorVote
 from sequencer.protocol.items.outcome import Rejection
-from sequencer.protocol.primitives import Digest, Epoch, Height, Position, ValidatorId, ValidatorIndex
+from sequencer.protocol.primitives import Digest, Epoch, ValidatorId
 from sequencer.protocol.results.claims import EpochClaims
 from sequencer.protocol.results.executed import ExecutedBlock
 
@@ -183,48 +184,11 @@ class CheckItems:
 
 
 @dataclass(frozen=True, slots=True)
-class LoadBlocks:
-    """Read stored blocks. The response is `BlocksLoaded`."""
+class LoadForPeer:
+    """Read what a peer has requested from the store. The response is `LoadedForPeer`."""
 
-    request: int
-    from_height: Height
-    count: int
-
-
-@dataclass(frozen=True, slots=True)
-class LoadBatches:
-    """Read the batch `tip_digest` at `high` and its ancestors down to `low`. The response is `BatchesLoaded` (L6)."""
-
-    request: int
-    lane: ValidatorIndex
-    tip_digest: Digest
-    low: Position
-    high: Position
-
-
-@dataclass(frozen=True, slots=True)
-class LoadEpochChanges:
-    """Read the proofs from epoch `first` on that fit one message. The response is `EpochChangesLoaded`."""
-
-    request: int
-    first: Epoch
-
-
-@dataclass(frozen=True, slots=True)
-class LoadSnapshot:
-    """Find the newest certified snapshot above a height. The response is `SnapshotLoaded` (R2)."""
-
-    request: int
-    above: Height
-
-
-@dataclass(frozen=True, slots=True)
-class LoadSnapshotChunk:
-    """Read one chunk of a stored snapshot. The response is `SnapshotChunkLoaded` (R2)."""
-
-    request: int
-    height: Height
-    index: int
+    peer: ValidatorId
+    request: StoreRequest
 
 
 @dataclass(frozen=True, slots=True)
@@ -319,11 +283,7 @@ Effect: TypeAlias = (
     | InstallSnapshot
     | FetchRollupState
     | CheckItems
-    | LoadBlocks
-    | LoadBatches
-    | LoadEpochChanges
-    | LoadSnapshot
-    | LoadSnapshotChunk
+    | LoadForPeer
     | PublishItems
     | PublishExecutorVotes
     | CallExecutionClient

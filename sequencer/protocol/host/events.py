@@ -11,10 +11,6 @@ from dataclasses import dataclass, field
 from typing import TypeAlias
 
 from sequencer.protocol.chain.batch import Batch
-from sequencer.protocol.chain.block import FinalizedBlock
-from sequencer.protocol.chain.commitment import CommitmentCertificate
-from sequencer.protocol.chain.epoch_change import EpochChange
-from sequencer.protocol.chain.snapshot import SnapshotManifest
 from sequencer.protocol.host.execution_api import ExecutionCall, ExecutionCallResult
 from sequencer.protocol.host.peer_messages import (
     MAX_MESSAGE_BYTES,
@@ -26,10 +22,11 @@ from sequencer.protocol.host.peer_messages import (
     SyncResponse,
 )
 from sequencer.protocol.host.recovery import RecoveredState
+from sequencer.protocol.host.stored_data import StoredData, StoreRequest
 from sequencer.protocol.items.attestation import ExecutorVote
 from sequencer.protocol.items.inbox import Segment
 from sequencer.protocol.items.item import CheckedItem, estimate_decoded_bytes
-from sequencer.protocol.primitives import Height, ValidatorId
+from sequencer.protocol.primitives import ValidatorId
 from sequencer.protocol.private_keys import PrivateKeys
 from sequencer.protocol.state.state_tree import StateTree
 
@@ -83,26 +80,12 @@ class ItemsChecked:
 
 
 @dataclass(frozen=True, slots=True)
-class BlocksLoaded:
-    """The response to `LoadBlocks`, with zero or more consecutive blocks."""
+class LoadedForPeer:
+    """The response to `LoadForPeer`."""
 
-    request: int
-    blocks: tuple[FinalizedBlock, ...]
-    commitment: CommitmentCertificate | None
-    oldest: Height = 0
-    """The lowest stored height, or 0 if no block is stored."""
-    newest: Height = 0
-    """The highest stored height, or 0 if no block is stored."""
-    epoch_change: EpochChange | None = None
-    """The stored proof for the last block, if that closes its epoch. The blocks never continue past a closing one."""
-
-
-@dataclass(frozen=True, slots=True)
-class EpochChangesLoaded:
-    """The response to `LoadEpochChanges`, in order of epoch."""
-
-    request: int
-    changes: tuple[EpochChange, ...]
+    peer: ValidatorId
+    request: StoreRequest
+    data: StoredData
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,38 +93,6 @@ class KeysAdded:
     """The operator has provided further keys, which the node uses as soon as its current committee lists them (K2)."""
 
     keys: PrivateKeys
-
-
-@dataclass(frozen=True, slots=True)
-class BatchesLoaded:
-    """The response to `LoadBatches`, newest first. It ends at the first batch that is not stored."""
-
-    request: int
-    batches: tuple[Batch, ...]
-
-
-@dataclass(frozen=True, slots=True)
-class SnapshotLoaded:
-    """The response to `LoadSnapshot`."""
-
-    request: int
-    oldest: Height
-    """The lowest stored height, or 0 if no block is stored."""
-    newest: Height
-    """The highest stored height, or 0 if no block is stored."""
-    manifest: SnapshotManifest | None
-    """None if there is no certified snapshot above the requested height."""
-
-
-@dataclass(frozen=True, slots=True)
-class SnapshotChunkLoaded:
-    """The response to `LoadSnapshotChunk`."""
-
-    request: int
-    height: Height
-    index: int
-    data: bytes
-    """Empty if the snapshot has been pruned."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -219,12 +170,8 @@ Event: TypeAlias = (
     | ItemsSubmitted
     | ItemsGossiped
     | ItemsChecked
-    | BlocksLoaded
-    | BatchesLoaded
-    | EpochChangesLoaded
+    | LoadedForPeer
     | KeysAdded
-    | SnapshotLoaded
-    | SnapshotChunkLoaded
     | SnapshotInstalled
     | RollupStateFetched
     | ExecutorVotesReceived

@@ -1,32 +1,23 @@
 """Serve stored blocks, batches and snapshots to peers (R2, L6).
 
-The replica cannot read the store itself. Each server turns a validator's request into a numbered `Load...` effect, and
-the matching `...Loaded` event into a response. A peer may have one request of each kind in progress, and further
-requests are dropped. The node also uses the `make_*` functions to respond to full nodes.
+The replica cannot read the store itself. It turns a validator's request into a `LoadForPeer` effect, and the matching
+event into a response. The node also uses `make_response` to respond to followers.
 """
 
 from __future__ import annotations
 
-from itertools import pairwise
+from itertools import accumulate, pairwise
 
 from msgspec import structs
 
 from sequencer.protocol.chain.block import FinalizedBlock
 from sequencer.protocol.chain.epoch_change import EpochChange
 from sequencer.protocol.host.effects import (
-    LoadBatches,
-    LoadBlocks,
-    LoadEpochChanges,
-    LoadSnapshot,
-    LoadSnapshotChunk,
+    LoadForPeer,
     Send,
 )
 from sequencer.protocol.host.events import (
-    BatchesLoaded,
-    BlocksLoaded,
-    EpochChangesLoaded,
-    SnapshotChunkLoaded,
-    SnapshotLoaded,
+    LoadedForPeer,
 )
 from sequencer.protocol.host.peer_messages import (
     MAX_MESSAGE_BYTES,
@@ -34,17 +25,13 @@ from sequencer.protocol.host.peer_messages import (
     MAX_SYNC_HEADERS,
     Batches,
     BlockShares,
-    EpochChanges,
-    GetBatches,
-    GetEpochChanges,
-    GetSnapshot,
-    GetSnapshotChunk,
+    PeerMessage,
     SnapshotChunk,
-    SnapshotOffer,
     SyncRequest,
     SyncResponse,
 )
-from sequencer.protocol.primitives import Height, ValidatorId, ValidatorIndex
+from sequencer.protocol.host.stored_data import StoredBlocks, StoredData, StoreRequest
+from sequencer.protocol.primitives import Height, ValidatorId
 
 MAX_RESPONSE_BYTES = MAX_MESSAGE_BYTES - (256 << 10)
 """The size budget of a response, which leaves space for the framing, a certificate, an epoch change and shares."""
@@ -60,96 +47,55 @@ _BATCH_OVERHEAD_BYTES = 512
 _SHARES_OVERHEAD_BYTES = 8
 
 
-class BlockServer:
-    """Tracks the requests for blocks, batches and epoch changes that are waiting for the store."""
+class StoreServer:
+    """Lets each peer have one request of each type in progress, and drops further ones (I14)."""
 
     def __init__(self) -> None:
-        self._next_request = 1
-        self._syncs: dict[int, ValidatorId] = {}
-        self._fetches: dict[int, tuple[ValidatorId, ValidatorIndex]] = {}
-        self._epoch_requests: dict[int, ValidatorId] = {}
-        self.requests_rejected = 0
+        self.open: set[tuple[ValidatorId, type[StoreRequest]]] = set()
+        self.requests_rejected = self.chunks_served = 0
 
-    @property
-    def syncs_open(self) -> int:
-        """The number of block requests in progress."""
-        return len(self._syncs)
-
-    @property
-    def fetches_open(self) -> int:
-        """The number of batch requests in progress."""
-        return len(self._fetches)
-
-    def on_sync(
-        self, peer: ValidatorId, request: SyncRequest, executed: Height, paused: tuple[FinalizedBlock, ...] = ()
-    ) -> LoadBlocks | Send | None:
-        """Load the requested blocks, or respond at once if they are above the `executed` height.
+    def on_request(
+        self, peer: ValidatorId, request: StoreRequest, executed: Height, paused: tuple[FinalizedBlock, ...] = ()
+    ) -> LoadForPeer | Send | None:
+        """Load the requested data. A request for blocks above the `executed` height gets its response at once.
 
         `paused` holds the finalized blocks above that height if the first of them waits for decryption shares.
         """
-        if peer in self._syncs.values():
+        if (peer, type(request)) in self.open:
             self.requests_rejected += 1
             return None
-        if request.from_height > executed or request.count == 0:
+        if isinstance(request, SyncRequest) and (request.from_height > executed or request.count == 0):
             is_next = request.from_height == executed + 1 and request.count > 0
             return Send(peer, SyncResponse(_link_to_finalization(paused) if is_next else (), None))
-        number = self._allocate_number()
-        self._syncs[number] = peer
-        return LoadBlocks(number, request.from_height, request.count)
+        self.open.add((peer, type(request)))
+        return LoadForPeer(peer, request)
 
-    def on_fetch(self, peer: ValidatorId, request: GetBatches) -> LoadBatches | None:
-        """Load requested batches that are no longer in memory (L6)."""
-        if any(requester == peer for requester, _ in self._fetches.values()):
-            self.requests_rejected += 1
+    def on_loaded(self, loaded: LoadedForPeer, paused: tuple[FinalizedBlock, ...] = ()) -> Send | None:
+        """Respond to an open request, unless it is for batches that the store lacks."""
+        key, data = (loaded.peer, type(loaded.request)), loaded.data
+        if key not in self.open:
             return None
-        number = self._allocate_number()
-        self._fetches[number] = (peer, request.lane)
-        return LoadBatches(number, request.lane, request.tip_digest, request.low, request.high)
-
-    def on_batches_loaded(self, loaded: BatchesLoaded) -> Send | None:
-        """Respond to a batch request, unless the store found nothing."""
-        peer, lane = self._fetches.pop(loaded.request, (None, 0))
-        return Send(peer, make_batches_response(lane, loaded)) if peer is not None and loaded.batches else None
-
-    def on_get_epoch_changes(self, peer: ValidatorId, request: GetEpochChanges) -> LoadEpochChanges | None:
-        """Load the requested proofs of epoch changes (E6)."""
-        if peer in self._epoch_requests.values():
-            self.requests_rejected += 1
-            return None
-        number = self._allocate_number()
-        self._epoch_requests[number] = peer
-        return LoadEpochChanges(number, request.first)
-
-    def on_epoch_changes_loaded(self, loaded: EpochChangesLoaded) -> Send | None:
-        """Respond to a request for epoch changes."""
-        peer = self._epoch_requests.pop(loaded.request, None)
-        return None if peer is None else Send(peer, EpochChanges(loaded.changes))
-
-    def _allocate_number(self) -> int:
-        number, self._next_request = self._next_request, self._next_request + 1
-        return number
-
-    def on_loaded(self, loaded: BlocksLoaded, paused: tuple[FinalizedBlock, ...] = ()) -> Send | None:
-        """Respond to a block request. If no stored block has a finalization, one of the `paused` blocks may."""
-        peer = self._syncs.pop(loaded.request, None)
-        if peer is None:
-            return None
-        response = make_blocks_response(loaded)
-        if paused and not response.blocks and loaded.blocks:
-            response = structs.replace(response, blocks=_link_to_finalization((*loaded.blocks, *paused)))
-        return Send(peer, response)
+        self.open.remove(key)
+        self.chunks_served += isinstance(data, SnapshotChunk)
+        return (
+            None if isinstance(data, Batches) and not data.batches else Send(loaded.peer, make_response(data, paused))
+        )
 
 
-def make_batches_response(lane: ValidatorIndex, loaded: BatchesLoaded) -> Batches:
-    """Build a response with as many batches as fit, starting from the highest position."""
-    size, count = 0, 0
-    for batch in loaded.batches:
-        size += len(batch.payload) + _BATCH_OVERHEAD_BYTES
-        count += size <= MAX_RESPONSE_BYTES
-    return Batches(lane, loaded.batches[:count])
+def make_response(data: StoredData, paused: tuple[FinalizedBlock, ...] = ()) -> PeerMessage:
+    """Return as much of the data as fits one message. If no stored block has a finalization, a `paused` one may."""
+    if isinstance(data, Batches):
+        sizes = accumulate(len(batch.payload) + _BATCH_OVERHEAD_BYTES for batch in data.batches)
+        return Batches(data.lane, data.batches[: sum(size <= MAX_RESPONSE_BYTES for size in sizes)])
+    if not isinstance(data, StoredBlocks):
+        return data
+    response = make_blocks_response(data)
+    if paused and not response.blocks and data.blocks:
+        return structs.replace(response, blocks=_link_to_finalization((*data.blocks, *paused)))
+    return response
 
 
-def make_blocks_response(loaded: BlocksLoaded) -> SyncResponse:
+def make_blocks_response(loaded: StoredBlocks) -> SyncResponse:
     """Build a response with the longest prefix of blocks that fits and ends in a finalization.
 
     If there is no such prefix, send only the headers up to the first finalization. The peer then fetches the batches
@@ -209,60 +155,3 @@ def _headers_only(blocks: tuple[FinalizedBlock, ...], change: EpochChange | None
     """Return the blocks up to the first finalization, without their batches and shares."""
     count = next((number for number, block in enumerate(blocks, 1) if _is_proven(block, change)), 0)
     return tuple(FinalizedBlock(block.header, block.finalization, ()) for block in blocks[:count])
-
-
-class SnapshotServer:
-    """Tracks the snapshot offer and chunk requests that are waiting for the store."""
-
-    def __init__(self) -> None:
-        self._next_request = 1
-        self._offers: dict[int, ValidatorId] = {}
-        self._chunks: dict[int, ValidatorId] = {}
-        self.requests_rejected = 0
-        self.chunks_served = 0
-
-    @property
-    def requests_open(self) -> int:
-        """The number of requests in progress."""
-        return len(self._offers) + len(self._chunks)
-
-    def on_get_snapshot(self, peer: ValidatorId, request: GetSnapshot) -> LoadSnapshot | None:
-        """Load the manifest of the latest snapshot above the requested height."""
-        number = self._register(self._offers, peer)
-        return None if number is None else LoadSnapshot(number, request.above)
-
-    def on_get_chunk(self, peer: ValidatorId, request: GetSnapshotChunk) -> LoadSnapshotChunk | None:
-        """Load the requested chunk."""
-        number = self._register(self._chunks, peer)
-        return None if number is None else LoadSnapshotChunk(number, request.height, request.index)
-
-    def on_loaded(self, loaded: SnapshotLoaded) -> Send | None:
-        """Respond to a request for an offer."""
-        peer = self._offers.pop(loaded.request, None)
-        return None if peer is None else Send(peer, make_offer(loaded))
-
-    def on_chunk_loaded(self, loaded: SnapshotChunkLoaded) -> Send | None:
-        """Respond to a request for a chunk."""
-        peer = self._chunks.pop(loaded.request, None)
-        if peer is None:
-            return None
-        self.chunks_served += 1
-        return Send(peer, make_chunk(loaded))
-
-    def _register(self, table: dict[int, ValidatorId], peer: ValidatorId) -> int | None:
-        if peer in table.values():
-            self.requests_rejected += 1
-            return None
-        number, self._next_request = self._next_request, self._next_request + 1
-        table[number] = peer
-        return number
-
-
-def make_offer(loaded: SnapshotLoaded) -> SnapshotOffer:
-    """Build the response to `GetSnapshot`."""
-    return SnapshotOffer(loaded.oldest, loaded.newest, loaded.manifest)
-
-
-def make_chunk(loaded: SnapshotChunkLoaded) -> SnapshotChunk:
-    """Build the response to `GetSnapshotChunk`."""
-    return SnapshotChunk(loaded.height, loaded.index, loaded.data)

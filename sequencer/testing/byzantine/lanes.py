@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 
 from sequencer.protocol.chain.batch import Batch, decode_payload, encode_payload
-from sequencer.protocol.host.effects import Broadcast, Effect, LoadBatches, Send
+from sequencer.protocol.host.effects import Broadcast, Effect, LoadForPeer, Send
 from sequencer.protocol.host.events import Event, ItemsGossiped, ItemsSubmitted, MessageReceived
-from sequencer.protocol.host.peer_messages import Batches, Have, HaveEntry
+from sequencer.protocol.host.peer_messages import Batches, GetBatches, Have, HaveEntry
 from sequencer.protocol.items.item import SignedBundle, check_items
 from sequencer.protocol.primitives import Digest, Position, ValidatorId, ValidatorIndex
 from sequencer.testing.byzantine.behaviour import Behaviour
@@ -154,7 +154,11 @@ class WithholdingLane(Behaviour):
         self._withheld: dict[ValidatorId, Position] = {}
 
     def on_effect(self, effect: Effect) -> tuple[Effect, ...]:
-        if isinstance(effect, LoadBatches) and effect.lane == self.index:
+        if (
+            isinstance(effect, LoadForPeer)
+            and isinstance(effect.request, GetBatches)
+            and effect.request.lane == self.index
+        ):
             return ()
         if not isinstance(effect, Send):
             return (effect,)

@@ -9,6 +9,7 @@ from sequencer.protocol.host import effects as out
 from sequencer.protocol.host import events
 from sequencer.protocol.host.peer_messages import PeerMessage, SyncRequest
 from sequencer.protocol.host.recovery import EMPTY_RECOVERY, RecoveredState
+from sequencer.protocol.host.stored_data import StoredBlocks
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.primitives import Digest
 from sequencer.protocol.results.executed import Decision
@@ -57,7 +58,7 @@ class ExecutorCluster(ReplicaCluster):
             (target,) = targets
             first = message.from_height - 1
             blocks = tuple(self.disks[target].blocks[first : first + message.count])
-            response = make_blocks_response(events.BlocksLoaded(1, blocks, None))
+            response = make_blocks_response(StoredBlocks(blocks, None))
             self._post(source, 10, events.MessageReceived(target, response))
 
     def submit_all(self, *bundles: SignedBundle) -> None:

@@ -18,8 +18,17 @@ from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.vote import Certificate
 from sequencer.protocol.host import effects as out
 from sequencer.protocol.host import events
-from sequencer.protocol.host.peer_messages import MAX_EPOCH_CHANGES_PER_RESPONSE, PeerMessage
+from sequencer.protocol.host.peer_messages import (
+    MAX_EPOCH_CHANGES_PER_RESPONSE,
+    Batches,
+    EpochChanges,
+    GetBatches,
+    GetEpochChanges,
+    PeerMessage,
+    SyncRequest,
+)
 from sequencer.protocol.host.recovery import RecordKind, RecoveredState, VoteRecord
+from sequencer.protocol.host.stored_data import StoredBlocks
 from sequencer.protocol.items.bundle import Bundle, Leg, Operation
 from sequencer.protocol.items.item import SignedBundle, check_items
 from sequencer.protocol.primitives import Digest
@@ -75,10 +84,10 @@ class FakeDisk:
             case out.StoreEvidence(evidence):
                 self.evidence.append(evidence)
 
-    def find_batches(self, effect: out.LoadBatches) -> tuple[Batch, ...]:
+    def find_batches(self, request: GetBatches) -> tuple[Batch, ...]:
         found: list[Batch] = []
-        digest = effect.tip_digest
-        while digest in self.batches and len(found) <= effect.high - effect.low:
+        digest = request.tip_digest
+        while digest in self.batches and len(found) <= request.high - request.low:
             found.append(self.batches[digest])
             digest = found[-1].header.parent
         return tuple(found)
@@ -255,16 +264,19 @@ class ReplicaCluster:
                 case out.CheckItems(request, items):
                     results = check_items(items, self.genesis.item_rules, VERIFY)
                     self._post(index, 1, events.ItemsChecked(request, results))
-                case out.LoadBlocks(request, from_height, count):
+                case out.LoadForPeer(peer, SyncRequest(from_height, count) as sync):
                     blocks = self.disks[index].load_blocks(from_height, count)
                     ends = {change.commitment.height: change for change in self.disks[index].epoch_changes}
                     change = ends.get(blocks[-1].header.height) if blocks else None
-                    self._post(index, 1, events.BlocksLoaded(request, blocks, None, epoch_change=change))
-                case out.LoadEpochChanges(request, first):
+                    self._post(
+                        index, 1, events.LoadedForPeer(peer, sync, StoredBlocks(blocks, None, epoch_change=change))
+                    )
+                case out.LoadForPeer(peer, GetEpochChanges(first) as query):
                     changes = tuple(self.disks[index].epoch_changes[first : first + MAX_EPOCH_CHANGES_PER_RESPONSE])
-                    self._post(index, 1, events.EpochChangesLoaded(request, changes))
-                case out.LoadBatches(request=request):
-                    self._post(index, 1, events.BatchesLoaded(request, self.disks[index].find_batches(effect)))
+                    self._post(index, 1, events.LoadedForPeer(peer, query, EpochChanges(changes)))
+                case out.LoadForPeer(peer, GetBatches(lane) as fetch):
+                    found = Batches(lane, self.disks[index].find_batches(fetch))
+                    self._post(index, 1, events.LoadedForPeer(peer, fetch, found))
                 case out.Continue():
                     self._post(index, 0, events.Continued())
                 case out.PublishExecutorVotes(votes):

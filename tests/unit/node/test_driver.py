@@ -21,7 +21,7 @@ from sequencer.protocol.host.effects import (
     Continue,
     Effect,
     InstallSnapshot,
-    LoadBlocks,
+    LoadForPeer,
     PersistVote,
     RaiseAlarm,
     RespondToSubmission,
@@ -29,18 +29,20 @@ from sequencer.protocol.host.effects import (
     SubmissionStatus,
 )
 from sequencer.protocol.host.events import (
-    BlocksLoaded,
     Continued,
     Event,
     ItemsChecked,
     ItemsGossiped,
     ItemsSubmitted,
+    LoadedForPeer,
     PeerConnected,
     SnapshotInstalled,
     TimerFired,
 )
 from sequencer.protocol.host.execution_api import SealBlock
+from sequencer.protocol.host.peer_messages import SyncRequest
 from sequencer.protocol.host.recovery import RecordKind, VoteRecord
+from sequencer.protocol.host.stored_data import StoredBlocks
 from sequencer.protocol.items.outcome import Reason, Rejection
 from tests.support.node_fakes import GatedStore, RecordingSink, ScriptedCore, make_driver, make_send
 from tests.support.store import ChainBuilder, make_commitment_certificate
@@ -132,7 +134,11 @@ async def test_D2_failed_write_stops_the_driver_without_sending_later_effects() 
 
 async def test_results_of_checks_and_loads_return_as_events_with_their_request_ids(nursery: trio.Nursery) -> None:
     core = ScriptedCore(
-        lambda event: [CheckItems(7, (b"bad",)), LoadBlocks(8, 1, 5), Continue()] if event == PeerConnected(1) else []
+        lambda event: (
+            [CheckItems(7, (b"bad",)), LoadForPeer(8, SyncRequest(1, 5)), Continue()]
+            if event == PeerConnected(1)
+            else []
+        )
     )
     driver = make_driver(core, GatedStore(), RecordingSink())
     driver.event_queue.put_nowait(PeerConnected(1))
@@ -146,7 +152,7 @@ async def test_results_of_checks_and_loads_return_as_events_with_their_request_i
     assert checked.request == 7
     assert isinstance(checked.results[0], Rejection)
     assert checked.results[0].reason is Reason.MALFORMED
-    assert BlocksLoaded(8, (), None) in core.events
+    assert LoadedForPeer(8, SyncRequest(1, 5), StoredBlocks((), None)) in core.events
 
 
 async def test_timer_fires_once_and_never_early(nursery: trio.Nursery, autojump_clock: trio.testing.MockClock) -> None:

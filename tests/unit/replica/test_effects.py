@@ -24,9 +24,11 @@ from sequencer.protocol.host.peer_messages import (
     HaveEntry,
     Hello,
     PeerMessage,
+    SyncRequest,
     get_channel,
 )
 from sequencer.protocol.host.recovery import RecordKind
+from sequencer.protocol.host.stored_data import StoredBlocks
 from sequencer.protocol.items.item import SignedBundle, check_item
 from sequencer.protocol.primitives import Digest
 from sequencer.protocol.private_keys import PrivateKeys
@@ -281,7 +283,7 @@ def test_completion_events_without_a_request_are_ignored() -> None:
     cluster = ReplicaCluster()
     effects = [
         cluster.handle(0, events.ItemsChecked(99, ())),
-        cluster.handle(0, events.BlocksLoaded(99, (), None)),
+        cluster.handle(0, events.LoadedForPeer(1, SyncRequest(1, 1), StoredBlocks((), None))),
         cluster.handle(0, events.Continued()),
     ]
     assert effects == [(), (), ()]

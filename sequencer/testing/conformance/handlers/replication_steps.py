@@ -16,6 +16,7 @@ from sequencer.protocol.crypto.signatures import Ed25519Signer, verify_ed25519
 from sequencer.protocol.host import effects as out
 from sequencer.protocol.host import events
 from sequencer.protocol.host import peer_messages as messages
+from sequencer.protocol.host.stored_data import load_requested
 from sequencer.protocol.items.inbox import Segment, SegmentVote
 from sequencer.protocol.items.item import check_items
 from sequencer.protocol.light.trust import TrustedEpoch
@@ -148,10 +149,8 @@ class _Driver(ReplicaDriver):
                 return events.Continued()
             case out.InstallSnapshot():
                 return events.SnapshotInstalled(self._store.load())
-            case out.LoadBlocks():
-                return self._store.load_for_sync(effect)
-            case out.LoadEpochChanges():
-                return self._store.load_epoch_changes(effect)
+            case out.LoadForPeer(peer, request):
+                return events.LoadedForPeer(peer, request, load_requested(self._store, request))
         return None
 
     def _report(self) -> Json:

@@ -50,7 +50,7 @@ FLOODS: dict[str, Flood] = {
     "announcements": Flood(data.announce_unknown_batches, ("haves_per_peer",)),
     "sync_requests": Flood(
         data.send_sync_requests,
-        ("sync_requests_open", "stored_fetches_open", "snapshot_requests_open", "peer_views"),
+        ("store_requests_open", "peer_views"),
     ),
     "unknown_tips": Flood(
         data.propose_unknown_tips, ("batch_fetches", "batch_requests_per_peer"), data.UnknownTipsLeader, SLOW_FETCH

@@ -6,27 +6,21 @@ that does not exist yet is long-polled.
 
 from __future__ import annotations
 
-from functools import partial
 from typing import Protocol
 
-from sequencer.protocol.host.effects import LoadBatches, LoadBlocks, LoadEpochChanges, LoadSnapshot, LoadSnapshotChunk
-from sequencer.protocol.host.events import BatchesLoaded
 from sequencer.protocol.host.peer_messages import (
-    EpochChanges,
-    GetBatches,
-    GetEpochChanges,
-    GetSnapshot,
-    GetSnapshotChunk,
-    PeerMessage,
     SyncRequest,
 )
-from sequencer.replica.sync.servers import make_batches_response, make_blocks_response, make_chunk, make_offer
+from sequencer.protocol.host.stored_data import StoreRequest, load_requested
+from sequencer.replica.sync.servers import (
+    make_blocks_response,
+    make_response,
+)
 from sequencer.testing.simulation.runtime.network import SimulatedNetwork
 from sequencer.testing.simulation.runtime.scheduler import MILLISECOND, Scheduler
 from sequencer.testing.simulation.runtime.store import SimulatedStore
 
 LONG_POLL_US = 1_500 * MILLISECOND
-REQUEST_TYPES = frozenset({SyncRequest, GetBatches, GetEpochChanges, GetSnapshot, GetSnapshotChunk})
 
 
 class _Validator(Protocol):
@@ -44,23 +38,14 @@ class SimulatedFollowerServer:
         self._network = network
         self._requests: dict[int, SyncRequest] = {}
 
-    def receive(self, peer: int, message: PeerMessage) -> None:
-        """Respond to one of `REQUEST_TYPES`, or start the long poll of a request for blocks."""
-        store, send = self._node.store, partial(self._network.send, self._node.index, peer)
-        match message:
-            case GetBatches(lane, tip_digest, low, high):
-                loaded = BatchesLoaded(0, store.load_batches(LoadBatches(0, lane, tip_digest, low, high)))
-                send(make_batches_response(lane, loaded))
-            case GetEpochChanges(first):
-                send(EpochChanges(store.load_epoch_changes(LoadEpochChanges(0, first)).changes))
-            case GetSnapshot(above):
-                send(make_offer(store.load_snapshot(LoadSnapshot(0, above))))
-            case GetSnapshotChunk(height, index):
-                send(make_chunk(store.load_snapshot_chunk(LoadSnapshotChunk(0, height, index))))
-            case SyncRequest():
-                self._requests[peer] = message
-                self._respond(peer, message, False)
-                self._scheduler.call_after(LONG_POLL_US, self._respond, peer, message, True)
+    def receive(self, peer: int, request: StoreRequest) -> None:
+        """Respond to a request, or start its long poll if it is for blocks."""
+        if isinstance(request, SyncRequest):
+            self._requests[peer] = request
+            self._respond(peer, request, False)
+            self._scheduler.call_after(LONG_POLL_US, self._respond, peer, request, True)
+        else:
+            self._network.send(self._node.index, peer, make_response(load_requested(self._node.store, request)))
 
     def on_block(self) -> None:
         """Respond to the requests that were waiting for a newly stored block."""
@@ -74,9 +59,7 @@ class SimulatedFollowerServer:
     def _respond(self, peer: int, request: SyncRequest, is_due: bool) -> None:
         if self._requests.get(peer) is not request or self._node.is_paused:
             return
-        response = make_blocks_response(
-            self._node.store.load_for_sync(LoadBlocks(0, request.from_height, request.count))
-        )
+        response = make_blocks_response(self._node.store.load_blocks(request))
         if response.blocks or is_due or request.from_height < response.oldest:
             del self._requests[peer]
             self._network.send(self._node.index, peer, response)

@@ -26,11 +26,7 @@ from sequencer.protocol.host.effects import (
     Continue,
     Effect,
     InstallSnapshot,
-    LoadBatches,
-    LoadBlocks,
-    LoadEpochChanges,
-    LoadSnapshot,
-    LoadSnapshotChunk,
+    LoadForPeer,
     PersistBatch,
     PersistBlock,
     PersistClaims,
@@ -49,13 +45,13 @@ from sequencer.protocol.host.effects import (
     UpdateMembership,
 )
 from sequencer.protocol.host.events import (
-    BatchesLoaded,
     Continued,
     Event,
     ExecutorVotesReceived,
     ItemsChecked,
     ItemsGossiped,
     ItemsSubmitted,
+    LoadedForPeer,
     MessageReceived,
     PeerConnected,
     PeerDisconnected,
@@ -64,6 +60,7 @@ from sequencer.protocol.host.events import (
 )
 from sequencer.protocol.host.peer_messages import GetEpochChanges, PeerMessage
 from sequencer.protocol.host.recovery import VoteRecord
+from sequencer.protocol.host.stored_data import StoreRequest, load_requested
 from sequencer.protocol.items.item import CheckedItem
 from sequencer.protocol.primitives import Instant, PublicKey
 from sequencer.protocol.results.executed import ExecutedBlock
@@ -71,7 +68,7 @@ from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.replica import Replica
 from sequencer.testing.simulation.runtime.clock import NodeClock
 from sequencer.testing.simulation.runtime.crash_points import CrashPoint, ScheduledCrash, Survival
-from sequencer.testing.simulation.runtime.follower_server import REQUEST_TYPES, SimulatedFollowerServer
+from sequencer.testing.simulation.runtime.follower_server import SimulatedFollowerServer
 from sequencer.testing.simulation.runtime.network import Link, Route, SimulatedNetwork
 from sequencer.testing.simulation.runtime.peers import PeerDirectory
 from sequencer.testing.simulation.runtime.scheduler import MILLISECOND, Scheduler
@@ -227,12 +224,8 @@ class SimulatedNode:
             SaveSnapshot: self._on_save_snapshot,
             InstallSnapshot: self._on_installed,
             CheckItems: self._on_check_items,
-            LoadBlocks: self._on_load_blocks,
-            LoadBatches: self._on_load_batches,
-            LoadEpochChanges: self._on_load_epoch_changes,
+            LoadForPeer: self._on_load,
             UpdateMembership: self._on_update_membership,
-            LoadSnapshot: self._on_load_snapshot,
-            LoadSnapshotChunk: self._on_load_snapshot_chunk,
             PublishItems: self._on_publish_items,
             PublishExecutorVotes: self._on_publish_votes,
             RespondToSubmission: self._on_response,
@@ -337,7 +330,7 @@ class SimulatedNode:
     def _receive(self, peer: int, route: Route, message: PeerMessage) -> None:
         if self.is_paused:
             self._defer(self._receive, peer, route, message)
-        elif not route.is_mesh and type(message) in REQUEST_TYPES:
+        elif not route.is_mesh and isinstance(message, StoreRequest):
             self._followers.receive(peer, message)
         elif route.peer is not None:
             self._environment.observer.on_received(self, peer, message)
@@ -499,7 +492,7 @@ class SimulatedNode:
         peer, network = self.directory.get_node(effect.peer), self._environment.network
         self._environment.observer.on_sent(self, peer, effect.message)
         route = network.get_link(self.index, peer).route
-        if route.peer == effect.peer and (route.is_mesh or type(effect.message) in REQUEST_TYPES):
+        if route.peer == effect.peer and (route.is_mesh or isinstance(effect.message, StoreRequest)):
             network.send(self.index, peer, effect.message)
 
     def _on_update_membership(self, effect: UpdateMembership) -> None:
@@ -545,24 +538,8 @@ class SimulatedNode:
         delay_us = self._rng.randint(0, MAX_CHECK_US)
         self._scheduler.call_after(delay_us, self._handle_if_current, self._incarnation, event)
 
-    def _on_load_blocks(self, effect: LoadBlocks) -> None:
-        event = self.store.load_for_sync(effect)
-        self._scheduler.call_after(MILLISECOND, self._handle_if_current, self._incarnation, event)
-
-    def _on_load_batches(self, effect: LoadBatches) -> None:
-        event = BatchesLoaded(effect.request, self.store.load_batches(effect))
-        self._scheduler.call_after(MILLISECOND, self._handle_if_current, self._incarnation, event)
-
-    def _on_load_epoch_changes(self, effect: LoadEpochChanges) -> None:
-        event = self.store.load_epoch_changes(effect)
-        self._scheduler.call_after(MILLISECOND, self._handle_if_current, self._incarnation, event)
-
-    def _on_load_snapshot(self, effect: LoadSnapshot) -> None:
-        event = self.store.load_snapshot(effect)
-        self._scheduler.call_after(MILLISECOND, self._handle_if_current, self._incarnation, event)
-
-    def _on_load_snapshot_chunk(self, effect: LoadSnapshotChunk) -> None:
-        event = self.store.load_snapshot_chunk(effect)
+    def _on_load(self, effect: LoadForPeer) -> None:
+        event = LoadedForPeer(effect.peer, effect.request, load_requested(self.store, effect.request))
         self._scheduler.call_after(MILLISECOND, self._handle_if_current, self._incarnation, event)
 
     def _on_publish_items(self, effect: PublishItems) -> None:

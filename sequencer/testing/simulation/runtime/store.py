@@ -21,17 +21,23 @@ from sequencer.protocol.chain.evidence import Equivocation, Evidence, InvalidBat
 from sequencer.protocol.chain.snapshot import SnapshotManifest, compute_chunk_digests, split_snapshot
 from sequencer.protocol.chain.vote import Certificate, VoteKind
 from sequencer.protocol.host.effects import (
-    LoadBatches,
-    LoadBlocks,
-    LoadEpochChanges,
-    LoadSnapshot,
-    LoadSnapshotChunk,
     PersistEpoch,
     PersistVote,
 )
-from sequencer.protocol.host.events import BlocksLoaded, EpochChangesLoaded, SnapshotChunkLoaded, SnapshotLoaded
-from sequencer.protocol.host.peer_messages import MAX_EPOCH_CHANGES_PER_RESPONSE
+from sequencer.protocol.host.peer_messages import (
+    MAX_EPOCH_CHANGES_PER_RESPONSE,
+    Batches,
+    EpochChanges,
+    GetBatches,
+    GetEpochChanges,
+    GetSnapshot,
+    GetSnapshotChunk,
+    SnapshotChunk,
+    SnapshotOffer,
+    SyncRequest,
+)
 from sequencer.protocol.host.recovery import EMPTY_RECOVERY, RecordKind, RecoveredState, VoteRecord
+from sequencer.protocol.host.stored_data import StoredBlocks
 from sequencer.protocol.primitives import Digest, Epoch, Height, View
 from sequencer.testing.simulation.runtime.corruption import (
     SimulatedSnapshot,
@@ -339,15 +345,13 @@ class SimulatedStore:
             del durable.commitments[height]
         return len(pruned)
 
-    def load_snapshot(self, effect: LoadSnapshot) -> SnapshotLoaded:
+    def load_snapshot(self, request: GetSnapshot) -> SnapshotOffer:
         """Return the newest certified snapshot above the requested height (R2)."""
         durable = self.durable
         oldest, newest = min(durable.blocks, default=0), max(durable.blocks, default=0)
-        heights = [height for height in sorted(durable.snapshots, reverse=True) if height > effect.above]
+        heights = [height for height in sorted(durable.snapshots, reverse=True) if height > request.above]
         manifests = (self._make_manifest(durable.snapshots[height]) for height in heights)
-        return SnapshotLoaded(
-            effect.request, oldest, newest, next((manifest for manifest in manifests if manifest), None)
-        )
+        return SnapshotOffer(oldest, newest, next((manifest for manifest in manifests if manifest), None))
 
     def _make_manifest(self, snapshot: SimulatedSnapshot) -> SnapshotManifest | None:
         certificate, height = self.durable.certificate, snapshot.header.height
@@ -362,14 +366,14 @@ class SimulatedStore:
         chain = CertifiedChain((snapshot.commitment, *commitments), certificate)
         return SnapshotManifest(snapshot.header, len(snapshot.state), compute_chunk_digests(snapshot.state), chain)
 
-    def load_snapshot_chunk(self, effect: LoadSnapshotChunk) -> SnapshotChunkLoaded:
+    def load_snapshot_chunk(self, request: GetSnapshotChunk) -> SnapshotChunk:
         """Return a chunk of a stored snapshot, or an empty chunk if the snapshot has been pruned (R2)."""
-        snapshot = self.durable.snapshots.get(effect.height)
+        snapshot = self.durable.snapshots.get(request.height)
         chunks = [] if snapshot is None else split_snapshot(snapshot.state)
-        data = chunks[effect.index] if effect.index < len(chunks) else b""
-        return SnapshotChunkLoaded(effect.request, effect.height, effect.index, data)
+        data = chunks[request.index] if request.index < len(chunks) else b""
+        return SnapshotChunk(request.height, request.index, data)
 
-    def load_blocks(self, from_height: Height, count: int) -> tuple[FinalizedBlock, ...]:
+    def read_blocks(self, from_height: Height, count: int) -> tuple[FinalizedBlock, ...]:
         """Return up to `count` consecutive durable blocks from `from_height` on."""
         blocks = []
         for height in range(from_height, from_height + count):
@@ -379,17 +383,17 @@ class SimulatedStore:
             blocks.append(block)
         return tuple(blocks)
 
-    def load_for_sync(self, effect: LoadBlocks) -> BlocksLoaded:
+    def load_blocks(self, request: SyncRequest) -> StoredBlocks:
         """Return the requested blocks with the latest certificate and the range of stored heights."""
-        blocks, durable = self.load_provable(effect.from_height, effect.count), self.durable
+        blocks, durable = self.load_provable(request.from_height, request.count), self.durable
         oldest, newest = min(durable.blocks, default=0), max(durable.blocks, default=0)
         change = self._get_change(blocks[-1].header.epoch) if blocks and blocks[-1].header.is_closing else None
-        return BlocksLoaded(effect.request, blocks, durable.certificate, oldest, newest, change)
+        return StoredBlocks(blocks, durable.certificate, oldest, newest, change)
 
-    def load_epoch_changes(self, effect: LoadEpochChanges) -> EpochChangesLoaded:
+    def load_epoch_changes(self, request: GetEpochChanges) -> EpochChanges:
         """Return the stored proofs from the requested epoch on (E6)."""
-        changes = self.durable.epoch_changes[effect.first : effect.first + MAX_EPOCH_CHANGES_PER_RESPONSE]
-        return EpochChangesLoaded(effect.request, tuple(changes))
+        changes = self.durable.epoch_changes[request.first : request.first + MAX_EPOCH_CHANGES_PER_RESPONSE]
+        return EpochChanges(tuple(changes))
 
     def _get_change(self, epoch: Epoch) -> EpochChange | None:
         return self.durable.epoch_changes[epoch] if epoch < len(self.durable.epoch_changes) else None
@@ -399,7 +403,7 @@ class SimulatedStore:
 
         The result never continues past a closing block.
         """
-        blocks = self.load_blocks(from_height, count)
+        blocks = self.read_blocks(from_height, count)
         for number, block in enumerate(blocks, 1):
             if block.header.is_closing:
                 return blocks[:number]
@@ -409,24 +413,24 @@ class SimulatedStore:
         proof = next((height for height in above if self._is_proven(height)), None)
         if proof is None:
             return blocks
-        descendants = [self.load_blocks(height, 1) for height in list_header_only_heights(from_height, count, proof)]
+        descendants = [self.read_blocks(height, 1) for height in list_header_only_heights(from_height, count, proof)]
         return (*blocks, *(block for found in descendants for block in found)) if all(descendants) else blocks
 
     def _is_proven(self, height: Height) -> bool:
         block = self.durable.blocks.get(height)
         return block is not None and (block.finalization is not None or block.header.is_closing)
 
-    def load_batches(self, effect: LoadBatches) -> tuple[Batch, ...]:
+    def load_batches(self, request: GetBatches) -> Batches:
         """Return the requested batches from the tip downwards, stopping at the first missing one."""
         batches: list[Batch] = []
-        digest = effect.tip_digest
-        for _ in range(effect.high - effect.low + 1):
+        digest = request.tip_digest
+        for _ in range(request.high - request.low + 1):
             batch = self.durable.batches.get(digest)
             if batch is None or digest in self._corrupted:
                 break
             batches.append(batch)
             digest = batch.header.parent
-        return tuple(batches)
+        return Batches(request.lane, tuple(batches))
 
     def load(self) -> RecoveredState:
         """Return the state from which a replica recovers (R1)."""
@@ -440,7 +444,7 @@ class SimulatedStore:
         return RecoveredState(
             snapshot=None if durable.snapshot is None else durable.snapshot.state,
             snapshot_header=None if durable.snapshot is None else durable.snapshot.header,
-            blocks=self.load_blocks(base + 1, len(durable.blocks)),
+            blocks=self.read_blocks(base + 1, len(durable.blocks)),
             finalization=None if finalized is None else finalized[0],
             finalized_header=None if finalized is None else finalized[1],
             votes=self._get_votes(finalized_view),

@@ -14,14 +14,13 @@ from sequencer.node.store.node_store import NodeStore
 from sequencer.node.store.segments import get_segment_path
 from sequencer.protocol.errors import StoreError
 from sequencer.protocol.host.effects import (
-    LoadSnapshot,
-    LoadSnapshotChunk,
     PersistBatch,
     PersistBlock,
     PersistVote,
     StoreCommitmentCertificate,
     StoreExecution,
 )
+from sequencer.protocol.host.peer_messages import GetSnapshot, GetSnapshotChunk
 from sequencer.protocol.host.recovery import RecordKind
 from tests.support.store import (
     ChainBuilder,
@@ -109,7 +108,7 @@ def test_unreadable_snapshot_is_skipped_for_recovery_and_for_peers(
         return read(path)
 
     monkeypatch.setattr(Path, "read_bytes", fail)
-    recovery, manifest = store.load(), store.load_snapshot(LoadSnapshot(1, 0)).manifest
+    recovery, manifest = store.load(), store.load_snapshot(GetSnapshot(0)).manifest
     assert (recovery.snapshot_header, manifest and manifest.header) == (chain.blocks[1].header,) * 2
 
 
@@ -122,7 +121,7 @@ def test_unreadable_snapshot_metadata_stops_neither_serving_nor_startup(tmp_path
     path = next(tmp_path.rglob("000000000004.snapshot"))
     path.unlink()
     path.symlink_to("/proc/self/mem")  # The first page is unmapped, so reading it fails with EIO.
-    assert store.load_snapshot_chunk(LoadSnapshotChunk(1, 4, 0)).data == b""
+    assert store.load_snapshot_chunk(GetSnapshotChunk(4, 0)).data == b""
     store.close()
     assert open_store(home).load().snapshot_header == chain.blocks[1].header
 

@@ -11,8 +11,6 @@ import pytest
 from sequencer.protocol.chain.block import FinalizedBlock
 from sequencer.protocol.errors import InvariantViolation
 from sequencer.protocol.host.effects import (
-    LoadEpochChanges,
-    LoadSnapshot,
     PersistBatch,
     PersistBlock,
     PersistEpoch,
@@ -21,6 +19,7 @@ from sequencer.protocol.host.effects import (
     StoreCommitmentCertificate,
     StoreExecution,
 )
+from sequencer.protocol.host.peer_messages import GetEpochChanges, GetSnapshot, SyncRequest
 from sequencer.protocol.host.recovery import RecordKind, VoteRecord
 from tests.support.store import (
     ChainBuilder,
@@ -93,8 +92,8 @@ def test_E6_loaded_blocks_end_at_the_closing_block_with_its_proof(tmp_path: Path
     change = make_epoch_change(blocks[4])
     with closing(open_store(make_home(tmp_path))) as store:
         store.perform([*map(PersistBlock, blocks), PersistEpochChange(change)])
-        loaded = store.load_blocks(1, 1, count)
-        assert store.load_blocks(1, 6, count).epoch_change is None
+        loaded = store.load_blocks(SyncRequest(1, count))
+        assert store.load_blocks(SyncRequest(6, count)).epoch_change is None
     assert ([each.header for each in loaded.blocks], loaded.epoch_change) == ([b.header for b in blocks[:5]], change)
     assert sum(bool(each.batches) for each in loaded.blocks) == full_blocks
 
@@ -107,9 +106,9 @@ def test_E5_certificate_of_the_next_epoch_covers_no_earlier_block_or_snapshot(tm
         store.perform([StoreCommitmentCertificate(make_commitment_certificate(7, 1))])
         store.save_snapshot(make_snapshot(blocks[2]))
         assert store.reader.get_certificate_covering(3) is None
-        assert store.load_snapshot(LoadSnapshot(1, 0)).manifest is None
+        assert store.load_snapshot(GetSnapshot(0)).manifest is None
         store.perform([PersistEpochChange(change)])
-        manifest = store.load_snapshot(LoadSnapshot(1, 0)).manifest
+        manifest = store.load_snapshot(GetSnapshot(0)).manifest
     assert manifest is not None
     assert manifest.chain.certificate == change.certificate
 
@@ -119,10 +118,10 @@ def test_E5_corrupt_proof_is_counted_and_not_served(tmp_path: Path) -> None:
     changes = tuple(replace(first, commitment=replace(first.commitment, epoch=epoch)) for epoch in range(3))
     with closing(open_store(home)) as store:
         store.perform(list(map(PersistEpochChange, changes)))
-        assert store.load_epoch_changes(LoadEpochChanges(1, 1)).changes == changes[1:]
+        assert store.load_epoch_changes(GetEpochChanges(1)).changes == changes[1:]
     path = home / "epochs" / "000000000001.proof"
     path.write_bytes(path.read_bytes()[:-1])
     with closing(open_store(home)) as store:
         assert store.load().epoch_changes == changes[::2]
-        assert store.load_epoch_changes(LoadEpochChanges(1, 0)).changes == changes[:1]
+        assert store.load_epoch_changes(GetEpochChanges(0)).changes == changes[:1]
         assert "epoch_changes_corrupt" in store.get_statistics().counters

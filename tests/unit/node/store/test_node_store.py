@@ -25,6 +25,7 @@ from sequencer.protocol.host.effects import (
     StoreEvidence,
     StoreExecution,
 )
+from sequencer.protocol.host.peer_messages import SyncRequest
 from sequencer.protocol.host.recovery import RecordKind
 from sequencer.protocol.items.outcome import ItemResult, Status
 from sequencer.protocol.signing import SignatureKind
@@ -436,9 +437,9 @@ def test_R2_loaded_blocks_come_with_the_newest_certificate_in_their_range(tmp_pa
     perform_chain(store, chain)
     store.perform([StoreCommitmentCertificate(make_commitment_certificate(height)) for height in (2, 4)])
 
-    loaded = store.load_blocks(9, 2, 2)
+    loaded = store.load_blocks(SyncRequest(2, 2))
 
-    assert (loaded.request, [block.header.height for block in loaded.blocks]) == (9, [2, 3])
+    assert ([block.header.height for block in loaded.blocks]) == ([2, 3])
     assert loaded.commitment == make_commitment_certificate(2)
 
 

@@ -26,14 +26,13 @@ from sequencer.protocol.chain.snapshot import (
 from sequencer.protocol.errors import StoreError
 from sequencer.protocol.host.effects import (
     InstallSnapshot,
-    LoadSnapshot,
-    LoadSnapshotChunk,
     PersistBatch,
     PersistBlock,
     PersistVote,
     StoreCommitmentCertificate,
     StoreExecution,
 )
+from sequencer.protocol.host.peer_messages import GetSnapshot, GetSnapshotChunk, SyncRequest
 from sequencer.protocol.host.recovery import RecordKind
 from tests.support.store import (
     ChainBuilder,
@@ -61,11 +60,11 @@ def certify(store: NodeStore, height: int) -> None:
 
 
 def load_manifest(store: NodeStore, above: int = 0) -> SnapshotManifest | None:
-    return store.load_snapshot(LoadSnapshot(1, above)).manifest
+    return store.load_snapshot(GetSnapshot(above)).manifest
 
 
 def load_chunk(store: NodeStore, height: int, index: int) -> bytes:
-    return store.load_snapshot_chunk(LoadSnapshotChunk(1, height, index)).data
+    return store.load_snapshot_chunk(GetSnapshotChunk(height, index)).data
 
 
 def make_served_store(tmp_path: Path) -> tuple[NodeStore, ChainBuilder]:
@@ -91,8 +90,8 @@ def test_R2_manifest_links_the_snapshot_to_the_next_certificate(tmp_path: Path) 
     )
     assert [commitment.height for commitment in manifest.chain.commitments] == [4, 5, 6]
     assert manifest.chain.certificate == make_commitment_certificate(6)
-    loaded = store.load_snapshot(LoadSnapshot(9, 0))
-    assert (loaded.request, loaded.oldest, loaded.newest) == (9, 1, 7)
+    loaded = store.load_snapshot(GetSnapshot(0))
+    assert (loaded.oldest, loaded.newest) == (1, 7)
 
 
 @pytest.mark.parametrize("above", [4, 5, 100])
@@ -150,7 +149,7 @@ def test_R2_manifest_reflects_a_corrupt_byte_on_disk(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(
     "read",
-    [load_manifest, lambda store: load_chunk(store, 4, 0), lambda store: store.load_blocks(1, 1, 1)],
+    [load_manifest, lambda store: load_chunk(store, 4, 0), lambda store: store.load_blocks(SyncRequest(1, 1))],
     ids=["manifest", "chunk", "blocks"],
 )
 def test_failure_to_open_a_file_raises_store_error(
@@ -218,7 +217,7 @@ def test_R2_blocks_above_an_installed_snapshot_are_recovered(tmp_path: Path) -> 
     store.close()
     store = open_store(store.home)
     assert [block.header.height for block in store.load().blocks] == [31, 32]
-    loaded = store.load_blocks(1, 1, 32)
+    loaded = store.load_blocks(SyncRequest(1, 32))
     assert (loaded.blocks, loaded.oldest, loaded.newest) == ((), 31, 32)
 
 
@@ -283,7 +282,7 @@ def test_L7_blocks_and_segments_below_a_certified_snapshot_are_pruned(tmp_path: 
     assert newest == 400
     assert 300 < oldest <= 361
     assert 1 < len(list((store.home / "blocks").iterdir())) <= 5
-    assert store.load_blocks(1, 1, 32).blocks == ()
+    assert store.load_blocks(SyncRequest(1, 32)).blocks == ()
     manifest = load_manifest(store)
     assert manifest is not None
     assert store.reader.get_block(manifest.height + 1) is not None or manifest.height == 400

@@ -11,8 +11,8 @@ from sequencer.node.store import interface
 from sequencer.protocol.chain.block import FinalizedBlock
 from sequencer.protocol.chain.vote import Certificate, VoteKind
 from sequencer.protocol.errors import PeerError
-from sequencer.protocol.host.events import BlocksLoaded
 from sequencer.protocol.host.peer_messages import MAX_SYNC_BLOCKS, SyncRequest, SyncResponse
+from sequencer.protocol.host.stored_data import StoredBlocks
 from sequencer.protocol.signing import encode_signers
 from sequencer.replica.sync import backward_sync
 from sequencer.replica.sync.block_sync import BlockSync
@@ -47,9 +47,7 @@ def short_responses(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def serve(request: SyncRequest) -> SyncResponse:
-    return make_blocks_response(
-        BlocksLoaded(1, DISK.load_blocks(request.from_height, request.count), None, 1, RUN_BLOCKS)
-    )
+    return make_blocks_response(StoredBlocks(DISK.load_blocks(request.from_height, request.count), None, 1, RUN_BLOCKS))
 
 
 def run_sync(

@@ -13,8 +13,8 @@ from sequencer.protocol.chain.snapshot import SnapshotManifest, compute_chunk_di
 from sequencer.protocol.chain.vote import Certificate, VoteKind
 from sequencer.protocol.committee import Committee, Validator, make_committee
 from sequencer.protocol.errors import PeerError
-from sequencer.protocol.host.events import BlocksLoaded
 from sequencer.protocol.host.peer_messages import GetSnapshotChunk, SnapshotOffer, SyncResponse
+from sequencer.protocol.host.stored_data import StoredBlocks
 from sequencer.protocol.light.follower import CommitteeFollower
 from sequencer.protocol.signing import SignatureKind, encode_signers
 from sequencer.replica.sync.block_sync import BlockSync
@@ -120,9 +120,9 @@ def test_E6_first_block_of_an_epoch_extends_the_base_header_and_needs_the_new_co
 
 def test_E6_server_sends_a_closing_block_without_finalization_only_with_its_proof() -> None:
     change = make_change()
-    response = make_blocks_response(BlocksLoaded(1, UNPROVEN, None, epoch_change=change))
+    response = make_blocks_response(StoredBlocks(UNPROVEN, None, epoch_change=change))
     assert (response.blocks, response.epoch_change) == (UNPROVEN, change)
-    assert make_blocks_response(BlocksLoaded(1, UNPROVEN, None)).blocks == ()
+    assert make_blocks_response(StoredBlocks(UNPROVEN, None)).blocks == ()
 
 
 # State sync

@@ -5,8 +5,8 @@ from __future__ import annotations
 from sequencer.protocol.chain.batch import Batch
 from sequencer.protocol.chain.block import FinalizedBlock
 from sequencer.protocol.chain.vote import VoteKind
-from sequencer.protocol.host.effects import LoadBatches, LoadBlocks, Send
-from sequencer.protocol.host.events import BatchesLoaded, BlocksLoaded
+from sequencer.protocol.host.effects import LoadForPeer, Send
+from sequencer.protocol.host.events import LoadedForPeer
 from sequencer.protocol.host.peer_messages import (
     MAX_MESSAGE_BYTES,
     Batches,
@@ -15,8 +15,9 @@ from sequencer.protocol.host.peer_messages import (
     SyncResponse,
     encode_message,
 )
+from sequencer.protocol.host.stored_data import StoredBlocks
 from sequencer.protocol.items.outcome import Reason, Rejection
-from sequencer.replica.sync.servers import MAX_RESPONSE_BYTES, BlockServer
+from sequencer.replica.sync.servers import MAX_RESPONSE_BYTES, StoreServer
 from tests.support.core.committee import SigningCommittee, name_digest
 
 GROUP = SigningCommittee()
@@ -36,10 +37,12 @@ def make_blocks(*finalized: bool, batches: tuple[Batch, ...] = ()) -> tuple[Fina
 
 def serve(blocks: tuple[FinalizedBlock, ...]) -> SyncResponse:
     """Return the response to a sync request for which the store loads `blocks`."""
-    server = BlockServer()
-    load = server.on_sync(2, SyncRequest(1, 32), 100)
-    assert isinstance(load, LoadBlocks)
-    send = server.on_loaded(BlocksLoaded(load.request, blocks, GROUP.commitment_certificate(1, name_digest("c"))))
+    server = StoreServer()
+    load = server.on_request(2, SyncRequest(1, 32), 100)
+    assert isinstance(load, LoadForPeer)
+    send = server.on_loaded(
+        LoadedForPeer(2, SyncRequest(1, 32), StoredBlocks(blocks, GROUP.commitment_certificate(1, name_digest("c"))))
+    )
     assert isinstance(send, Send)
     assert isinstance(send.message, SyncResponse)
     assert send.peer == 2
@@ -47,29 +50,29 @@ def serve(blocks: tuple[FinalizedBlock, ...]) -> SyncResponse:
 
 
 def test_R2_sync_request_loads_the_requested_range() -> None:
-    assert BlockServer().on_sync(2, SyncRequest(5, 9), 100) == LoadBlocks(1, 5, 9)
+    assert StoreServer().on_request(2, SyncRequest(5, 9), 100) == LoadForPeer(2, SyncRequest(5, 9))
 
 
 def test_R2_request_above_the_executed_height_gets_an_empty_response() -> None:
-    assert BlockServer().on_sync(2, SyncRequest(101, 32), 100) == Send(2, SyncResponse((), None))
+    assert StoreServer().on_request(2, SyncRequest(101, 32), 100) == Send(2, SyncResponse((), None))
 
 
 def test_R2_request_for_zero_blocks_gets_an_empty_response() -> None:
-    assert BlockServer().on_sync(2, SyncRequest(1, 0), 100) == Send(2, SyncResponse((), None))
+    assert StoreServer().on_request(2, SyncRequest(1, 0), 100) == Send(2, SyncResponse((), None))
 
 
 def test_I14_concurrent_request_from_one_peer_is_dropped_while_others_are_served() -> None:
-    server = BlockServer()
-    server.on_sync(2, SyncRequest(1, 32), 100)
-    second, other = server.on_sync(2, SyncRequest(1, 32), 100), server.on_sync(3, SyncRequest(1, 32), 100)
-    assert (second, isinstance(other, LoadBlocks), server.requests_rejected) == (None, True, 1)
+    server = StoreServer()
+    server.on_request(2, SyncRequest(1, 32), 100)
+    second, other = server.on_request(2, SyncRequest(1, 32), 100), server.on_request(3, SyncRequest(1, 32), 100)
+    assert (second, isinstance(other, LoadForPeer), server.requests_rejected) == (None, True, 1)
 
 
 def test_R2_peer_may_request_again_after_a_response() -> None:
-    server = BlockServer()
-    server.on_sync(2, SyncRequest(1, 32), 100)
-    server.on_loaded(BlocksLoaded(1, (), None))
-    assert server.on_sync(2, SyncRequest(33, 32), 100) == LoadBlocks(2, 33, 32)
+    server = StoreServer()
+    server.on_request(2, SyncRequest(1, 32), 100)
+    server.on_loaded(LoadedForPeer(2, SyncRequest(1, 32), StoredBlocks((), None)))
+    assert server.on_request(2, SyncRequest(33, 32), 100) == LoadForPeer(2, SyncRequest(33, 32))
 
 
 def test_R2_response_ends_at_the_last_finalization() -> None:
@@ -109,26 +112,28 @@ def test_R2_response_is_empty_if_even_the_headers_do_not_fit() -> None:
 
 
 def test_loaded_blocks_without_a_request_are_dropped() -> None:
-    assert BlockServer().on_loaded(BlocksLoaded(7, (), None)) is None
+    assert StoreServer().on_loaded(LoadedForPeer(2, SyncRequest(1, 32), StoredBlocks((), None))) is None
 
 
 # Batches that are no longer in memory
 
 
 def test_L6_batch_request_is_loaded_from_the_store() -> None:
-    server = BlockServer()
-    assert server.on_fetch(2, GetBatches(1, GROUP.batch(1, 1).digest, 1, 1)) == LoadBatches(
-        1, 1, GROUP.batch(1, 1).digest, 1, 1
+    server = StoreServer()
+    assert server.on_request(2, GetBatches(1, GROUP.batch(1, 1).digest, 1, 1), 100) == LoadForPeer(
+        2, GetBatches(1, GROUP.batch(1, 1).digest, 1, 1)
     )
 
 
 def test_L6_loaded_batches_are_sent_to_the_requester() -> None:
-    server, batch = BlockServer(), GROUP.batch(1, 1)
-    server.on_fetch(2, GetBatches(1, batch.digest, 1, 1))
-    assert server.on_batches_loaded(BatchesLoaded(1, (batch,))) == Send(2, Batches(1, (batch,)))
+    server, batch = StoreServer(), GROUP.batch(1, 1)
+    server.on_request(2, GetBatches(1, batch.digest, 1, 1), 100)
+    assert server.on_loaded(LoadedForPeer(2, GetBatches(1, batch.digest, 1, 1), Batches(1, (batch,)))) == Send(
+        2, Batches(1, (batch,))
+    )
 
 
 def test_L6_concurrent_batch_request_from_one_peer_is_dropped() -> None:
-    server, request = BlockServer(), GetBatches(1, GROUP.batch(1, 1).digest, 1, 1)
-    server.on_fetch(2, request)
-    assert (server.on_fetch(2, request), server.requests_rejected) == (None, 1)
+    server, request = StoreServer(), GetBatches(1, GROUP.batch(1, 1).digest, 1, 1)
+    server.on_request(2, request, 100)
+    assert (server.on_request(2, request, 100), server.requests_rejected) == (None, 1)
