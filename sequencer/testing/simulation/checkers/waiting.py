@@ -62,7 +62,8 @@ class WaitChecker(LogObserver):
                 self._deadlines[item.id] = self._height + item.decide_within
             elif item.no_wait:
                 self._report(item.id, "waits despite no_wait")
-            elif not deps and secured.isdisjoint(access):  # An escape waits for the deadlines of its ancestors.
+            elif not deps and self._reference.network.item_rules.executor_sets.keys().isdisjoint(access):
+                # An escape or a plain wrapper has an external leg, and waits for the deadlines of its ancestors.
                 self._deadlines[item.id] = self._height + self._max_blocked
         else:
             access, deps = {item.destination: {f"balance/{item.asset}/{item.to.hex()}": True}}, ()
