@@ -32,7 +32,7 @@ from sequencer.testing.devnet.api import Devnet
 from sequencer.testing.devnet.l1.anvil import find_anvil
 
 ROLLUP = "vault"
-LIARS, WATCHER = ("vault-0", "vault-1"), "vault-2"
+FAULTY, WATCHER = ("vault-0", "vault-1"), "vault-2"
 WINDOW_SECONDS, WINDOW_HEIGHTS = 3, 20
 """A real network waits for an hour. Here the watcher has to answer within 20 blocks."""
 WAIT_SECONDS = 120
@@ -44,7 +44,7 @@ def make_devnet() -> Devnet:
     for parameter in (f"challenge_ms={1_000 * WINDOW_SECONDS}", f"challenge_heights={WINDOW_HEIGHTS}", "idle_ms=200"):
         options += ["--param", parameter]
     rollups = f"{ROLLUP}:evm:executors=3:security=optimistic"
-    return Devnet(1, rollups, byzantine=dict.fromkeys(LIARS, "forged-exports"), options=options)
+    return Devnet(1, rollups, byzantine=dict.fromkeys(FAULTY, "forged-exports"), options=options)
 
 
 @dataclass
@@ -65,9 +65,9 @@ class Story:
             theft = await self._deposit_and_steal(bridge)
             steps = await bridge.client.wait_for_steps(theft, WAIT_SECONDS)
             slashings = await bridge.client.get_slashings()
-            is_slashed = [(each.name, each.rule) for each in slashings] == [(name, "W12") for name in LIARS]
+            is_slashed = [(each.name, each.rule) for each in slashings] == [(name, "W12") for name in FAULTY]
             self.check(
-                "slashed", is_slashed, f"{WATCHER} proves the fraud within the window, and both liars are slashed"
+                "slashed", is_slashed, f"{WATCHER} proves the fraud within the window, and both signers are slashed"
             )
             self.check(
                 "void", steps == {ROLLUP: StepStatus.VOID}, "it asserts the truth, and the thief's receipt says void"
@@ -82,7 +82,7 @@ class Story:
 
     async def run_without_watcher(self, devnet: Devnet) -> None:
         await trio.to_thread.run_sync(devnet.kill, WATCHER)
-        async with connect(devnet, LIARS[0]) as bridge:
+        async with connect(devnet, FAULTY[0]) as bridge:
             theft = await self._deposit_and_steal(bridge)
             await bridge.wait_until_anchored(
                 (await bridge.client.wait_for_final(theft)).decided_height, WAIT_SECONDS, ROLLUP
@@ -103,7 +103,7 @@ class Story:
         receipt = await bridge.client.wait_for_final(item.id, WAIT_SECONDS)
         if receipt.status is not Status.COMMIT:
             raise RuntimeError(f"the thief's bundle aborted: {receipt.reason}")
-        self.log(f"{' and '.join(LIARS)} certify YES at height {receipt.decided_height}, and assert the withdrawal.")
+        self.log(f"{' and '.join(FAULTY)} certify YES at height {receipt.decided_height}, and assert the withdrawal.")
         return item.id
 
 

@@ -30,7 +30,7 @@ from sequencer.sdk.builder import BundleBuilder, operation, sign_bundle
 from sequencer.testing.devnet.api import Devnet, wait_until
 
 NORTH, SOUTH = "north", "south"
-LIARS = ("north-0", "north-1")
+FAULTY = ("north-0", "north-1")
 PAYMENTS, SENT, STOLEN = 70, 40, 500
 WAIT_SECONDS = 120
 
@@ -41,7 +41,7 @@ def make_devnet() -> Devnet:
         f"{NORTH}:transfer:executors=3:security=validity:gas_per_second=50000000,"
         f"{SOUTH}:transfer:executors=1:security=validity"
     )
-    return Devnet(1, rollups, byzantine=dict.fromkeys(LIARS, "forged-exports"), options=["--durability", "os"])
+    return Devnet(1, rollups, byzantine=dict.fromkeys(FAULTY, "forged-exports"), options=["--durability", "os"])
 
 
 @dataclass
@@ -66,7 +66,7 @@ class Story:
         self.log(f"Alice makes {PAYMENTS} payments on {NORTH}, and sends {SENT} gold to Erin on {SOUTH}.")
         await self._pay_many(alice, bob)
         honest = await self._pay(NORTH, alice, alice, operation("send", south, "gold", erin.address, SENT))
-        self.log(f"A thief who has no gold sends {STOLEN} to {SOUTH}, and {' and '.join(LIARS)} certify YES.")
+        self.log(f"A thief who has no gold sends {STOLEN} to {SOUTH}, and {' and '.join(FAULTY)} certify YES.")
         forged = await self._pay(NORTH, thief, bob, operation("send", south, "gold", thief.address, STOLEN))
         steps = [(await client.get_receipt(each)).steps[NORTH] for each in (honest, forged)]
         is_held = steps == [StepStatus.PROVISIONAL] * 2 and self._get_gold(erin) == self._get_gold(thief) == 0
@@ -80,7 +80,7 @@ class Story:
         is_void = await client.wait_for_steps(forged, WAIT_SECONDS) == {NORTH: StepStatus.VOID}
         self.check("void", is_void and self._get_gold(thief) == 0, "the thief's step is void, and he has received none")
         slashed = tuple(each.name for each in await client.get_slashings())
-        self.check("slashed", slashed == LIARS, "both executors who certified it have lost their bonds")
+        self.check("slashed", slashed == FAULTY, "both executors who certified it have lost their bonds")
 
         self.log(f"\nErin pays Bob on {SOUTH}. Alice pays him on {NORTH} with an escape, which needs no executor.")
         await self._pay(SOUTH, erin, bob, operation("transfer", "gold", bob.address, SENT))

@@ -130,7 +130,7 @@ class AttestationExchange:
         """Put due certificates in this validator's lane and return the votes to gossip and any call to the client.
 
         `lag` is the number of unexecuted finalized blocks. An executor that lags too far does not vote, because the
-        bundles it sees as pending have probably been decided. It still challenges, because liars can make it lag (W13).
+        bundles it sees as pending have probably been decided. It still challenges, since attacks can make it lag (W13).
         """
         effects: list[PublishExecutorVotes | PublishItems | CallExecutionClient] = []
         if self._attester is not None and lag <= self._genesis.parameters.max_delivery_lag:

@@ -29,7 +29,7 @@ ASSERTION_HEIGHTS = 4
 RESEND_HEIGHTS = 8
 RESERVED_CHALLENGES = 8
 """A watcher pays for assertions only while it keeps the fees of this many challenges. Anybody can make assertions due
-by sending escapes, and liars can make a challenge stale by challenging themselves first.
+by sending escapes, and faulty executors can make a challenge stale by challenging themselves first.
 """
 CHANNEL = 0
 """A full system state still lets an account open this channel (A28)."""

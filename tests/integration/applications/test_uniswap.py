@@ -21,7 +21,7 @@ from tests.support.devnet import DevnetProcess
 from tests.support.tools import NODE_MODULES, needs_node
 
 pytestmark = [needs_node, pytest.mark.slow]  # The deployments need ten seconds of the gas budget.
-KEY, STRANGER_KEY = derive_key(1), derive_key(2)
+KEY, OUTSIDER_KEY = derive_key(1), derive_key(2)
 TRADER = get_address(KEY)
 RESERVE, AMOUNT = 10**24, 10**18
 NO_DEADLINE = 2**64
@@ -153,7 +153,7 @@ async def test_A30_lifted_reordered_spliced_and_replayed_legs_are_refused(
     item = await evm.sign_bundle([exchange.make_swap() for exchange in exchanges])
     until, (first, second) = item.valid_until, item.transactions
     other = await evm.sign_bundle([exchange.make_swap(minimum=2) for exchange in exchanges], valid_until=until)
-    (unmarked,) = (await evm.sign_transaction(Call("evm-b", TRADER, key=STRANGER_KEY))).transactions
+    (unmarked,) = (await evm.sign_transaction(Call("evm-b", TRADER, key=OUTSIDER_KEY))).transactions
     for legs, valid_until in (
         ([first], 0),
         ([second], 0),

@@ -40,8 +40,8 @@ GAS = 300_000
 REFUSED = "refused"
 """Stands for any error without revert data, because the wording differs."""
 
-COUNTER, FORWARDER, REVERTER, EMPTY, STRANGER, COINBASE = (f"0x{byte:02x}" + "00" * 19 for byte in range(0xA0, 0xA6))
-SENDERS = [*map(to_hex, list(derive_accounts())[:3]), STRANGER]
+COUNTER, FORWARDER, REVERTER, EMPTY, OUTSIDER, COINBASE = (f"0x{byte:02x}" + "00" * 19 for byte in range(0xA0, 0xA6))
+SENDERS = [*map(to_hex, list(derive_accounts())[:3]), OUTSIDER]
 TARGETS = [COUNTER, FORWARDER, REVERTER, EMPTY]
 
 CALLER, CALLVALUE = b"\x33", b"\x34"
@@ -100,7 +100,7 @@ class Chain:
             return [self.normalize(each) for each in value]
         if isinstance(value, dict):
             keys = set(BLOCK_FIELDS) if "stateRoot" in value else value.keys() - IGNORED_FIELDS
-            if value.get("from") == STRANGER:
+            if value.get("from") == OUTSIDER:
                 keys -= {"r", "s", "v", "yParity"}
             if "maxFeePerGas" in value and value["blockNumber"] is None:  # A waiting transaction.
                 keys -= {"gasPrice"}
@@ -184,8 +184,8 @@ class Comparison(RuleBasedStateMachine):
         assert self.devnet.ask("anvil_reset") != REFUSED
         for address, code in PROGRAMS.items():
             self.control("anvil_setCode", address, code)
-        self.control("anvil_setBalance", STRANGER, hex(10**18))
-        self.control("anvil_impersonateAccount", STRANGER)
+        self.control("anvil_setBalance", OUTSIDER, hex(10**18))
+        self.control("anvil_impersonateAccount", OUTSIDER)
         self.control("evm_setNextBlockTimestamp", START_TIME)
         self.configure(1, COINBASE, 30_000_000)
         self.set_automine(is_automatic)
@@ -204,9 +204,9 @@ class Comparison(RuleBasedStateMachine):
         data = ("0x" if to else PROGRAMS[FORWARDER]) + f"{len(self.transactions):04x}"
         request = {"from": sender, "to": to, "value": hex(value), "data": data, "gas": hex(GAS), "nonce": nonce}
         # anvil's `eth_sendTransaction` lets a higher tip overtake an earlier nonce, and then loses the transaction.
-        tip = 2 if sender == STRANGER else tip
+        tip = 2 if sender == OUTSIDER else tip
         request |= {"maxPriorityFeePerGas": hex(tip * 10**9), "maxFeePerGas": hex((tip + 1) * 10**9)}
-        if sender == STRANGER:
+        if sender == OUTSIDER:
             is_accepted = self.create(self.transactions, "eth_sendTransaction", request)
         else:
             signed = self.compare("eth_signTransaction", request)

@@ -19,7 +19,7 @@ from tests.support.core.evm import ALICE, BOB, sign
 from tests.support.node_cluster import NAMES, NodeCluster
 
 B = "/evm/evm-b"
-STRANGER = bytes([9]) * 20
+OUTSIDER = bytes([9]) * 20
 
 
 async def start(nursery: trio.Nursery, home: Path, http: httpx.AsyncClient, names: tuple[str, ...]) -> EthNode:
@@ -50,9 +50,9 @@ async def test_archive_never_serves_the_state_of_a_reverted_block(
     node = EthNode(cluster, http)
     for value in map(hex, range(1, 5)):
         snapshot = await node.call("evm_snapshot")
-        receipt = await send(node, to=STRANGER, value=value)
+        receipt = await send(node, to=OUTSIDER, value=value)
         await node.call("anvil_mine", "0x2")
-        assert await node.call("eth_getBalance", STRANGER, receipt["blockNumber"]) == value
+        assert await node.call("eth_getBalance", OUTSIDER, receipt["blockNumber"]) == value
         await node.call("evm_revert", snapshot)
 
 
@@ -64,23 +64,23 @@ async def test_other_networks_refuse_controls_and_name_the_remedy(node: EthNode)
 
 
 async def test_edits_are_readable_at_once_and_a_later_block_replays_on_them(devnet: EthNode) -> None:
-    await devnet.call("hardhat_setBalance", STRANGER, hex(2**256 - 1))
+    await devnet.call("hardhat_setBalance", OUTSIDER, hex(2**256 - 1))
     await devnet.call("anvil_setCode", BOB, LOGGER)
-    await devnet.call("anvil_setNonce", STRANGER, "0x9")
+    await devnet.call("anvil_setNonce", OUTSIDER, "0x9")
     assert await devnet.call("anvil_setStorageAt", BOB, "0x1", (5).to_bytes(32))
     assert await devnet.call("eth_blockNumber") == "0x0"
-    assert await devnet.call("eth_getBalance", STRANGER) == hex(2**240 - 1)
+    assert await devnet.call("eth_getBalance", OUTSIDER) == hex(2**240 - 1)
     assert int(await devnet.call("eth_getStorageAt", BOB, "0x1"), 16) == 5
 
-    assert "anvil_impersonateAccount" in (await devnet.fail("eth_sendTransaction", {"from": STRANGER}))[1]
-    await devnet.call("anvil_impersonateAccount", STRANGER)
-    receipt = await send(devnet, **{"from": STRANGER})
-    assert (receipt["from"], len(receipt["logs"])) == (f"0x{STRANGER.hex()}", 1)
+    assert "anvil_impersonateAccount" in (await devnet.fail("eth_sendTransaction", {"from": OUTSIDER}))[1]
+    await devnet.call("anvil_impersonateAccount", OUTSIDER)
+    receipt = await send(devnet, **{"from": OUTSIDER})
+    assert (receipt["from"], len(receipt["logs"])) == (f"0x{OUTSIDER.hex()}", 1)
     await devnet.call("anvil_setCode", BOB, REVERTER)
     assert (await devnet.fail("eth_sendTransaction", {"to": BOB}))[0] == 3
     trace = await devnet.call("debug_traceTransaction", receipt["transactionHash"], {"tracer": "callTracer"})
     assert "error" not in trace
-    assert await devnet.call("eth_getTransactionCount", STRANGER, "0x0") == "0x9"
+    assert await devnet.call("eth_getTransactionCount", OUTSIDER, "0x0") == "0x9"
 
 
 async def test_revert_hides_later_blocks_and_lets_filters_see_their_replacements(devnet: EthNode) -> None:
@@ -120,21 +120,21 @@ async def test_reset_returns_to_block_0_and_a_dump_brings_back_the_accounts(devn
     genesis, code = await get_head(devnet), LOGGER + bytes(140_000)
     for _ in range(2):
         instance, snapshot = (await devnet.call("hardhat_metadata"))["instanceId"], await devnet.call("evm_snapshot")
-        await devnet.call("anvil_setCode", STRANGER, code)
-        await devnet.call("anvil_setStorageAt", STRANGER, "0x1", "0x5")
+        await devnet.call("anvil_setCode", OUTSIDER, code)
+        await devnet.call("anvil_setStorageAt", OUTSIDER, "0x1", "0x5")
         receipt, dump = await send(devnet), await devnet.call("anvil_dumpState")
         await devnet.call("anvil_reset", {"forking": {"blockNumber": None}})
-        assert (await get_head(devnet), await devnet.call("eth_getCode", STRANGER)) == (genesis, "0x")
+        assert (await get_head(devnet), await devnet.call("eth_getCode", OUTSIDER)) == (genesis, "0x")
         assert await devnet.call("eth_getTransactionReceipt", receipt["transactionHash"]) is None
         assert not await devnet.call("evm_revert", snapshot)
         assert (await devnet.call("hardhat_metadata"))["instanceId"] != instance
         assert await devnet.call("anvil_loadState", dump)
         assert await devnet.call("anvil_dumpState") == dump
-        assert int(await devnet.call("eth_getStorageAt", STRANGER, "0x1"), 16) == 5
+        assert int(await devnet.call("eth_getStorageAt", OUTSIDER, "0x1"), 16) == 5
 
 
 async def test_chain_settings_apply_to_the_next_blocks_of_one_chain(devnet: EthNode) -> None:
-    await devnet.call("anvil_setCoinbase", STRANGER)
+    await devnet.call("anvil_setCoinbase", OUTSIDER)
     await devnet.call("anvil_setNextBlockBaseFeePerGas", "0x0")
     await send(devnet, gasPrice="0x3")
     assert await devnet.call("eth_getBalance", await devnet.call("eth_coinbase")) == hex(3 * 21_000)

@@ -186,8 +186,8 @@ async def test_A37_lost_blocks_come_from_the_store_or_from_another_executor(tmp_
 
         fetch = api.FetchBlocks(3, executor.cursor.certified_hash)
         await b.ask(api.OpenClient())
-        b.sources["liar"] = forge
-        assert "executor.peers; liar: blocks: do not lead to the certified hash" in await b.get_error(fetch)
+        b.sources["forger"] = forge
+        assert "executor.peers; forger: blocks: do not lead to the certified hash" in await b.get_error(fetch)
         b.sources["honest"] = a.read_page
         assert (await b.ask(fetch)).hash == fetch.hash
 

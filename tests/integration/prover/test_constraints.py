@@ -25,7 +25,7 @@ from tests.support.tools import needs_prover
 pytestmark = [pytest.mark.slow, needs_prover]
 
 # Keys that differ in one limb only, so that comparisons must carry through the others.
-POOR, STRANGER, RICH, NEWCOMER = 5 << 124, (5 << 124) + 1, (5 << 124) + (1 << 62), 6 << 124
+POOR, OUTSIDER, RICH, NEWCOMER = 5 << 124, (5 << 124) + 1, (5 << 124) + (1 << 62), 6 << 124
 BALANCES = {POOR: 10, RICH: 1_000}
 DOMAIN, FIRST, MIDDLE, LAST, OTHER = (pack(*[value] * 4) for value in range(1, 6))
 NONE = "none"
@@ -162,7 +162,7 @@ BATCH_FORGERIES: list[tuple[str, str, Callable[[], bytes]]] = [
         "a hidden balance",
         lambda: present_other_leaf(Payment(0, RICH, NOBODY, 5), RICH, POOR, True),
     ),
-    ("payer_exists", "a lesser key pays", lambda: claim_void(Payment(0, STRANGER, RICH, 5), False)),
+    ("payer_exists", "a lesser key pays", lambda: claim_void(Payment(0, OUTSIDER, RICH, 5), False)),
     ("payer_path", "an invented balance", lambda: change_the_tree("payer")),
     ("void_flag", "an invented void", lambda: claim_void(Payment(0, RICH, POOR, 1_000), True)),
     ("void_flag", "a hidden void", hide_a_void),
@@ -184,7 +184,7 @@ def test_Z4_batch_needs_each_constraint(prover: ProverProgram, name: str, forge:
 
 @pytest.mark.parametrize("seed", range(3))
 def test_Z4_circuit_agrees_with_the_ledger_on_random_steps(prover: ProverProgram, seed: int) -> None:
-    rng, keys = random.Random(seed), [POOR, STRANGER, RICH, NEWCOMER, 1, END - 1]
+    rng, keys = random.Random(seed), [POOR, OUTSIDER, RICH, NEWCOMER, 1, END - 1]
     ledger = Ledger(DOMAIN, BALANCES)
     steps = [Payment(0, RICH, RICH, 1_000), Payment(1, NOBODY, 2, AMOUNT_LIMIT - 1), Payment(2, 2, 3, AMOUNT_LIMIT - 1)]
     for number in range(3, 30):

@@ -18,7 +18,7 @@ from sequencer.protocol.chain.l1 import L1Config
 from sequencer.protocol.crypto.signatures import Ed25519Signer
 from tests.support.cli import JsonCli
 
-STRANGER = Ed25519Signer(bytes(32)).public_key
+OUTSIDER = Ed25519Signer(bytes(32)).public_key
 
 
 class Ceremony:
@@ -51,8 +51,8 @@ def test_genesis_with_a_state_of_its_own_is_refused_if_the_operator_expects_a_co
 
 def test_genesis_with_an_executor_or_validator_that_the_members_omit_is_refused(ceremony: Ceremony) -> None:
     (delta, alpha), (validator,) = ceremony.genesis.rollups, ceremony.genesis.validators
-    delta = replace(delta, executors=(*delta.executors, GenesisExecutor("y", STRANGER)))
-    hidden = replace(validator, name="b", public_key=STRANGER, account=STRANGER)
+    delta = replace(delta, executors=(*delta.executors, GenesisExecutor("y", OUTSIDER)))
+    hidden = replace(validator, name="b", public_key=OUTSIDER, account=OUTSIDER)
     for changes in ({"rollups": (delta, alpha)}, {"validators": (validator, hidden)}):
         assert "members.json" in ceremony.join(code=1, **changes)["message"]
 
@@ -63,11 +63,11 @@ def test_development_genesis_is_refused(ceremony: Ceremony) -> None:
 
 def test_result_shows_the_choices_with_which_a_coordinator_could_take_over_later(ceremony: Ceremony) -> None:
     result = ceremony.join(
-        allowed_validators=(STRANGER,),
-        fee_balances=((STRANGER, 10**18),),
+        allowed_validators=(OUTSIDER,),
+        fee_balances=((OUTSIDER, 10**18),),
         parameters=replace(ceremony.genesis.parameters, unbonding_ms=1),
     )
-    assert (result["allowed_validators"], result["fee_units"]) == (["0x" + STRANGER.hex()], 10**18)
+    assert (result["allowed_validators"], result["fee_units"]) == (["0x" + OUTSIDER.hex()], 10**18)
     assert (result["parameters"]["unbonding_ms"], result["executors"]) == (1, {"delta": ["x"]})
     assert result["stake_accounts"] == {"a": "0x" + "aa" * 32}
     assert "epoch_ms" not in result["parameters"]

@@ -309,7 +309,7 @@ def test_W9_mutated_witness_gives_no_result_or_the_true_one(evm: CheckedEvm) -> 
 
 
 def test_W4_cheapest_step_that_loads_a_whole_witness_takes_its_share_of_the_budget() -> None:
-    """It needs as much CPU time as 160,000 gas of the slowest code. Liars could otherwise outrun every watcher."""
+    """It needs as much CPU time as 160,000 gas of the slowest code. Attackers could otherwise outrun watchers."""
     large = {(0x1000 + number).to_bytes(20): Random(number).randbytes(24_000) for number in range(11)}
     reader = b"".join(b"\x61" + address[-2:] + b"\x3b\x50" for address in large)  # PUSH2, EXTCODESIZE and POP
     evm = CheckedEvm({**large, CONTRACT: reader}, accounts=5_000)

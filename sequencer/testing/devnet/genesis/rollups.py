@@ -127,7 +127,9 @@ def _parse_rollup(part: str) -> RollupConfig:
         raise LocalError(f"--rollups {part}: only embedded EVM rollups can call each other; remove call_group")
     security = _parse_security(part, settings[0], vm, "executors" in numbers) if settings else Security.ATTESTED
     if security is not Security.ATTESTED:
-        numbers.setdefault("gas_per_second", MIN_GAS_PER_SECOND)  # Liars must not be able to outrun a watcher (W4).
+        numbers.setdefault(
+            "gas_per_second", MIN_GAS_PER_SECOND
+        )  # Faulty executors must not be able to outrun a watcher (W4).
     elif vm in ETHEREUM_VMS and "executors" in numbers:
         numbers.setdefault("gas_per_second", DEFAULT_GAS_PER_SECOND)
     elif "gas_per_second" in numbers:

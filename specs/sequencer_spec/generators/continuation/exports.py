@@ -156,7 +156,7 @@ def _list_executor_states() -> Iterator[Case]:
         ("One of three executors", "too few", (a,)),
         ("The same executor twice", "too few", (a, a)),
         ("Two executors with different states", "too few", (a, lie)),
-        ("An executor and a stranger", "too few", (a, _sign_state(export, "z", {"kv/a": 1}))),
+        ("An executor and a non-member", "too few", (a, _sign_state(export, "z", {"kv/a": 1}))),
         ("A signature for another commitment", "signature", (a, _sign_state(export, "c", {"kv/a": 1}, height=9))),
         ("Signatures on the state of another rollup", "another rollup", others),
     ):

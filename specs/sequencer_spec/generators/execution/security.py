@@ -53,7 +53,7 @@ from sequencer_spec.types.uploads import MAX_UPLOAD_BYTES, AccountAssertion, Cha
 BOND, DEPOSIT, PAYEE, SEAT_KEY = 2_000_000, 500_000, b"\x77" * 20, get_key("delta-a")
 PAY, SEND = leg(DELTA, op("transfer", "usd", BOB, 5)), leg(DELTA, op("send", ALPHA, "usd", BOB, 5))
 THEFT = CrossRollupMessage(DELTA, BETA, "usd", ALICE, BOB, 900, fill(1), 0, 0)
-LIARS = {BOB, CAROL}
+FAULTY = {BOB, CAROL}
 
 
 def make_secured_genesis(has_evm: bool = False, is_secured: bool = True, **options: Any) -> Genesis:
@@ -292,7 +292,7 @@ def _(s: Scenario) -> None:
     assert s.state.staking.stakes[BOB].unbonding == BOND
     _upload(s, _make_challenge(s, false))
     s.advance()
-    _expect(s, frauds=1, slashed=LIARS)
+    _expect(s, frauds=1, slashed=FAULTY)
 
 
 @SECURITY.case("stake is released 256 heights after its last signature if all steps are final", "W5.5", **_SHORT_EPOCHS)
@@ -521,7 +521,7 @@ def _(s: Scenario) -> None:
     _send_part(s, size, 1_024, rest)
     _send_part(s, size, 0, first, expect="UPLOAD_QUEUED")
     s.advance()
-    _expect(s, frauds=1, slashed=LIARS)
+    _expect(s, frauds=1, slashed=FAULTY)
 
 
 @SECURITY.case("an upload that stays incomplete for 1,024 heights loses its deposit", "W8.4", is_negative=True)
@@ -543,7 +543,7 @@ def _(s: Scenario) -> None:
     with s.segment():
         _upload(s, challenge, BOB)
     s.advance(2)
-    _expect(s, frauds=1, slashed=LIARS)
+    _expect(s, frauds=1, slashed=FAULTY)
 
 
 # Challenges
@@ -560,11 +560,11 @@ def _show_fraud(s: Scenario, legs: Sequence[Leg], **lie: Any) -> None:
     _upload(s, _make_challenge(s, false, 1))
     run(s, ALICE, "bond", BOND)
     s.advance()
-    _expect(s, frauds=1, slashed=LIARS)
+    _expect(s, frauds=1, slashed=FAULTY)
     _assert(s, false, "repeated false", expect="UNBONDED")
     _upload(s, AccountAssertion(_get_truth(s)))
     s.advance(4)
-    _expect(s, final=1, frauds=1, slashed=LIARS)
+    _expect(s, final=1, frauds=1, slashed=FAULTY)
 
 
 _FRAUD = "W12.2 W12.3 W5.6"
@@ -584,7 +584,7 @@ def _(s: Scenario) -> None:
     s.advance(2)
     _upload(s, _make_challenge(s, _lie(s, Void(bundle))))
     s.advance(5)
-    _expect(s, frauds=1, slashed=LIARS)
+    _expect(s, frauds=1, slashed=FAULTY)
 
 
 @SECURITY.case(
@@ -642,7 +642,7 @@ def _(s: Scenario) -> None:
     s.advance()
     _expect(s)
     s.advance(2)
-    _expect(s, frauds=1, slashed=LIARS)
+    _expect(s, frauds=1, slashed=FAULTY)
     _deliver(s, THEFT, expect="NO_PROOF")
 
 
@@ -658,10 +658,10 @@ def _(s: Scenario) -> None:
     s.advance(2)
     _upload(s, _make_challenge(s, _lie(s, Applied(fill(1)), segment=1), before=hostile), BOB)
     s.advance()
-    _expect(s, frauds=1, slashed=LIARS)
+    _expect(s, frauds=1, slashed=FAULTY)
     _upload(s, _make_challenge(s, first))
     s.advance(5)
-    _expect(s, frauds=2, slashed=LIARS)
+    _expect(s, frauds=2, slashed=FAULTY)
 
 
 @SECURITY.case(
@@ -682,7 +682,7 @@ def _(s: Scenario) -> None:
     _assert(s, _get_truth(s, 2), signers={1: 1, 2: 2})
     _upload(s, _make_challenge(s, false))
     s.advance(3)
-    _expect(s, final=1, frauds=1, slashed=LIARS)
+    _expect(s, final=1, frauds=1, slashed=FAULTY)
 
 
 # Ethereum

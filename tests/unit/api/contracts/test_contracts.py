@@ -123,7 +123,7 @@ def test_double_mint_wrong_recipient_and_missing_claim_change_no_supply(chains: 
     assert chains.get_supplies(token) == (SUPPLY, 0)
 
 
-def test_message_from_a_stranger_mints_nothing(chains: Chains, token: bytes) -> None:
+def test_message_from_an_unknown_sender_mints_nothing(chains: Chains, token: bytes) -> None:
     forged = chains.send_message(token, int.from_bytes(BOB), SUPPLY.to_bytes(32))
     assert chains.send(forged, chains.call(CHAIN_B, token, CLAIM, CHAIN_A, BOB)) == NO_MESSAGE
 

@@ -15,7 +15,7 @@ from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.state.state_tree import build_tree
 
 CHAIN_ID, TRUE, FALSE = (bytes([number]) * 32 for number in range(3))
-*MEMBERS, STRANGER = (Ed25519Signer(bytes([number]) * 32) for number in range(4))
+*MEMBERS, OUTSIDER = (Ed25519Signer(bytes([number]) * 32) for number in range(4))
 REQUIRED = StateRequirement(CHAIN_ID, 1, 10, 20, None, ExecutorSet(tuple(each.public_key for each in MEMBERS)))
 
 
@@ -32,21 +32,21 @@ def test_A49_root_that_a_threshold_has_signed_since_the_last_change_is_accepted(
     "second",
     [
         offer(MEMBERS[0], 19),
-        offer(STRANGER),
+        offer(OUTSIDER),
         offer(MEMBERS[1], 9),
         offer(MEMBERS[1], 21),
         offer(MEMBERS[1], root=FALSE),
         offer(MEMBERS[1], rollup=2),
         offer(MEMBERS[1], 9)._replace(height=20),
     ],
-    ids=["same_signer", "stranger", "too_old", "too_new", "other_root", "other_rollup", "altered_height"],
+    ids=["same_signer", "non_member", "too_old", "too_new", "other_root", "other_rollup", "altered_height"],
 )
 def test_A49_uncertified_root_needs_timely_signatures_of_a_threshold(second: StateOffer) -> None:
     assert REQUIRED.select([offer(MEMBERS[0]), second], verify_ed25519) == []
 
 
 def test_A49_certified_root_overrules_signatures_and_trust() -> None:
-    offers = [offer(STRANGER, 3), *(offer(each, root=FALSE) for each in MEMBERS)]
+    offers = [offer(OUTSIDER, 3), *(offer(each, root=FALSE) for each in MEMBERS)]
     assert replace(REQUIRED, certified_root=TRUE).select(offers, verify_ed25519, is_trusting=True) == offers[:1]
 
 
