@@ -347,3 +347,11 @@ def test_V2_second_proposal_may_get_the_vote_only_if_the_first_was_invalid(is_fo
     second = Proposal(replace(first.header, time_ms=first.header.time_ms + 1), (entry,), bytes(64))
     receive(harness, leader, second, Vote(VoteKind.NOTARIZE, 0, view, second.header.digest, bytes(64)))
     assert harness.rules == rules
+
+
+def test_chain_of_a_lane_ends_at_a_batch_whose_parent_is_not_at_the_previous_position() -> None:
+    harness, first = CheckerHarness(), make_batch(BYZANTINE, 5)
+    second = make_batch(BYZANTINE, 5, first.digest)
+    for each in (first, second):
+        harness.history.record_headers(each)
+    assert harness.history.get_chain(second.digest, 5) == [second.header]

@@ -72,7 +72,7 @@ def make_genesis(
             parameters, retain_heights=SHORTEST_RETENTION, snapshot_interval_heights=SHORTEST_RETENTION
         )
     elif options.has("backward_sync", seed):
-        parameters = replace(parameters, retain_heights=10_000)
+        parameters = replace(parameters, retain_heights=10_000, max_delivery_lag=4)  # Lagging voters then wait (L9).
     if options.has("epochs", seed) and parameters.epoch_ms > SIMULATED_SECONDS * 1_000:
         parameters = replace(parameters, epoch_ms=rng.choice(EPOCH_LENGTHS_MS), unbonding_ms=UNBONDING_MS)
         parameters = replace(parameters, rollup_deposit=ROLLUP_DEPOSIT)

@@ -129,12 +129,13 @@ class RunHistory(Observer):
         return [item for batch in self.log[height].batches for item in decode_payload(batch.payload)]
 
     def get_chain(self, tip: Digest, low: int) -> list[BatchHeader]:
-        """Return the batch headers from `tip` down to position `low`, stopping at the first unknown one."""
+        """Return the batch headers from `tip` down to position `low`, stopping at the first gap."""
         chain = []
         header = self.batches.get(tip)
         while header is not None and header.position >= low:
             chain.append(header)
-            header = self.batches.get(header.parent)
+            parent = self.batches.get(header.parent)  # A faulty owner can name a batch at any position.
+            header = parent if parent is not None and parent.position == header.position - 1 else None
         return chain
 
     def on_effect(self, node: SimulatedNode, effect: Effect) -> None:

@@ -23,11 +23,11 @@ from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import SECOND, Scheduler
 
 _LIMITS = (
-    ("MAX_SYNC_BLOCKS", 4, (block_sync, servers, amplification)),
-    ("MAX_SYNC_HEADERS", 5, (backward_sync, servers, interface)),
+    ("MAX_SYNC_BLOCKS", 2, (block_sync, servers, amplification)),
+    ("MAX_SYNC_HEADERS", 2, (backward_sync, servers, interface)),
 )
-GAP_US = 10 * SECOND
-CATCH_UP_US = 4 * SECOND
+GAP_US = 12 * SECOND
+CATCH_UP_US = 8 * SECOND
 """The isolation outlasts the gap by this time, in which the other validators finalize a block."""
 
 
@@ -46,7 +46,7 @@ class FinalizationGap(Observer):
 
     def __init__(self, scheduler: Scheduler, rng: random.Random, network: SimulatedNetwork, victim: int) -> None:
         self._scheduler, self._network = scheduler, network
-        self.start_us = rng.randint(SECOND, 10 * SECOND)
+        self.start_us = rng.randint(SECOND, 5 * SECOND)
         self.victim = victim
         self.synced: set[int] = set()
         """The nodes that have synced backwards."""
