@@ -1,7 +1,7 @@
 """Let two of an optimistic EVM rollup's three executors try to steal its ether, with and without a watcher.
 
-The example starts two devnets of its own on anvil. On each, Erin deposits 5 ether, and a thief who has none sends a
-withdrawal. The two dishonest executors certify it and assert that it has run. On the first devnet, the third executor
+The example starts two devnets of its own on anvil. On each, Erin deposits 5 ether, and a thief who has 0.01 withdraws
+1. The two dishonest executors certify it and assert that it has run. On the first devnet, the third executor
 proves the fraud. On the second it is down, and the settlement contract pays the thief.
 
 Run: `sequencer example fraud`, or `python -m examples.fraud`.
@@ -94,11 +94,13 @@ class Story:
         """Return the id of the thief's bundle, once it has committed."""
         erin, evm = get_address(self.key), EvmClient(bridge.client)
         await bridge.contract.l1.call("anvil_setBalance", [erin, hex(100 * ONE_ETHER * WEI_PER_GWEI)])
+        thief_key = secrets.token_bytes(32)
+        await bridge.deposit(self.key, ROLLUP, get_address(thief_key), ONE_ETHER // 100)  # This pays for gas.
         await bridge.wait_for_entry(await bridge.deposit(self.key, ROLLUP, erin, 5 * ONE_ETHER), WAIT_SECONDS)
-        self.log(f"Erin has deposited 5 ether on {ROLLUP}. A thief who has none withdraws 1.")
+        self.log(f"Erin has deposited 5 ether on {ROLLUP}. A thief who has 0.01 withdraws 1.")
         payer = next(Account(each.seed) for each in await bridge.client.get_dev_accounts() if each.name == "dave")
         data, wei = encode_call("withdraw(address)", THIEF), STOLEN_GWEI * WEI_PER_GWEI
-        call = Call(ROLLUP, WITHDRAWALS_ADDRESS, data, key=secrets.token_bytes(32), value=wei, gas=100_000)
+        call = Call(ROLLUP, WITHDRAWALS_ADDRESS, data, key=thief_key, value=wei, gas=100_000)
         await evm.submit(item := await evm.sign_wrapper([call], payer))
         receipt = await bridge.client.wait_for_final(item.id, WAIT_SECONDS)
         if receipt.status is not Status.COMMIT:

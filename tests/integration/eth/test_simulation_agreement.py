@@ -62,7 +62,6 @@ async def test_simulation_of_each_bundle_has_the_same_answer_on_every_kind_of_ro
             while True:  # An execution client needs time to start.
                 if (await ask(evm, "eth_getBalance", HOLDER, "latest")).startswith("0x"):
                     break
-                await trio.sleep(0.1)
         await evm.transact(Call("a", RECIPIENT, key=KEY), seconds=120)
         cases, answers = (
             list_cases(cluster.genesis.chain_id, evm.get_rollup("a").chain_id, can_impersonate=kind == "evm"),

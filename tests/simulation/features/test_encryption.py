@@ -28,10 +28,15 @@ OUTCOMES = {
 
 def test_I25_I26_every_kind_of_outcome_occurs_with_epochs_executors_and_an_l1() -> None:
     options = SimulationOptions(
-        encrypted="always", epochs="always", external="always", byzantine=1, behaviours=("unscreened_lane",)
+        encrypted="always",
+        epochs="always",
+        external="always",
+        l1="always",
+        byzantine=1,
+        behaviours=("unscreened_lane",),
     )
     seen: set[str] = set()
-    for seed in range(50, 56):
+    for seed in range(50, 70):
         result = run_seed(seed, options)
         assert result.violations == ()
         seen |= {*result.encrypted, *result.fired}

@@ -15,6 +15,7 @@ from sequencer.protocol.host.events import Event, MessageReceived
 from sequencer.protocol.host.peer_messages import (
     Batches,
     GetBatches,
+    GetEpochChanges,
     GetSnapshot,
     GetSnapshotChunk,
     Have,
@@ -85,11 +86,12 @@ def announce_unknown_batches(harness: FloodHarness) -> None:
 
 
 def send_sync_requests(harness: FloodHarness) -> None:
-    """Request blocks, batches and snapshots on behalf of every peer without waiting for the responses."""
+    """Request every kind of stored data on behalf of every peer without waiting for the responses."""
     for _ in range(20):
         for peer in (index for index in harness.lanes if index != harness.victim.index):
             harness.receive(SyncRequest(1, 32), peer)
             harness.receive(GetBatches(peer, harness.attacker.draw_digest(), 1, 16), peer)
+            harness.receive(GetEpochChanges(0), peer)
             harness.receive(GetSnapshot(0), peer)
             harness.receive(GetSnapshotChunk(16, 0), peer)
 
