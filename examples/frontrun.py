@@ -87,7 +87,7 @@ class Market:
     def _read_attacker(self) -> tuple[int, int, int]:
         """Return its sequence number, assets and fee balance after everything that is in its lane now."""
         self._send(self._sponsor, [])
-        sequence = self._prove("sequence", address=self._attacker, channel=0)
+        sequence = self._prove("sequence", address=self._attacker, nonce_key=0)
         assets = sum(self._read(make_balance_key(asset, self._attacker)) for asset in ASSETS)
         return sequence, assets, self._prove("fee_balance", address=self._attacker)
 

@@ -78,7 +78,7 @@ async def run(session: ExampleSession) -> dict[str, object]:
         session.log(f"  {holding}: {balance:,} (target {float(policy.targets[holding]):.0%})")
     account = await client.get_account(owner.address)
     bundles, fees, loss = (
-        account.sequences[policy.channel],
+        account.sequences[policy.nonce_key],
         FEE_BUDGET - account.fee_balance,
         GOLD * GOLD_PRICE - sum(amount * policy.prices[each.asset] for each, amount in balances.items()),
     )

@@ -19,7 +19,7 @@ from sequencer.protocol.items.bundle import AtLeast, NonceIs
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.light import VerifiedReceipt
 from sequencer.sdk.builder import BundleBuilder, operation
-from sequencer.vm.builtin.conditions import make_nonce_key
+from sequencer.vm.builtin.conditions import make_account_nonce_key
 
 GOLD, SILVER = 100, 250
 IMPOSSIBLE_MINIMUM = 10**15
@@ -79,7 +79,7 @@ class Exchange:
             await session.get_balance(self.silver_rollup, "silver", session.alice),
             await session.get_balance(self.gold_rollup, "gold", session.bob),
             await session.get_balance(self.silver_rollup, "silver", session.bob),
-            await session.get_amount(self.gold_rollup, make_nonce_key(session.alice.address)),
+            await session.get_amount(self.gold_rollup, make_account_nonce_key(session.alice.address)),
         )
 
 

@@ -1,6 +1,6 @@
 """Authenticated messaging and gossip over libp2p. Payloads are opaque, and nothing here imports `sequencer`.
 
-A validator runs three libp2p hosts, each with one channel: `votes` and `data` connect validators, and `open` is public.
+A validator runs three libp2p hosts, each with one stream: `votes` and `data` connect validators, and `open` is public.
 `network` defines the interface. `memory` implements it for tests, and `libp2p_network` for production:
 
     libp2p_network
@@ -8,7 +8,7 @@ A validator runs three libp2p hosts, each with one channel: `votes` and `data` c
     ├── host, dialer, connection  listening, dialing and keepalive
     │   └── yamux, noise_socket   streams, flow control and encryption
     ├── peer                      combines a peer's sessions into up, message and down events
-    │   └── session               the messages of one channel over one connection
+    │   └── session               the messages of one stream over one connection
     └── gossip, gossip_topic      validation and queues of gossip on the open host
 
 `py_libp2p` provides handshakes, protocol negotiation and gossipsub. It is the only package that imports libp2p.

@@ -14,7 +14,7 @@ from collections.abc import Collection
 from typing import Final, Protocol, TypeVar
 
 from p2p.network import NetworkConfig, RemotePeer
-from p2p.protocols import BAN_SECONDS, MAX_BANS, MAX_STRIKES, ChannelName
+from p2p.protocols import BAN_SECONDS, MAX_BANS, MAX_STRIKES, StreamName
 from p2p.rate_limit import TokenBucket
 
 ACTIVE_EVICTION_SECONDS: Final = 2.0
@@ -46,9 +46,9 @@ class AdmissionControl:
         self._peer_ids = {peer.name: tuple(peer.peer_ids.values()) for peer in peers}
         self._names = {host: peer.name for peer in peers for host in peer.peer_ids.items()}
 
-    def get_name(self, channel: ChannelName, peer_id: str) -> str | None:
-        """Return the name of the validator that uses `peer_id` on this channel, if any."""
-        return self._names.get((channel, peer_id))
+    def get_name(self, stream: StreamName, peer_id: str) -> str | None:
+        """Return the name of the validator that uses `peer_id` on this stream, if any."""
+        return self._names.get((stream, peer_id))
 
     def get_peer_ids(self, name: str) -> tuple[str, ...]:
         """Return the peer ids of a known peer's hosts. Any other name is treated as a peer id."""

@@ -24,7 +24,7 @@ class Connection:
         self.address = address
         """The address group of an inbound connection."""
         self.last_active = -math.inf
-        """The time of the peer's latest channel message or useful gossip. Pings do not count."""
+        """The time of the peer's latest stream message or useful gossip. Pings do not count."""
         self.muxer = muxer
         self.is_outbound = muxer.is_initiator
         self.on_heartbeat: Callable[[float], None] = lambda seconds: None

@@ -23,7 +23,7 @@ from p2p.connection import Connection
 from p2p.error_log import ErrorLog
 from p2p.errors import ConnectionLost
 from p2p.network import NetworkConfig, RemoteHost
-from p2p.protocols import MAX_HANDSHAKES, ChannelName, get_protocol_id
+from p2p.protocols import MAX_HANDSHAKES, StreamName, get_protocol_id
 from p2p.py_libp2p.handshake import Libp2pHost
 from p2p.rate_limit import get_address_group
 from p2p.sockets import describe_socket_error, open_listeners, serve_listeners
@@ -45,12 +45,12 @@ ConnectionHandler: TypeAlias = Callable[[Connection], Awaitable[bool]]
 class Host:
     """One listening libp2p host with its own identity."""
 
-    def __init__(self, config: NetworkConfig, channel: ChannelName, counters: Counter[str]) -> None:
-        local, protocol = config.hosts[channel], get_protocol_id(channel, config.network_id)
+    def __init__(self, config: NetworkConfig, role: StreamName, counters: Counter[str]) -> None:
+        local, protocol = config.hosts[role], get_protocol_id(role, config.network_id)
         self.libp2p = Libp2pHost(local.seed, protocol, self._on_stream, ErrorLog(counters, config.log_warning))
         self.peer_id = self.libp2p.peer_id
         self._config = config
-        self._channel = channel
+        self._role = role
         self._requested_address = local.address
         self._listeners: list[trio.SocketListener] = []
         self._address = ""
@@ -179,7 +179,7 @@ class Host:
             return was_usable
         finally:
             connection.abort()
-            self._counters[f"{self._channel}_{connection.muxer.close_reason}"] += 1
+            self._counters[f"{self._role}_{connection.muxer.close_reason}"] += 1
             del self._connections[connection.muxer]
             await self.libp2p.release(connection.muxer)
 

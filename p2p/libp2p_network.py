@@ -1,8 +1,8 @@
-"""The production implementation of `Network`, over one libp2p host per channel.
+"""The production implementation of `Network`, over one libp2p host per stream.
 
 Validators exchange messages on their `votes` and `data` hosts. The public `open` host carries gossip and serves
 followers, which are peers outside the validator set. Each new connection passes admission control and then runs a
-`Session`. A `Peer` combines sessions into events. A validator has one for the mesh and one for the `open` channel.
+`Session`. A `Peer` combines sessions into events. A validator has one for the mesh and one for the `open` stream.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from p2p.gossip_topic import Topic, make_topics
 from p2p.host import Host
 from p2p.network import EventHandler, NetworkConfig, NetworkStatistics, RemotePeer
 from p2p.peer import Peer
-from p2p.protocols import LIMITS, ChannelName, TopicName, get_protocol_id
+from p2p.protocols import LIMITS, StreamName, TopicName, get_protocol_id
 from p2p.session import Session
 from p2p.sockets import IsolatedResolver
 from p2p.work_budget import Quota, WorkBudget
@@ -34,12 +34,12 @@ if TYPE_CHECKING:
     from trio_typing import TaskStatus  # libp2p installs outdated trio stubs.
 
 BUFFER_CHECK_SECONDS = 0.25
-MESH: tuple[ChannelName, ...] = ("votes", "data")
+MESH: tuple[StreamName, ...] = ("votes", "data")
 
 
 @dataclass(frozen=True, slots=True)
 class _Link:
-    """One channel to a known peer. The two channels of the mesh share their `Peer`."""
+    """One stream to a known peer. The two streams of the mesh share their `Peer`."""
 
     peer: Peer
     dialer: Dialer
@@ -55,10 +55,10 @@ class Libp2pNetwork:
         self._config = config
         self._counters: Counter[str] = Counter()
         self._admission = AdmissionControl(config)
-        self._hosts = {channel: Host(config, channel, self._counters) for channel in config.hosts}
+        self._hosts = {stream: Host(config, stream, self._counters) for stream in config.hosts}
         self._unflushed: dict[Session, None] = {}
         self._coalescing_depth = 0
-        self._links: dict[str, dict[ChannelName, _Link]] = {}
+        self._links: dict[str, dict[StreamName, _Link]] = {}
         self._untrusted: dict[str, Connection] = {}
         """The connections of all non-validators, including allowed peers, oldest first."""
         limits = config.limits
@@ -84,15 +84,15 @@ class Libp2pNetwork:
             self._gossip.set_peers(peers)
         for remote in peers:
             links = self._links[remote.name] = {}
-            has_mesh = all(channel in self._hosts and channel in remote.hosts for channel in MESH)
-            groups: list[tuple[ChannelName, ...]] = [MESH, ("open",)] if has_mesh else [("open",)]
-            for channels in groups:
-                links |= self._keep_links(previous.get(remote.name, {}), remote, channels) or self._add_links(
-                    remote, channels
+            has_mesh = all(stream in self._hosts and stream in remote.hosts for stream in MESH)
+            groups: list[tuple[StreamName, ...]] = [MESH, ("open",)] if has_mesh else [("open",)]
+            for streams in groups:
+                links |= self._keep_links(previous.get(remote.name, {}), remote, streams) or self._add_links(
+                    remote, streams
                 )
-            for channel, link in links.items():
-                link.dialer.remote = remote.hosts[channel]
-                link.dialer.is_fallback = has_mesh and self._hosts[channel].peer_id > link.dialer.remote.peer_id
+            for stream, link in links.items():
+                link.dialer.remote = remote.hosts[stream]
+                link.dialer.is_fallback = has_mesh and self._hosts[stream].peer_id > link.dialer.remote.peer_id
             if remote.open.peer_id in self._untrusted:  # It reconnects as a known peer.
                 self._untrusted[remote.open.peer_id].abort()
         for links in previous.values():
@@ -101,37 +101,37 @@ class Libp2pNetwork:
                 link.peer.close(self._handler)
 
     def _keep_links(
-        self, links: dict[ChannelName, _Link], remote: RemotePeer, channels: tuple[ChannelName, ...]
-    ) -> dict[ChannelName, _Link]:
-        """Remove and return the links of `channels` if they all lead to the hosts of `remote`."""
-        if all(each in links and links[each].dialer.remote.peer_id == remote.peer_ids[each] for each in channels):
-            return {channel: links.pop(channel) for channel in channels}
+        self, links: dict[StreamName, _Link], remote: RemotePeer, streams: tuple[StreamName, ...]
+    ) -> dict[StreamName, _Link]:
+        """Remove and return the links of `streams` if they all lead to the hosts of `remote`."""
+        if all(each in links and links[each].dialer.remote.peer_id == remote.peer_ids[each] for each in streams):
+            return {stream: links.pop(stream) for stream in streams}
         return {}
 
-    def _add_links(self, remote: RemotePeer, channels: tuple[ChannelName, ...]) -> dict[ChannelName, _Link]:
-        config, peer, links = self._config, Peer(remote.name, channels), {}
+    def _add_links(self, remote: RemotePeer, streams: tuple[StreamName, ...]) -> dict[StreamName, _Link]:
+        config, peer, links = self._config, Peer(remote.name, streams), {}
         self._nursery.start_soon(peer.run, self._handler)
-        for channel in channels:
+        for stream in streams:
             dialer = Dialer(
-                self._hosts[channel],
-                remote.hosts[channel],
-                partial(self._serve, channel),
+                self._hosts[stream],
+                remote.hosts[stream],
+                partial(self._serve, stream),
                 self._is_banned,
                 (config.min_backoff_seconds, config.max_backoff_seconds),
                 lambda address, reason: config.log_warning(
                     "peer_unreachable", peer=peer.name, address=address, reason=reason
                 ),
             )
-            links[channel] = _Link(peer, dialer)
+            links[stream] = _Link(peer, dialer)
             self._nursery.start_soon(dialer.run)
         return links
 
-    def send(self, name: str, channel: ChannelName, payload: bytes) -> bool:
-        if len(payload) > LIMITS[channel].max_message_bytes:
-            raise ConfigurationError(f"payload: {len(payload)} bytes exceed the limit of the {channel} channel")
-        link = self._links.get(name, {}).get(channel)
+    def send(self, name: str, stream: StreamName, payload: bytes) -> bool:
+        if len(payload) > LIMITS[stream].max_message_bytes:
+            raise ConfigurationError(f"payload: {len(payload)} bytes exceed the limit of the {stream} stream")
+        link = self._links.get(name, {}).get(stream)
         peer = self._followers.get(name) if link is None else link.peer
-        session = None if peer is None else peer.get_session(channel)
+        session = None if peer is None else peer.get_session(stream)
         if session is None or not session.enqueue(payload):
             return False
         if self._coalescing_depth:
@@ -148,13 +148,13 @@ class Libp2pNetwork:
         finally:
             self._coalescing_depth -= 1
             if self._unflushed and not self._coalescing_depth:
-                for session in sorted(self._unflushed, key=lambda session: session.channel != "votes"):
+                for session in sorted(self._unflushed, key=lambda session: session.stream != "votes"):
                     session.flush()
                 self._unflushed.clear()
 
-    def broadcast(self, channel: ChannelName, payload: bytes) -> None:
+    def broadcast(self, stream: StreamName, payload: bytes) -> None:
         for name in self._links:
-            self.send(name, channel, payload)
+            self.send(name, stream, payload)
 
     def publish(self, data: bytes, topic: TopicName = "items") -> bool:
         return topic in self._topics and self._topics[topic].publish(data)
@@ -190,8 +190,8 @@ class Libp2pNetwork:
             },
         )
 
-    def get_listen_addresses(self) -> dict[ChannelName, str]:
-        return {channel: host.address for channel, host in self._hosts.items()}
+    def get_listen_addresses(self) -> dict[StreamName, str]:
+        return {stream: host.address for stream, host in self._hosts.items()}
 
     async def run(self, handler: EventHandler, *, task_status: TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         self._handler = handler
@@ -214,31 +214,31 @@ class Libp2pNetwork:
             raise
 
     async def _start_hosts(self, nursery: trio.Nursery) -> None:
-        for channel, host in self._hosts.items():
-            await nursery.start(host.run, partial(self._serve, channel))
+        for stream, host in self._hosts.items():
+            await nursery.start(host.run, partial(self._serve, stream))
         if self._gossip is not None:
             await nursery.start(self._gossip.run, self._handler)
 
-    async def _serve(self, channel: ChannelName, connection: Connection) -> bool:
-        name = self._admission.get_name(channel, connection.peer_id)
+    async def _serve(self, stream: StreamName, connection: Connection) -> bool:
+        name = self._admission.get_name(stream, connection.peer_id)
         if self._is_banned(connection.peer_id):
             self._counters["banned_rejected"] += 1
         elif name is not None:
-            return await self._serve_known(self._links.get(name, {}), channel, connection)
-        elif channel == "open":
+            return await self._serve_known(self._links.get(name, {}), stream, connection)
+        elif stream == "open":
             await self._serve_untrusted(connection)
         else:
-            self._counters[f"{channel}_untrusted_rejected"] += 1
+            self._counters[f"{stream}_untrusted_rejected"] += 1
         return False
 
-    async def _serve_known(self, links: dict[ChannelName, _Link], channel: ChannelName, connection: Connection) -> bool:
-        if channel not in links:  # The network is still starting.
+    async def _serve_known(self, links: dict[StreamName, _Link], stream: StreamName, connection: Connection) -> bool:
+        if stream not in links:  # The network is still starting.
             return False
         if not connection.is_outbound:
             for link in links.values():
                 link.dialer.retry_now()
-        peer = links[channel].peer
-        session = self._create_session(channel, connection)
+        peer = links[stream].peer
+        session = self._create_session(stream, connection)
         if not peer.attach(session):
             self._counters["duplicate_connection"] += 1
             return False
@@ -308,9 +308,9 @@ class Libp2pNetwork:
         finally:
             del self._followers[peer.name]
 
-    def _create_session(self, channel: ChannelName, connection: Connection) -> Session:
-        protocol = get_protocol_id(channel, self._config.network_id)
-        return Session(connection, channel, protocol, self._counters)
+    def _create_session(self, stream: StreamName, connection: Connection) -> Session:
+        protocol = get_protocol_id(stream, self._config.network_id)
+        return Session(connection, stream, protocol, self._counters)
 
     def _is_banned(self, peer_id: str) -> bool:
         return self._admission.is_banned(peer_id, trio.current_time())

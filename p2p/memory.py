@@ -34,42 +34,42 @@ from p2p.network import (
     Source,
     ValidationResult,
 )
-from p2p.protocols import LIMITS, MAX_GOSSIP_BYTES, ChannelName, TopicName
+from p2p.protocols import LIMITS, MAX_GOSSIP_BYTES, StreamName, TopicName
 
 if TYPE_CHECKING:
     from trio_typing import TaskStatus  # libp2p installs outdated trio stubs.
 
 MAX_QUEUED_GOSSIP = 256
-_MESH: tuple[ChannelName, ...] = ("votes", "data")
+_MESH: tuple[StreamName, ...] = ("votes", "data")
 _SOURCES: tuple[Source, ...] = ("votes", "data", "open", "items", "verdicts")
 
 
 class _Link:
-    """The undelivered messages in one direction of a connection, by channel."""
+    """The undelivered messages in one direction of a connection, by stream."""
 
     def __init__(self) -> None:
-        self.queues: dict[ChannelName, deque[bytes]] = {"open": deque()}
-        self.queued_bytes: Counter[ChannelName] = Counter()
+        self.queues: dict[StreamName, deque[bytes]] = {"open": deque()}
+        self.queued_bytes: Counter[StreamName] = Counter()
 
     def set_mesh(self, has_mesh: bool) -> None:
-        """Add or remove the channels of the mesh, dropping their messages."""
-        mesh: dict[ChannelName, deque[bytes]] = {channel: deque() for channel in _MESH if has_mesh}
+        """Add or remove the streams of the mesh, dropping their messages."""
+        mesh: dict[StreamName, deque[bytes]] = {stream: deque() for stream in _MESH if has_mesh}
         self.queues = mesh | {"open": self.queues["open"]}
         self.queued_bytes = Counter({"open": self.queued_bytes["open"]})
 
-    def push(self, channel: ChannelName, payload: bytes) -> bool:
-        if self.queued_bytes[channel] + len(payload) > LIMITS[channel].max_queue_bytes:
+    def push(self, stream: StreamName, payload: bytes) -> bool:
+        if self.queued_bytes[stream] + len(payload) > LIMITS[stream].max_queue_bytes:
             return False
-        self.queues[channel].append(payload)
-        self.queued_bytes[channel] += len(payload)
+        self.queues[stream].append(payload)
+        self.queued_bytes[stream] += len(payload)
         return True
 
-    def pop(self, has_capacity: Callable[[Source], bool]) -> tuple[ChannelName, bytes] | None:
-        for channel, queue in self.queues.items():
-            if queue and has_capacity(channel):
+    def pop(self, has_capacity: Callable[[Source], bool]) -> tuple[StreamName, bytes] | None:
+        for stream, queue in self.queues.items():
+            if queue and has_capacity(stream):
                 payload = queue.popleft()
-                self.queued_bytes[channel] -= len(payload)
-                return channel, payload
+                self.queued_bytes[stream] -= len(payload)
+                return stream, payload
         return None
 
 
@@ -111,24 +111,24 @@ class MemoryNetwork:
     def wants_mesh(self, peer_id: str) -> bool:
         return self.config.votes is not None and peer_id in self.peers and self.peers[peer_id].votes is not None
 
-    def send(self, name: str, channel: ChannelName, payload: bytes) -> bool:
-        if len(payload) > LIMITS[channel].max_message_bytes:
-            raise ConfigurationError(f"payload: {len(payload)} bytes exceed the limit of the {channel} channel")
+    def send(self, name: str, stream: StreamName, payload: bytes) -> bool:
+        if len(payload) > LIMITS[stream].max_message_bytes:
+            raise ConfigurationError(f"payload: {len(payload)} bytes exceed the limit of the {stream} stream")
         link = self.outgoing.get(name)
-        if link is None or channel not in link.queues:
-            self.counters[f"{channel}_peer_not_up"] += 1
+        if link is None or stream not in link.queues:
+            self.counters[f"{stream}_peer_not_up"] += 1
             return False
-        if not link.push(channel, payload):
-            self.counters[f"{channel}_queue_full"] += 1
-            if LIMITS[channel].is_closed_when_full:
+        if not link.push(stream, payload):
+            self.counters[f"{stream}_queue_full"] += 1
+            if LIMITS[stream].is_closed_when_full:
                 self._hub.reconnect(self.name, self._get_peer_id(name))
             return False
         self._hub.wake(self._get_peer_id(name))
         return True
 
-    def broadcast(self, channel: ChannelName, payload: bytes) -> None:
+    def broadcast(self, stream: StreamName, payload: bytes) -> None:
         for name in tuple(self.outgoing):
-            self.send(name, channel, payload)
+            self.send(name, stream, payload)
 
     def coalesce(self) -> AbstractContextManager[None]:
         return nullcontext()
@@ -162,8 +162,8 @@ class MemoryNetwork:
         gossip_peers = len(self.outgoing) if self.config.is_gossip_enabled else 0
         return NetworkStatistics(up, len(self.outgoing) - len(up), gossip_peers, counters)
 
-    def get_listen_addresses(self) -> dict[ChannelName, str]:
-        return {channel: host.address for channel, host in self.config.hosts.items()}
+    def get_listen_addresses(self) -> dict[StreamName, str]:
+        return {stream: host.address for stream, host in self.config.hosts.items()}
 
     async def run(self, handler: EventHandler, *, task_status: TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         self.is_running = True
@@ -183,7 +183,7 @@ class MemoryNetwork:
         return "votes" in self.outgoing[name].queues
 
     def set_mesh(self, name: str, has_mesh: bool) -> None:
-        """Connect or disconnect the mesh channels of a connected peer."""
+        """Connect or disconnect the mesh streams of a connected peer."""
         if has_mesh != self.has_mesh(name):
             self.outgoing[name].set_mesh(has_mesh)
             self.notify(PeerUp(name) if has_mesh else PeerDown(name))

@@ -1,16 +1,16 @@
 """The network interface that a node uses, with its configuration and events.
 
-A host is a libp2p endpoint with its own key and port, and carries one channel. Validators exchange consensus messages
+A host is a libp2p endpoint with its own key and port, and carries one stream. Validators exchange consensus messages
 on `votes` and bulk data on `data`, which together form the mesh. The public `open` host carries gossip and serves
 followers, which are nodes without a mesh connection.
 
 Every implementation guarantees the following:
 
 * Senders are authenticated.
-* A peer's messages arrive between its up and down events, exactly once, in order per channel and without gaps.
+* A peer's messages arrive between its up and down events, exactly once, in order per stream and without gaps.
 * Both sides observe a disconnect, which loses an unknown suffix of the messages sent.
 * Sending never blocks, and all queues are bounded.
-* A handler that is full for one channel applies backpressure to the senders on that channel only.
+* A handler that is full for one stream applies backpressure to the senders on that stream only.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ from p2p.protocols import (
     MIN_NETWORK_ID_BYTES,
     SILENCE_SECONDS,
     VERDICT_PUBLISH_SECONDS,
-    ChannelName,
+    StreamName,
     TopicName,
 )
 
@@ -62,13 +62,13 @@ class RemotePeer:
     open: RemoteHost
 
     @property
-    def hosts(self) -> dict[ChannelName, RemoteHost]:
-        hosts: dict[ChannelName, RemoteHost | None] = {"votes": self.votes, "data": self.data, "open": self.open}
-        return {channel: host for channel, host in hosts.items() if host is not None}
+    def hosts(self) -> dict[StreamName, RemoteHost]:
+        hosts: dict[StreamName, RemoteHost | None] = {"votes": self.votes, "data": self.data, "open": self.open}
+        return {stream: host for stream, host in hosts.items() if host is not None}
 
     @property
-    def peer_ids(self) -> dict[ChannelName, str]:
-        return {channel: host.peer_id for channel, host in self.hosts.items()}
+    def peer_ids(self) -> dict[StreamName, str]:
+        return {stream: host.peer_id for stream, host in self.hosts.items()}
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,15 +132,15 @@ class NetworkConfig:
             raise ConfigurationError("min_backoff_seconds: must be positive and at most max_backoff_seconds")
 
     @property
-    def hosts(self) -> dict[ChannelName, LocalHost]:
+    def hosts(self) -> dict[StreamName, LocalHost]:
         """The hosts that this node runs, in startup order."""
-        hosts: dict[ChannelName, LocalHost | None] = {"votes": self.votes, "data": self.data, "open": self.open}
-        return {channel: host for channel, host in hosts.items() if host is not None}
+        hosts: dict[StreamName, LocalHost | None] = {"votes": self.votes, "data": self.data, "open": self.open}
+        return {stream: host for stream, host in hosts.items() if host is not None}
 
 
 @dataclass(frozen=True, slots=True)
 class PeerUp:
-    """The `votes` and `data` channels to a validator are connected."""
+    """The `votes` and `data` streams to a validator are connected."""
 
     name: str
 
@@ -154,21 +154,21 @@ class PeerDown:
 
 @dataclass(frozen=True, slots=True)
 class OpenPeerUp:
-    """The `open` channel to a validator or seed peer is connected. Either side can follow the other over it."""
+    """The `open` stream to a validator or seed peer is connected. Either side can follow the other over it."""
 
     name: str
 
 
 @dataclass(frozen=True, slots=True)
 class OpenPeerDown:
-    """The `open` channel to a validator or seed peer has disconnected."""
+    """The `open` stream to a validator or seed peer has disconnected."""
 
     name: str
 
 
 @dataclass(frozen=True, slots=True)
 class FollowerUp:
-    """An unknown peer has connected to the `open` channel. Its peer id serves as its name."""
+    """An unknown peer has connected to the `open` stream. Its peer id serves as its name."""
 
     name: str
 
@@ -186,7 +186,7 @@ class MessageArrived:
 
     name: str
     """A validator's name or a follower's peer id."""
-    channel: ChannelName
+    stream: StreamName
     payload: bytes
 
 
@@ -203,7 +203,7 @@ class GossipArrived:
 NetworkEvent: TypeAlias = (
     PeerUp | PeerDown | OpenPeerUp | OpenPeerDown | FollowerUp | FollowerDown | MessageArrived | GossipArrived
 )
-Source: TypeAlias = ChannelName | TopicName
+Source: TypeAlias = StreamName | TopicName
 
 
 class ValidationResult(enum.Enum):
@@ -229,7 +229,7 @@ class EventHandler(Protocol):
         return ValidationResult.ACCEPT
 
     def has_capacity(self, source: Source) -> bool:
-        """Return whether the network may deliver another message from this channel or topic."""
+        """Return whether the network may deliver another message from this stream or topic."""
         return True
 
     async def wait_for_capacity(self, source: Source) -> None:
@@ -242,7 +242,7 @@ class NetworkStatistics:
     """Connection counts and event counters, for metrics."""
 
     peers_up: tuple[str, ...]
-    """The connected peers in configuration order. The `open` channel counts only for those outside the mesh."""
+    """The connected peers in configuration order. The `open` stream counts only for those outside the mesh."""
     untrusted_peers: int
     """The number of connected non-validators, including allowed peers."""
     gossip_peers: int
@@ -259,20 +259,20 @@ class Network(Protocol):
     def set_peers(self, peers: tuple[RemotePeer, ...]) -> None:
         """Replace the peers. A connection survives if its peer keeps its name and the peer id of that host.
 
-        The network must be running. It connects each channel for which both this node and the peer have a host.
+        The network must be running. It connects each stream for which both this node and the peer have a host.
         """
 
-    def send(self, name: str, channel: ChannelName, payload: bytes) -> bool:
+    def send(self, name: str, stream: StreamName, payload: bytes) -> bool:
         """Send `payload` now, or queue it if the peer is slow. Return whether it was accepted for sending.
 
-        Sending fails if the peer is down, does not use the channel or has a full queue. A full `votes` or `data` queue
+        Sending fails if the peer is down, does not use the stream or has a full queue. A full `votes` or `data` queue
         also disconnects the peer.
 
         Raises:
-            ConfigurationError: The payload exceeds the channel's size limit.
+            ConfigurationError: The payload exceeds the stream's size limit.
         """
 
-    def broadcast(self, channel: ChannelName, payload: bytes) -> None:
+    def broadcast(self, stream: StreamName, payload: bytes) -> None:
         """Send to every connected validator."""
 
     def coalesce(self) -> AbstractContextManager[None]:
@@ -299,7 +299,7 @@ class Network(Protocol):
     def get_statistics(self) -> NetworkStatistics:
         """Return the current statistics."""
 
-    def get_listen_addresses(self) -> dict[ChannelName, str]:
+    def get_listen_addresses(self) -> dict[StreamName, str]:
         """Return the bound multiaddress of each host. This is valid once `run` has started."""
 
     async def run(self, handler: EventHandler, *, task_status: TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:

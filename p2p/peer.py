@@ -1,7 +1,7 @@
 """Combine the sessions with one remote node into an ordered sequence of up, message and down events.
 
-A session is one channel over one connection, and `Libp2pNetwork` attaches sessions as they connect. The peer is up
-while all its channels are usable. When one session fails, the others are closed as well, so that both nodes observe
+A session is one stream over one connection, and `Libp2pNetwork` attaches sessions as they connect. The peer is up
+while all its streams are usable. When one session fails, the others are closed as well, so that both nodes observe
 the disconnect and reset their per-connection state together.
 """
 
@@ -13,22 +13,22 @@ from typing import TypeAlias
 import trio
 
 from p2p.network import EventHandler, FollowerDown, FollowerUp, NetworkEvent, OpenPeerDown, OpenPeerUp, PeerDown, PeerUp
-from p2p.protocols import ChannelName
+from p2p.protocols import StreamName
 from p2p.session import Session
 
 _MakeEvent: TypeAlias = Callable[[str], NetworkEvent]
 
 
 class Peer:
-    """One peer and its current session per channel."""
+    """One peer and its current session per stream."""
 
-    def __init__(self, name: str, channels: tuple[ChannelName, ...], *, is_follower: bool = False) -> None:
+    def __init__(self, name: str, streams: tuple[StreamName, ...], *, is_follower: bool = False) -> None:
         self.name = name
-        self.channels = channels
-        self._up: _MakeEvent = FollowerUp if is_follower else OpenPeerUp if "open" in channels else PeerUp
-        self._down: _MakeEvent = FollowerDown if is_follower else OpenPeerDown if "open" in channels else PeerDown
-        self._sessions: dict[ChannelName, Session] = {}
-        self._active: dict[ChannelName, Session] = {}
+        self.streams = streams
+        self._up: _MakeEvent = FollowerUp if is_follower else OpenPeerUp if "open" in streams else PeerUp
+        self._down: _MakeEvent = FollowerDown if is_follower else OpenPeerDown if "open" in streams else PeerDown
+        self._sessions: dict[StreamName, Session] = {}
+        self._active: dict[StreamName, Session] = {}
         """The sessions that the latest up event announced. Empty while the peer is down."""
         self._changed = trio.Event()
         self._scope = trio.CancelScope()
@@ -38,22 +38,22 @@ class Peer:
         return bool(self._active)
 
     def attach(self, session: Session) -> bool:
-        """Register a session. If its channel already has one, abort that one and return False.
+        """Register a session. If its stream already has one, abort that one and return False.
 
         It is impossible to know which of two duplicate connections is alive. The caller therefore closes the new one
         too, and the dialer starts again.
         """
-        existing = self._sessions.get(session.channel)
+        existing = self._sessions.get(session.stream)
         if existing is not None:
             existing.abort()
             return False
-        self._sessions[session.channel] = session
+        self._sessions[session.stream] = session
         return True
 
     def detach(self, session: Session) -> None:
         """Remove a session that has ended."""
-        if self._sessions.get(session.channel) is session:
-            del self._sessions[session.channel]
+        if self._sessions.get(session.stream) is session:
+            del self._sessions[session.stream]
         self.notify()
 
     def close(self, handler: EventHandler) -> None:
@@ -72,22 +72,22 @@ class Peer:
         """Signal that a session has changed state."""
         self._changed.set()
 
-    def get_session(self, channel: ChannelName) -> Session | None:
-        """Return the session to send on, or None if the peer is down or does not use the channel."""
-        return self._active.get(channel)
+    def get_session(self, stream: StreamName) -> Session | None:
+        """Return the session to send on, or None if the peer is down or does not use the stream."""
+        return self._active.get(stream)
 
     async def run(self, handler: EventHandler) -> None:
         """Report successive connections until cancelled or closed."""
         with self._scope:
             while True:
                 # Up and down events cannot be refused, so a peer that keeps reconnecting must wait here.
-                await handler.wait_for_capacity(self.channels[0])
+                await handler.wait_for_capacity(self.streams[0])
                 await self.run_once(handler)
 
     async def run_once(self, handler: EventHandler) -> None:
         """Wait until the peer is up, deliver its messages until a session ends, and report it as down."""
         sessions = await self._wait_until_usable()
-        self._active = {session.channel: session for session in sessions}
+        self._active = {session.stream: session for session in sessions}
         handler.on_event(self._up(self.name))
         async with trio.open_nursery() as nursery:
             for session in sessions:
@@ -99,8 +99,8 @@ class Peer:
 
     async def _wait_until_usable(self) -> tuple[Session, ...]:
         while True:
-            sessions = tuple(self._sessions[channel] for channel in self.channels if channel in self._sessions)
-            if len(sessions) == len(self.channels) and all(session.is_usable for session in sessions):
+            sessions = tuple(self._sessions[stream] for stream in self.streams if stream in self._sessions)
+            if len(sessions) == len(self.streams) and all(session.is_usable for session in sessions):
                 return sessions
             await self._wait_for_change()
 

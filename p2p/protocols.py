@@ -1,6 +1,6 @@
 """Protocol ids, limits and intervals of the peer-to-peer transport (specs/p2p.md).
 
-The `votes` and `data` channels connect validators, and `open` is public. In gossip, the origin is the peer that signed
+The `votes` and `data` streams connect validators, and `open` is public. In gossip, the origin is the peer that signed
 a message and the forwarder is the peer that delivered it.
 """
 
@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final, Literal, TypeAlias
 
-ChannelName: TypeAlias = Literal["votes", "data", "open"]
+StreamName: TypeAlias = Literal["votes", "data", "open"]
 TopicName: TypeAlias = Literal["items", "verdicts"]
 
 MIN_NETWORK_ID_BYTES: Final = 8
@@ -52,15 +52,15 @@ BAN_SECONDS: Final = 60.0
 MAX_BANS: Final = 1024
 
 SESSION_BURST_SECONDS: Final = 4.0
-"""The burst that an idle session may send, in seconds at its channel's rate limit."""
+"""The burst that an idle session may send, in seconds at its stream's rate limit."""
 
 
 @dataclass(frozen=True, slots=True)
-class ChannelLimits:
-    """A channel's limits per peer."""
+class StreamLimits:
+    """A stream's limits per peer."""
 
     path: str
-    """The channel's component in the protocol id."""
+    """The stream's component in the protocol id."""
     max_message_bytes: int
     """A peer that sends a larger message is disconnected."""
     max_queue_bytes: int
@@ -76,16 +76,16 @@ class ChannelLimits:
         return 1 / self.messages_per_second + size / self.bytes_per_second
 
 
-LIMITS: Final[dict[ChannelName, ChannelLimits]] = {
-    "votes": ChannelLimits("votes", 1 << 20, 4 << 20, True, 500, 1 << 20),
-    "data": ChannelLimits("data", 4 << 20, 48 << 20, True, 500, 32 << 20),
-    "open": ChannelLimits("follow", 4 << 20, 8 << 20, False, 20, 16 << 20),
+LIMITS: Final[dict[StreamName, StreamLimits]] = {
+    "votes": StreamLimits("votes", 1 << 20, 4 << 20, True, 500, 1 << 20),
+    "data": StreamLimits("data", 4 << 20, 48 << 20, True, 500, 32 << 20),
+    "open": StreamLimits("follow", 4 << 20, 8 << 20, False, 20, 16 << 20),
 }
 
 
-def get_protocol_id(channel: ChannelName, network_id: bytes) -> str:
-    """Return a channel's protocol id, such as /sequencer/votes/2/0011223344556677."""
-    return f"/sequencer/{LIMITS[channel].path}/2/{network_id[:MIN_NETWORK_ID_BYTES].hex()}"
+def get_protocol_id(stream: StreamName, network_id: bytes) -> str:
+    """Return a stream's protocol id, such as /sequencer/votes/2/0011223344556677."""
+    return f"/sequencer/{LIMITS[stream].path}/2/{network_id[:MIN_NETWORK_ID_BYTES].hex()}"
 
 
 def get_gossip_topic(topic: TopicName, network_id: bytes) -> str:

@@ -1,8 +1,8 @@
-"""Exchange length-prefixed messages with one peer on one channel, for the lifetime of one connection.
+"""Exchange length-prefixed messages with one peer on one stream, for the lifetime of one connection.
 
-Each side sends on a stream that it opened. A message normally reaches the node's handler in the task step that read it
-from the socket. If the handler is full or the peer exceeds its rate limit, messages stay in the stream's buffer, and
-the yamux window eventually stops the sender.
+Each side sends on a yamux stream that it opened. A message normally reaches the node's handler in the task step that
+read it from the socket. If the handler is full or the peer exceeds its rate limit, messages stay in the yamux stream's
+buffer, and the yamux window eventually stops the sender.
 """
 
 from __future__ import annotations
@@ -23,31 +23,31 @@ from p2p.protocols import (
     MAX_FOLLOWER_MESSAGE_BYTES,
     PARTIAL_MESSAGE_SECONDS,
     SESSION_BURST_SECONDS,
-    ChannelName,
+    StreamName,
 )
 from p2p.rate_limit import TokenBucket
 from p2p.yamux import Stream
 
 STREAM_SECONDS: Final = 10.0
-"""The timeout for opening both streams."""
+"""The timeout for opening both yamux streams."""
 LENGTH: Final = struct.Struct("!I")
 
 
 class Session:
-    """A flow-controlled message channel. It is usable while both of its streams are open."""
+    """A flow-controlled message stream. It is usable while both of its yamux streams are open."""
 
     _outgoing: Stream
     _incoming: Stream
 
-    def __init__(self, connection: Connection, channel: ChannelName, protocol: str, counters: Counter[str]) -> None:
+    def __init__(self, connection: Connection, stream: StreamName, protocol: str, counters: Counter[str]) -> None:
         self.connection = connection
-        self.channel = channel
+        self.stream = stream
         self.was_usable = False
         self.ended = trio.Event()
         self._protocol = protocol
         self._counters = counters
-        self._limits = LIMITS[channel]
-        self._bucket = TokenBucket(1, SESSION_BURST_SECONDS)  # One token is one second at the channel's full rate.
+        self._limits = LIMITS[stream]
+        self._bucket = TokenBucket(1, SESSION_BURST_SECONDS)  # One token is one second at the stream's full rate.
         self._partial_seconds = 0.0
 
     @property
@@ -62,7 +62,7 @@ class Session:
             self.abort()
             return False
         if self._outgoing.queued_bytes + LENGTH.size + len(payload) > self._limits.max_queue_bytes:
-            self._counters[f"{self.channel}_queue_full"] += 1
+            self._counters[f"{self.stream}_queue_full"] += 1
             if self._limits.is_closed_when_full:
                 self.abort()
             return False
@@ -79,9 +79,9 @@ class Session:
         self.connection.abort()
 
     async def run(self, on_usable: Callable[[], None], *, is_passive: bool) -> None:
-        """Run until the connection ends, calling `on_usable` once both streams are open.
+        """Run until the connection ends, calling `on_usable` once both yamux streams are open.
 
-        With `is_passive`, the peer is a follower. It opens its stream first, or never if it only gossips.
+        With `is_passive`, the peer is a follower. It opens its yamux stream first, or never if it only gossips.
         """
         if self.connection.muxer.is_untrusted:
             self._limits = replace(self._limits, max_message_bytes=MAX_FOLLOWER_MESSAGE_BYTES)
@@ -104,7 +104,7 @@ class Session:
         with trio.move_on_after(STREAM_SECONDS):
             outgoing = await self.connection.open_stream(self._protocol)
             return outgoing, incoming or await self.connection.accept_stream()
-        raise ConnectionLost("open: timed out waiting for the peer's stream")
+        raise ConnectionLost("open: timed out waiting for the peer's yamux stream")
 
     async def deliver(self, name: str, handler: EventHandler) -> None:
         """Pass the messages of peer `name` to `handler` until cancelled. This task only wakes up to end a pause."""
@@ -112,14 +112,14 @@ class Session:
         def deliver_buffered() -> None:
             now = trio.current_time()
             while (size := self._peek_size()) is not None:
-                if self._bucket.get_delay(now) or not handler.has_capacity(self.channel):
+                if self._bucket.get_delay(now) or not handler.has_capacity(self.stream):
                     paused.set()
                     return
                 self._bucket.charge(self._limits.get_cost_seconds(size), now)
                 self._partial_seconds = 0.0
                 self.connection.last_active = now
                 payload = self._incoming.consume(LENGTH.size + size, skip=LENGTH.size)
-                handler.on_event(MessageArrived(name, self.channel, payload))
+                handler.on_event(MessageArrived(name, self.stream, payload))
 
         while True:
             paused = trio.Event()
@@ -130,9 +130,9 @@ class Session:
             finally:
                 self._incoming.on_data = None
             if delay := self._bucket.get_delay(trio.current_time()):
-                self._counters[f"{self.channel}_throttled"] += 1
+                self._counters[f"{self.stream}_throttled"] += 1
                 await trio.sleep(delay)
-            await handler.wait_for_capacity(self.channel)
+            await handler.wait_for_capacity(self.stream)
 
     def _peek_size(self) -> int | None:
         """Return the size of the next message if it is complete. An oversized one closes the connection."""

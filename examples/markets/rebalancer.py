@@ -25,7 +25,7 @@ from sequencer.node.store.disk import Disk
 from sequencer.protocol.chain.genesis import Genesis, RollupKind
 from sequencer.protocol.codec import U64_MAX, decode
 from sequencer.protocol.errors import LocalError
-from sequencer.protocol.items.bundle import MAX_CHANNEL, Bundle, InRange
+from sequencer.protocol.items.bundle import MAX_NONCE_KEY, Bundle, InRange
 from sequencer.protocol.items.fees import compute_fee
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.primitives import Address, Height
@@ -55,8 +55,8 @@ class Policy:
     """The value that all trades together may lose."""
     fee_budget: int
     """The fee units that all bundles together may cost."""
-    channel: int = MAX_CHANNEL
-    """The account's channel, which nothing else may use."""
+    nonce_key: int = MAX_NONCE_KEY
+    """The account's nonce key, which nothing else may use."""
 
     def __post_init__(self) -> None:
         shares = self.targets.values()
@@ -68,8 +68,8 @@ class Policy:
             raise LocalError("prices: must have a positive price for every asset in targets")
         if not 0 <= self.max_slippage < self.tolerance < 1:
             raise LocalError("tolerance: must be below 1 and above max_slippage, or a trade could trigger the next")
-        if not 0 <= self.channel <= MAX_CHANNEL:
-            raise LocalError(f"channel: must be in 0..{MAX_CHANNEL}, not {self.channel}")
+        if not 0 <= self.nonce_key <= MAX_NONCE_KEY:
+            raise LocalError(f"nonce key: must be in 0..{MAX_NONCE_KEY}, not {self.nonce_key}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -146,7 +146,7 @@ def _build(genesis: Genesis, owner: Address, policy: Policy, snapshot: Snapshot,
         owner,
         snapshot.sequence,
         snapshot.latest_height,
-        channel=policy.channel,
+        nonce_key=policy.nonce_key,
         valid_until=snapshot.latest_height + VALID_HEIGHTS,
         no_wait=True,
     )
@@ -156,7 +156,7 @@ class Journal(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The agent's durable state. Budgets are charged for the worst case when a bundle is signed."""
 
     identity: str
-    """The chain id, account and channel."""
+    """The chain id, account and nonce key."""
     pending: bytes | None = None
     """The signed bundle that may still be included."""
     min_height: Height = 0
@@ -193,7 +193,7 @@ class Agent:
         self._account = account
         self._policy = policy
         self._path = path
-        identity = f"{client.genesis.chain_id.hex()}/{account.address.hex()}/{policy.channel}"
+        identity = f"{client.genesis.network_id.hex()}/{account.address.hex()}/{policy.nonce_key}"
         try:
             self.journal = msgspec.json.decode(path.read_bytes(), type=Journal)
         except FileNotFoundError:
@@ -201,7 +201,7 @@ class Agent:
         except msgspec.DecodeError as error:
             raise LocalError(f"{path}: is damaged ({error}); restore it, or delete it to reset the budgets") from error
         if self.journal.identity != identity:
-            raise LocalError(f"{path}: belongs to another network, account or channel; use another file")
+            raise LocalError(f"{path}: belongs to another network, account or nonce key; use another file")
 
     async def run(self) -> Progress:
         """Step until there is nothing to wait for. After any exception it is safe to open the agent again."""
@@ -213,7 +213,7 @@ class Agent:
     async def step(self) -> Progress:
         """Send at most one bundle. A false proof raises `VerificationError` before anything is signed."""
         client, owner, policy = self._client, self._account.address, self._policy
-        proven = await client.get_state_proof("sequence", address=owner, channel=policy.channel)
+        proven = await client.get_state_proof("sequence", address=owner, nonce_key=policy.nonce_key)
         height, sequence = proven.height, int(proven.value or 0)
         if self.journal.pending is not None:
             signed = decode(self.journal.pending, SignedBundle, "pending")
@@ -234,7 +234,7 @@ class Agent:
             return Progress.BALANCED
         pools = await fetch_pools(client, policy.prices, height)
         # The proofs can take longer than a bundle is valid, and an expired bundle would use up the budgets for nothing.
-        latest = await client.get_state_proof("sequence", address=owner, channel=policy.channel)
+        latest = await client.get_state_proof("sequence", address=owner, nonce_key=policy.nonce_key)
         snapshot = Snapshot(max(height, latest.height), sequence, balances, pools)
         move = plan_move(client.genesis, owner, policy, snapshot)
         if move is None:

@@ -157,7 +157,7 @@ def build_fill(
     min_out: int,
     sequence: int,
     height: Height,
-    channel: int = 0,
+    nonce_key: int = 0,
 ) -> Bundle:
     """Return the unsigned bundle of a trade that expires `VALID_HEIGHTS` after the current `height`.
 
@@ -166,7 +166,7 @@ def build_fill(
     """
     builder = add_fill(BundleBuilder(genesis), trader, fill, min_out)
     # It is valid from height 0, because a solver's node may be behind the trader's.
-    return builder.build(trader, sequence, 0, channel=channel, valid_until=height + VALID_HEIGHTS, no_wait=True)
+    return builder.build(trader, sequence, 0, nonce_key=nonce_key, valid_until=height + VALID_HEIGHTS, no_wait=True)
 
 
 def add_fill(builder: BundleBuilder, trader: Address, fill: Route | Quote, min_out: int) -> BundleBuilder:

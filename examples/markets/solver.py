@@ -79,8 +79,8 @@ class Solver:
             DeclinedError: The bundle is not a timely fill at the current rate and within the limit.
         """
         solver, trader = self._account.address, bundle.payer
-        if bundle.chain_id != self._genesis.chain_id:
-            raise DeclinedError("chain_id: is that of another network")
+        if bundle.network_id != self._genesis.network_id:
+            raise DeclinedError("network_id: is that of another network")
         # Any further leg would let the trader make the fill conditional, or hold it up on an external rollup.
         if [leg.signer for leg in bundle.legs] != [trader, solver] or trader == solver:
             raise DeclinedError(

@@ -60,7 +60,7 @@ class SolverServer:
         if self.solver.is_counted(bundle.id):
             return FillResponse(bundle.id)
         # After a gap the bundle would wait in the mempool, and the trader could choose whether it executes.
-        if bundle.sequence != (expected := payer.pending_sequences[bundle.channel]):
+        if bundle.sequence != (expected := payer.pending_sequences[bundle.nonce_key]):
             raise DeclinedError(f"sequence: must be the payer's next one, which is {expected}")
         signed = self.solver.sign(bundle, request.signature, payer.height)
         try:

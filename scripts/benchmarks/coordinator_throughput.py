@@ -52,7 +52,7 @@ from sequencer.testing.simulation.reference import ReferenceInterpreter
 
 ROLLUPS = (1, 2, 3)
 PAYERS = 64
-CHANNELS = 16
+NONCE_KEYS = 16
 FEE_BALANCE = 10**12
 DECIDE_WITHIN = 8
 HOT_SHARE = 0.5
@@ -168,7 +168,7 @@ class BlockGenerator:
 
     def generate(self, items_per_height: int, heights: int) -> list[tuple[BlockHeader, Items]]:
         """Return the header and items of each block. One extra block holds the last certificates."""
-        self._sequences = [0] * (PAYERS * CHANNELS)
+        self._sequences = [0] * (PAYERS * NONCE_KEYS)
         engine, log = ExecutionEngine(GENESIS), []
         for height in range(1, heights + 2):
             items = list(self._certify(engine))
@@ -185,8 +185,8 @@ class BlockGenerator:
         slot = self.random.randrange(len(self._sequences))
         sequence = self._sequences[slot]
         self._sequences[slot] += 1
-        payer, channel = ACCOUNTS[slot // CHANNELS], slot % CHANNELS
-        bundle = Bundle(GENESIS.chain_id, payer, channel, sequence, 0, 2**40, DECIDE_WITHIN, (), legs)
+        payer, nonce_key = ACCOUNTS[slot // NONCE_KEYS], slot % NONCE_KEYS
+        bundle = Bundle(GENESIS.network_id, payer, nonce_key, sequence, 0, 2**40, DECIDE_WITHIN, (), legs)
         return b"", SignedBundle(bundle, ())
 
     def _draw_leg(self, rollup: RollupId) -> Leg:

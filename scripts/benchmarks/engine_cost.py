@@ -65,7 +65,7 @@ def generate_items(genesis: Genesis, accounts: Sequence[Address], leg_count: int
             Leg(rollup, payer, (), (Operation("transfer", ("USD", rng.choice(accounts), 1)),), None)
             for rollup in rng.sample(ROLLUPS, leg_count)
         )
-        bundle = Bundle(genesis.chain_id, payer, 0, sequences[payer], 0, 2**40, 0, (), legs)
+        bundle = Bundle(genesis.network_id, payer, 0, sequences[payer], 0, 2**40, 0, (), legs)
         sequences[payer] += 1
         yield SignedBundle(bundle, (bytes(SIGNATURE_BYTES),)).item_bytes
 

@@ -64,18 +64,20 @@ class Attacker:
     account: Account
     outcomes: Counter[str] = field(default_factory=Counter)
 
-    def _sign(self, payer: Account, legs: Sequence[Sequence[Operation]], channel: int = 0, sequence: int = 0) -> bytes:
+    def _sign(
+        self, payer: Account, legs: Sequence[Sequence[Operation]], nonce_key: int = 0, sequence: int = 0
+    ) -> bytes:
         builder = BundleBuilder(self.genesis)
         for operations in legs:
             builder.add_leg(ROLLUP, payer, operations)
-        bundle = builder.build(payer, sequence, 0, channel=channel, valid_until=2**60)
+        bundle = builder.build(payer, sequence, 0, nonce_key=nonce_key, valid_until=2**60)
         return sign_bundle(bundle, [payer]).item_bytes
 
-    def _sign_heavy(self, payer: Account, channel: int = 0, sequence: int = 0) -> bytes:
+    def _sign_heavy(self, payer: Account, nonce_key: int = 0, sequence: int = 0) -> bytes:
         """Sign a bundle with as many operations, arguments and references as are valid, so that it decodes slowly."""
         plain = [Operation("a", ("abcd",) * 8)] * 64
         references = [Operation("a", (OutputReference(0, "abcd"),) * 8)] * (MAX_REFERENCES_PER_LEG // 8)
-        return self._sign(payer, [plain, *[(references + plain)[:64]] * (MAX_LEGS - 1)], channel, sequence)
+        return self._sign(payer, [plain, *[(references + plain)[:64]] * (MAX_LEGS - 1)], nonce_key, sequence)
 
     @cached_property
     def unfunded(self) -> bytes:
@@ -91,7 +93,7 @@ class Attacker:
 
     def _make_config(self) -> NetworkConfig:
         host = LocalHost(os.urandom(32), "/ip4/127.0.0.1/tcp/0")
-        return NetworkConfig("attacker", self.genesis.chain_id, host, None, None, self.validators)
+        return NetworkConfig("attacker", self.genesis.network_id, host, None, None, self.validators)
 
     async def gossip(self, make_item: Callable[[], bytes]) -> None:
         while True:

@@ -142,7 +142,7 @@ class ExecutionHarness:
         sequence = self._sequences.get(payer, 0)
         self._sequences[payer] = sequence + 1
         address = get_address(payer)
-        bundle = Bundle(self.genesis.chain_id, address, 0, sequence, 0, 2**40, decide_within, (), tuple(legs))
+        bundle = Bundle(self.genesis.network_id, address, 0, sequence, 0, 2**40, decide_within, (), tuple(legs))
         signer = KEYS.make_signer(name_account(payer))
         return SignedBundle(bundle, (signer.sign(bundle.signing_bytes),))
 

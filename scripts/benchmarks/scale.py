@@ -26,7 +26,7 @@ from sequencer.cli.output import print_result
 from sequencer.protocol.chain.commitment import CommitmentCertificate
 from sequencer.protocol.host.effects import Effect
 from sequencer.protocol.host.events import Event, MessageReceived
-from sequencer.protocol.host.peer_messages import PeerMessage, decode_message, encode_message, get_channel
+from sequencer.protocol.host.peer_messages import PeerMessage, decode_message, encode_message, get_stream
 from sequencer.protocol.parameters import MAX_COMMITTEE_SIZE, Parameters
 from sequencer.protocol.primitives import Digest, Height, Instant
 from sequencer.protocol.results.executed import ExecutedBlock
@@ -137,7 +137,7 @@ class _ScaleRun(Observer):
         if self._is_measuring:
             if self._last_sent[0] is not message:  # A broadcast passes the same object once per peer.
                 data, start_ns = encode_message(message), time.thread_time_ns()
-                decode_message(data, get_channel(message))
+                decode_message(data, get_stream(message))
                 self._last_sent = message, len(data), self._measure_us(start_ns)
             cost = self._costs[type(message).__name__]
             cost.messages += 1

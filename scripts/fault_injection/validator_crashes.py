@@ -24,7 +24,7 @@ def main() -> None:
         with checker:
             for victims in (*([name] for name in devnet.validators), devnet.validators[2:], devnet.validators):
                 print(f"Killing {', '.join(victims)}.")
-                read_vote_logs()  # Nodes delete old segments, so the logs are read in every round.
+                read_vote_logs()  # Nodes delete old files, so the logs are read in every round.
                 for name in victims:
                     devnet.kill(name)
                 checker.heal()

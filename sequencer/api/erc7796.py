@@ -20,7 +20,7 @@ from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.items.bundle import MAX_CONDITIONS_PER_LEG, Condition, Equals, HeightWindow, TimeWindow
 from sequencer.protocol.items.evm_bundle import MAX_CONDITIONS, EvmCondition, EvmConditionKind
 from sequencer.protocol.primitives import MAX_VALUE_BYTES, Address, StateValue
-from sequencer.vm.builtin.conditions import make_nonce_key
+from sequencer.vm.builtin.conditions import make_account_nonce_key
 
 _MAX_SECONDS = U64_MAX // 1_000 - 1
 _UNSUPPORTED_ACCOUNT_FIELDS = ("code", "codeHash", "storageRoot")
@@ -140,7 +140,7 @@ def _read_account(address: Address, state: object, path: str) -> Iterator[Condit
         if name == "balance":
             yield from _read_balances(address, value, field_path)
         elif name == "nonce":
-            yield Equals(make_nonce_key(address), _read_quantity(value, field_path) or None)
+            yield Equals(make_account_nonce_key(address), _read_quantity(value, field_path) or None)
         else:
             yield Equals(from_json(name, StateKey, field_path), _read_slot(value, field_path))
 

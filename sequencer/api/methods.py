@@ -46,7 +46,7 @@ from sequencer.api.results.validators import (
     ViewInfo,
 )
 from sequencer.api.security import SecurityInfo
-from sequencer.api.transactions import Channel, RawTransaction, TransactionObject
+from sequencer.api.transactions import NonceKey, RawTransaction, TransactionObject
 from sequencer.protocol.errors import DecodeError
 
 MAX_ITEMS_PER_CALL = 1_000
@@ -241,7 +241,7 @@ class SequenceProofParams(_ProofParams, frozen=True, tag="sequence"):
     """Proves a payer's next sequence number."""
 
     address: Hex32
-    channel: Channel
+    nonce_key: NonceKey
     height: U64 | None = None
 
 
@@ -396,7 +396,7 @@ GET_EVIDENCE = Method("seq_getEvidence", EvidenceParams, list[EvidenceInfo], is_
 SUBSCRIBE = Method("seq_subscribe", SubscribeParams, type(None), (ErrorCode.UNSUPPORTED,), is_open_during_alarm=True)
 """Always fails, and points to the server-sent events at `/events`."""
 NETWORK_ID = Method("seq_networkId", NoParams, Hex32, _OPTIONAL, is_open_during_alarm=True)
-"""Returns the chain id that the binding of a raw bundle covers (A30). It needs an Ethereum rollup."""
+"""Returns the network id that the binding of a raw bundle covers (A30). It needs an Ethereum rollup."""
 SEND_RAW_BUNDLE = Method("seq_sendRawBundle", ethereum.BundleParams, ethereum.SentBundle, _RAW_BUNDLE_ERRORS)
 """Submits a bundle of signed Ethereum transactions, which may already be pending. It needs an Ethereum rollup."""
 SIMULATE_RAW_BUNDLE = Method(

@@ -50,7 +50,7 @@ from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.parameters import MAX_LEGS
 from sequencer.protocol.primitives import MAX_VALUE_BYTES, SYSTEM_NAME, SYSTEM_NAMESPACE, RollupId, StateValue
 
-Channel: TypeAlias = Annotated[int, Meta(ge=0, le=bundles.MAX_CHANNEL)]
+NonceKey: TypeAlias = Annotated[int, Meta(ge=0, le=bundles.MAX_NONCE_KEY)]
 
 
 class _ConditionObject(StrictStruct, frozen=True, tag_field="kind"):
@@ -153,9 +153,9 @@ class LegObject(StrictStruct, frozen=True):
 class TransactionObject(StrictStruct, frozen=True):
     """The object form of a transaction: the fields of its bundle and the signatures."""
 
-    chain_id: Hex32
+    network_id: Hex32
     payer: Hex32
-    channel: Channel
+    nonce_key: NonceKey
     sequence: Nonce
     valid_from: U64
     valid_until: U64
@@ -219,9 +219,9 @@ def read_bundle(value: object, genesis: Genesis) -> Bundle:
 
 def _to_bundle(transaction: TransactionObject, genesis: Genesis) -> Bundle:
     return Bundle(
-        transaction.chain_id,
+        transaction.network_id,
         transaction.payer,
-        transaction.channel,
+        transaction.nonce_key,
         transaction.sequence,
         transaction.valid_from,
         transaction.valid_until,
@@ -301,9 +301,9 @@ def transaction_to_json(signed: SignedBundle, genesis: Genesis) -> dict[str, obj
 def make_transaction_object(bundle: Bundle, genesis: Genesis, signatures: tuple[bytes, ...] = ()) -> TransactionObject:
     """Return the object form of a bundle."""
     return TransactionObject(
-        bundle.chain_id,
+        bundle.network_id,
         bundle.payer,
-        bundle.channel,
+        bundle.nonce_key,
         bundle.sequence,
         bundle.valid_from,
         bundle.valid_until,

@@ -89,7 +89,7 @@ def _list_expected_facts(request: Mapping[str, Any], genesis: Genesis) -> dict[s
         facts |= {name: request[name] for name in ("address", "asset", "epoch") if name in request}
     elif "address" in request:
         payer = read_hex(request["address"], "--address", 32, 32)
-        key = make_sequence_key(payer, request["channel"]) if kind == "sequence" else make_fee_balance_key(payer)
+        key = make_sequence_key(payer, request["nonce_key"]) if kind == "sequence" else make_fee_balance_key(payer)
         facts |= {"proves": "state", "rollup": "system", "key": key}
     return facts
 

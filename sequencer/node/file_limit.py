@@ -9,7 +9,7 @@ from p2p.protocols import MAX_HANDSHAKES
 from sequencer.protocol.errors import LocalError
 
 STORE_DESCRIPTORS = 64
-"""The reserve for segments, snapshots, the index, logs, listeners and the interpreter itself."""
+"""The reserve for files, snapshots, the index, logs, listeners and the interpreter itself."""
 MIN_RPC_CONNECTIONS = 32
 PREFERRED_LIMIT = 8_192
 """Many systems default to a soft limit of 1,024 or 256."""

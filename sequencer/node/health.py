@@ -61,7 +61,7 @@ class _Sample(NamedTuple):
     time: float
     finalized: Height
     stored: Height
-    checkpoint: Height
+    signed_height: Height
 
 
 class HealthMonitor(Collector):
@@ -87,7 +87,7 @@ class HealthMonitor(Collector):
         self._log = log
         statistics, stored = observe()
         self._samples = deque(
-            [_Sample(trio.current_time(), statistics.finalized_height, stored, statistics.checkpoint_height)]
+            [_Sample(trio.current_time(), statistics.finalized_height, stored, statistics.signed_height)]
         )
         self._initial_height = max(statistics.finalized_height, stored)
         self._logged: set[str] | None = None
@@ -98,7 +98,7 @@ class HealthMonitor(Collector):
         while True:
             await trio.sleep(CHECK_INTERVAL_SECONDS)
             (statistics, stored), now = self._observe(), trio.current_time()
-            self._samples.append(_Sample(now, statistics.finalized_height, stored, statistics.checkpoint_height))
+            self._samples.append(_Sample(now, statistics.finalized_height, stored, statistics.signed_height))
             while self._samples[1].time <= now - self._window:
                 self._samples.popleft()
             self._log_change(self.get_problems(), stored)
@@ -155,7 +155,7 @@ class HealthMonitor(Collector):
             yield Problem.CATCHING_UP, f"the chain is ahead of this node's height {stored}"
         if is_due and stored < past.finalized:
             yield Problem.EXECUTION_LAGGING, f"height {finalized} is final, but only {stored} is executed and stored"
-        if statistics.is_halted or (is_due and certified < past.checkpoint and past.stored < stored):
+        if statistics.is_halted or (is_due and certified < past.signed_height and past.stored < stored):
             yield Problem.CERTIFICATES_LAGGING, f"height {stored} is executed, but only {certified} is certified"
 
     def collect(self) -> Iterator[Metric]:

@@ -51,7 +51,7 @@ class NodeCollector(Collector):
             ("peers", "Connected validators.", len(replica.peers)),
             ("followers", "Connected peers that are not validators.", network.untrusted_peers),
             ("is_signing", "1 if the node is voting.", replica.role == "validator" and replica.alarm is None),
-            ("store_segments", "Block segments on disk.", store.block_segments),
+            ("store_files", "Block files on disk.", store.block_files),
         ):
             yield GaugeMetricFamily(f"sequencer_{name}", description, value)
         for name, description, value in (

@@ -26,7 +26,7 @@ from structlog.typing import FilteringBoundLogger
 
 from p2p.errors import ListenError
 from p2p.network import Network, NetworkConfig
-from p2p.protocols import ChannelName
+from p2p.protocols import StreamName
 from sequencer.execution.engine.commitments import matches_commitment
 from sequencer.node.bridge.service import BridgeService
 from sequencer.node.executor.client_runner import check_client, run_client
@@ -87,7 +87,7 @@ class NodeAddresses:
 
     rpc: str
     """The URL of the RPC server."""
-    hosts: Mapping[ChannelName, str]
+    hosts: Mapping[StreamName, str]
     """The multiaddress of each libp2p host, by role."""
     observer_reason: str | None = None
     """Set if the validator's vote log is unusable, so that it follows the chain without signing (D1)."""
@@ -299,7 +299,7 @@ async def _run_services(
         get_peer_name=router.get_name,
         archive=store.archive,
         read_client_blocks=partial(read_page, home.path / PAYLOADS_FILE),
-        offer_state=None if identity is None else StateServer(genesis.chain_id, identity, store).get,
+        offer_state=None if identity is None else StateServer(genesis.network_id, identity, store).get,
     )
     evm = NodeEvmBackend(replica, publisher, store.reader, store.archive, hooks.get_time_ns, hooks.on_console)
     async with _run_executor(home, driver, log) as executor, trio.open_nursery() as nursery:

@@ -83,9 +83,9 @@ class Parameters(WireStruct, frozen=True):
     rank_delay_ms: Annotated[int, Meta(ge=0, le=_HOUR_MS)] = 1_000
     """Validators take turns to include a gossiped item. The one with rank j waits j times this long."""
     commitment_interval_ms: Annotated[int, Meta(ge=1, le=_HOUR_MS)] = 200
-    """The first block in each such interval of block time is a checkpoint even if it is empty (E2)."""
+    """The first block in each such interval of block time is at a signed height even if it is empty (E2)."""
     max_uncertified_commitments: Annotated[int, Meta(ge=1, le=256)] = 32
-    """Leaders propose empty blocks after this many checkpoints without a certificate."""
+    """Leaders propose empty blocks after this many signed heights without a certificate."""
     retain_heights: Annotated[int, Meta(ge=1, le=10**9)] = 10_000
     """RETAIN: the number of recent blocks that a node stores."""
     max_delivery_lag: Annotated[int, Meta(ge=1, le=1_024)] = 32

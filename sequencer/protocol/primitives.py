@@ -37,10 +37,10 @@ SYSTEM_NAMESPACE: RollupId = 0
 SYSTEM_NAME = "system"
 """The name of that namespace in the API and in abort reasons. No rollup may use it."""
 
-ChannelKey: TypeAlias = tuple[bytes, int]
-"""A payer and one of its channels, which are independent series of sequence numbers."""
-Nonce: TypeAlias = tuple[ChannelKey, int]
-"""A channel and a sequence number. Only one item can consume it (A6)."""
+QueueKey: TypeAlias = tuple[bytes, int]
+"""A payer and one of its nonce keys, which are independent series of sequence numbers."""
+Nonce: TypeAlias = tuple[QueueKey, int]
+"""A nonce key and a sequence number. Only one item can consume it (A6)."""
 
 MAX_VALUE_BYTES = 1_024
 KEY_PATTERN = re.compile(r"\A[A-Za-z0-9._:/-]{1,128}\Z")

@@ -152,7 +152,7 @@ class EpochComponents:
         start = self.engine.get_epoch_start(epoch)
         self.certifier.start_epoch(committee, index, signer, start.height)
         self.lanes: Lanes = Lanes(
-            genesis.chain_id,
+            genesis.network_id,
             committee,
             genesis.parameters,
             index,
@@ -164,7 +164,7 @@ class EpochComponents:
             has_vote_log=signer is not None,
             spam=replay.make_spam_window(committee, start.height),
         )
-        vote_signer = VoteSigner(genesis.chain_id, epoch, signer, self.stored.votes, self.stored.certificates)
+        vote_signer = VoteSigner(genesis.network_id, epoch, signer, self.stored.votes, self.stored.certificates)
         if previous is not None and previous.committee.epoch == epoch:
             vote_signer.raise_highest_view(previous.consensus.view)
         self.start_time_ms = start.time_ms
@@ -172,7 +172,7 @@ class EpochComponents:
         finalized = self.stored.finalized_header or self._find_final_without_certificate(recovery, replay, head)
         anchor = Anchor(head, finalized, self.stored.finalization, self.stored.headers, closing_time_ms)
         self.consensus: Consensus = Consensus(
-            genesis.chain_id,
+            genesis.network_id,
             committee,
             genesis.parameters,
             index,

@@ -228,7 +228,7 @@ class BundleBuilder:
         sequence: int,
         valid_from: Height,
         *,
-        channel: int = 0,
+        nonce_key: int = 0,
         valid_until: Height | None = None,
         decide_within: int | None = None,
         no_wait: bool = False,
@@ -237,9 +237,9 @@ class BundleBuilder:
 
         Args:
             payer: The account that pays the fee.
-            sequence: The payer's next sequence number on `channel`, from `Client.get_account`.
+            sequence: The payer's next sequence number on `nonce_key`, from `Client.get_account`.
             valid_from: The first height at which the bundle can be included, usually the current height.
-            channel: One of the payer's 16 independent sequences.
+            nonce_key: One of the payer's 16 independent sequences.
             valid_until: The last height at which it can be included. `get_valid_heights` gives the default window.
             decide_within: The timeout for verdicts, in blocks. The default is 64, or 0 if no rollup is external.
             no_wait: Abort with CONTENDED instead of waiting for a conflicting bundle or an undecided dependency.
@@ -247,9 +247,9 @@ class BundleBuilder:
         kinds = {self._genesis.get_rollup(leg.rollup).kind for leg in self._legs if leg.rollup != SYSTEM_NAMESPACE}
         default_timeout = DEFAULT_DECIDE_WITHIN if RollupKind.EXTERNAL in kinds else 0
         bundle = Bundle(
-            chain_id=self._genesis.chain_id,
+            network_id=self._genesis.network_id,
             payer=payer.address if isinstance(payer, Account) else payer,
-            channel=channel,
+            nonce_key=nonce_key,
             sequence=sequence,
             valid_from=valid_from,
             valid_until=valid_from + get_valid_heights(self._genesis) if valid_until is None else valid_until,

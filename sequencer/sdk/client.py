@@ -48,7 +48,7 @@ from sequencer.protocol.codec import decode
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import DecodeError, LocalError, VerificationError
 from sequencer.protocol.items.accusation import Offence, make_consensus_offence
-from sequencer.protocol.items.bundle import MAX_CHANNEL, Bundle
+from sequencer.protocol.items.bundle import MAX_NONCE_KEY, Bundle
 from sequencer.protocol.items.inbox import ANCHORED_HEIGHT_KEY, BRIDGE_FROZEN_KEY
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.light import (
@@ -127,7 +127,7 @@ class Client(RpcCaller):
         self.max_age_seconds = max_age_seconds
         self._trust = trust
         self._light = None if genesis is None else LightClient(genesis, verify_ed25519, trust)
-        self._channel_locks: WeakValueDictionary[tuple[Address, int], anyio.Lock] = WeakValueDictionary()
+        self._nonce_key_locks: WeakValueDictionary[tuple[Address, int], anyio.Lock] = WeakValueDictionary()
         self._committees: VerifiedCommittees | None = None
         self._is_genesis_verified = genesis is not None
 
@@ -150,24 +150,25 @@ class Client(RpcCaller):
     def light(self) -> LightClient:
         """The light client, which knows the committees. Raises `LocalError` if there is no genesis."""
         if self._light is None:
-            raise LocalError("the client has no genesis; pass one to Client() or await fetch_genesis(chain_id)")
+            raise LocalError("the client has no genesis; pass one to Client() or await fetch_genesis(network_id)")
         return self._light
 
-    async def fetch_genesis(self, chain_id: Digest | None = None) -> Genesis:
+    async def fetch_genesis(self, network_id: Digest | None = None) -> Genesis:
         """Download the genesis, add the rollups that have registered since, and use it from now on.
 
-        Without `chain_id` and `trust`, the client trusts the node's history, and the trusting period does not apply.
+        Without `network_id` and `trust`, the client trusts the node's history, and the trusting period does not apply.
 
         Raises:
-            VerificationError: The genesis does not hash to `chain_id`.
+            VerificationError: The genesis does not hash to `network_id`.
         """
         response = await self.request(methods.GENESIS, methods.NoParams())
         genesis = Genesis.from_bytes(response.genesis)
-        if chain_id is not None and genesis.chain_id != chain_id:
+        if network_id is not None and genesis.network_id != network_id:
             raise VerificationError(
-                f"genesis: has chain id {genesis.chain_id.hex()}, not {chain_id.hex()}", check="genesis.chain_id"
+                f"genesis: has network id {genesis.network_id.hex()}, not {network_id.hex()}",
+                check="genesis.network_id",
             )
-        is_expiring = chain_id is not None or self._trust is not None
+        is_expiring = network_id is not None or self._trust is not None
         self._light = LightClient(genesis, verify_ed25519, self._trust, is_expiring=is_expiring)
         self._committees, self._is_genesis_verified = None, is_expiring
         return await self.sync_rollups() if response.is_amended else genesis
@@ -312,46 +313,52 @@ class Client(RpcCaller):
         ]
         return tuple(found)
 
-    async def pay(self, payer: Account, to: Address, amount: int, *, channel: int = 0) -> VerifiedReceipt:
+    async def pay(self, payer: Account, to: Address, amount: int, *, nonce_key: int = 0) -> VerifiedReceipt:
         """Transfer fee balance with `transact` (A27)."""
-        return await self.transact(BundleBuilder(self.genesis).add_payment(payer, to, amount), payer, channel=channel)
+        return await self.transact(
+            BundleBuilder(self.genesis).add_payment(payer, to, amount), payer, nonce_key=nonce_key
+        )
 
-    async def bond(self, account: Account, amount: int, *, channel: int = 0) -> VerifiedReceipt:
+    async def bond(self, account: Account, amount: int, *, nonce_key: int = 0) -> VerifiedReceipt:
         """Turn fee balance into stake. With registered keys, it counts from the epoch after the next one (K1)."""
-        return await self.transact(BundleBuilder(self.genesis).add_bond(account, amount), account, channel=channel)
+        return await self.transact(BundleBuilder(self.genesis).add_bond(account, amount), account, nonce_key=nonce_key)
 
-    async def unbond(self, account: Account, amount: int, *, channel: int = 0) -> VerifiedReceipt:
+    async def unbond(self, account: Account, amount: int, *, nonce_key: int = 0) -> VerifiedReceipt:
         """Start to return stake to the fee balance. This restarts the period for stake that is unbonding (K4)."""
-        return await self.transact(BundleBuilder(self.genesis).add_unbond(account, amount), account, channel=channel)
+        return await self.transact(
+            BundleBuilder(self.genesis).add_unbond(account, amount), account, nonce_key=nonce_key
+        )
 
-    async def unjail(self, account: Account, *, channel: int = 0) -> VerifiedReceipt:
+    async def unjail(self, account: Account, *, nonce_key: int = 0) -> VerifiedReceipt:
         """Let a validator that was jailed for being offline be elected again (K5)."""
-        return await self.transact(BundleBuilder(self.genesis).add_unjail(account), account, channel=channel)
+        return await self.transact(BundleBuilder(self.genesis).add_unjail(account), account, nonce_key=nonce_key)
 
-    async def set_keys(self, account: Account, registration: Registration, *, channel: int = 0) -> VerifiedReceipt:
+    async def set_keys(self, account: Account, registration: Registration, *, nonce_key: int = 0) -> VerifiedReceipt:
         """Register the result of `make_registration`. It applies from the epoch after the next one (K2)."""
         builder = BundleBuilder(self.genesis).add_registration(account, registration)
-        return await self.transact(builder, account, channel=channel)
+        return await self.transact(builder, account, nonce_key=nonce_key)
 
-    async def register_rollup(self, payer: Account, request: RollupRequest, *, channel: int = 0) -> VerifiedReceipt:
+    async def register_rollup(self, payer: Account, request: RollupRequest, *, nonce_key: int = 0) -> VerifiedReceipt:
         """Burn the deposit for a rollup. It starts with the first epoch in which all its seats have keys (A51)."""
-        return await self.transact(BundleBuilder(self.genesis).add_rollup(payer, request), payer, channel=channel)
+        return await self.transact(BundleBuilder(self.genesis).add_rollup(payer, request), payer, nonce_key=nonce_key)
 
-    async def set_executor(self, account: Account, key: ExecutorKey, *, channel: int = 0) -> VerifiedReceipt:
+    async def set_executor(self, account: Account, key: ExecutorKey, *, nonce_key: int = 0) -> VerifiedReceipt:
         """Give one of the account's seats the result of `make_executor_key`, from the next epoch on (A52)."""
-        return await self.transact(BundleBuilder(self.genesis).add_executor_key(account, key), account, channel=channel)
+        return await self.transact(
+            BundleBuilder(self.genesis).add_executor_key(account, key), account, nonce_key=nonce_key
+        )
 
-    async def set_exit(self, account: Account, payee: bytes, *, channel: int = 0) -> VerifiedReceipt:
+    async def set_exit(self, account: Account, payee: bytes, *, nonce_key: int = 0) -> VerifiedReceipt:
         """Name the L1 address that can claim the account's ether after a freeze. Do this before depositing (S7)."""
         builder = BundleBuilder(self.genesis).add_exit_address(account, payee)
-        return await self.transact(builder, account, channel=channel)
+        return await self.transact(builder, account, nonce_key=nonce_key)
 
     async def withdraw(
-        self, account: Account, rollup: str, payee: bytes, gwei: int, *, channel: int = 0
+        self, account: Account, rollup: str, payee: bytes, gwei: int, *, nonce_key: int = 0
     ) -> VerifiedReceipt:
         """Withdraw ether to an L1 address. The contract pays it once the current epoch is anchored (B6)."""
         builder = BundleBuilder(self.genesis).add_withdrawal(rollup, account, payee, gwei)
-        return await self.transact(builder, account, channel=channel)
+        return await self.transact(builder, account, nonce_key=nonce_key)
 
     async def get_claims(self, payee: bytes, epoch: int | None = None) -> list[ClaimProof]:
         """Return all claims on ether that an L1 address had at the end of an epoch, by default the latest.
@@ -367,14 +374,14 @@ class Client(RpcCaller):
             raise LocalError(f"the node lists over {len(found)} claims; read them from its data directory instead")
         return [each.to_proof() for each in found]
 
-    async def accuse(self, account: Account, evidence: bytes | Offence, *, channel: int = 0) -> VerifiedReceipt:
+    async def accuse(self, account: Account, evidence: bytes | Offence, *, nonce_key: int = 0) -> VerifiedReceipt:
         """Slash an equivocator, given an evidence file or an offence, and earn 5% of its stake (K3).
 
         The transaction aborts with SLASHED if another accusation came first, and then costs only its fee.
         """
         offence = await self.read_offence(evidence) if isinstance(evidence, bytes) else evidence
         builder = BundleBuilder(self.genesis).add_accusation(account, offence)
-        return await self.transact(builder, account, channel=channel)
+        return await self.transact(builder, account, nonce_key=nonce_key)
 
     async def read_offence(self, data: bytes) -> Offence:
         """Convert an evidence file, which names the offender by its index in a committee.
@@ -426,7 +433,7 @@ class Client(RpcCaller):
         payer: Account,
         signers: Sequence[Account] = (),
         *,
-        channel: int = 0,
+        nonce_key: int = 0,
         no_wait: bool | None = None,
         encrypt: bool = False,
         escape: bool = False,
@@ -443,27 +450,27 @@ class Client(RpcCaller):
         no_wait = encrypt if no_wait is None else no_wait
 
         async def sign(account: AccountResponse) -> SignedBundle | EncryptedItem:
-            sequence = account.pending_sequences[channel]
+            sequence = account.pending_sequences[nonce_key]
             within = 0 if escape else None
             bundle = builder.build(
-                payer, sequence, account.height, channel=channel, decide_within=within, no_wait=no_wait
+                payer, sequence, account.height, nonce_key=nonce_key, decide_within=within, no_wait=no_wait
             )
             signed = sign_bundle(make_unique(bundle), [payer, *signers])
             return await self.encrypt(signed, payer) if encrypt else signed
 
-        return await self.transact_with(sign, payer.address, channel, seconds)
+        return await self.transact_with(sign, payer.address, nonce_key, seconds)
 
     async def transact_with(
         self,
         sign: Callable[[AccountResponse], Awaitable[SignedBundle | EncryptedItem]],
         payer: Address,
-        channel: int = 0,
+        nonce_key: int = 0,
         seconds: float = DEFAULT_WAIT_SECONDS,
     ) -> VerifiedReceipt:
-        """Like `transact`, but `sign` makes the transaction with the channel's pending sequence number."""
-        if not 0 <= channel <= MAX_CHANNEL:
-            raise LocalError(f"channel: must be in 0..{MAX_CHANNEL}, not {channel}")
-        async with self._channel_locks.setdefault((payer, channel), anyio.Lock()):
+        """Like `transact`, but `sign` makes the transaction with the nonce key's pending sequence number."""
+        if not 0 <= nonce_key <= MAX_NONCE_KEY:
+            raise LocalError(f"nonce key: must be in 0..{MAX_NONCE_KEY}, not {nonce_key}")
+        async with self._nonce_key_locks.setdefault((payer, nonce_key), anyio.Lock()):
             item = await sign(account := await self.get_account(payer))
             if isinstance(item, EncryptedItem):
                 item.check_funds(account)
@@ -479,7 +486,7 @@ class Client(RpcCaller):
             LocalError: A remote node supplied the genesis, and with it every key.
         """
         if not self._is_genesis_verified and not all(endpoint.is_local for endpoint in self.endpoints):
-            remedy = "pass a genesis or a chain id that you trust to the client, or --genesis to the command"
+            remedy = "pass a genesis or a network id that you trust to the client, or --genesis to the command"
             raise LocalError(f"encrypt: a remote node must not choose the keys; {remedy}", check="encrypt.genesis")
         if self._committees is not None and self._committees.is_current(self.light, get_time_ms()):
             return self._committees

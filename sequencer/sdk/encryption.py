@@ -43,7 +43,7 @@ class EncryptedItem:
     def check_funds(self, payer: AccountResponse) -> None:
         """Raise `RejectedError` unless the balance covers both fees. A node could check only the first."""
         bundle = self.signed.bundle
-        may_have_paid = payer.sequences[bundle.channel] > bundle.sequence
+        may_have_paid = payer.sequences[bundle.nonce_key] > bundle.sequence
         if payer.fee_balance < self.fee and not may_have_paid:
             raise make_unfunded_error(
                 "$.payer",

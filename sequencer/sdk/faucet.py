@@ -1,7 +1,7 @@
 """The devnet faucet, which funds any address with ordinary transactions from the devnet account `faucet`.
 
 Only devnet nodes publish that account's key. Independent callers share the account, so each picks a random sequence
-channel and signs again if another caller took its sequence number.
+nonce key and signs again if another caller took its sequence number.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ import anyio
 
 from sequencer.api.errors import ErrorCode, explain_abort
 from sequencer.protocol.chain.genesis import Rollup
-from sequencer.protocol.items.bundle import MAX_CHANNEL
+from sequencer.protocol.items.bundle import MAX_NONCE_KEY
 from sequencer.protocol.items.outcome import Reason, Status
 from sequencer.protocol.primitives import Address
 from sequencer.sdk.builder import Account, BundleBuilder, operation
@@ -102,7 +102,7 @@ async def _send(client: Client, faucet: Account, builder: BundleBuilder) -> None
     backoff = Backoff()
     for _ in range(MAX_ATTEMPTS):
         try:
-            receipt = await client.transact(builder, faucet, channel=random.randint(0, MAX_CHANNEL))
+            receipt = await client.transact(builder, faucet, nonce_key=random.randint(0, MAX_NONCE_KEY))
         except (DroppedError, RejectedError) as error:
             if error.reason not in ("replaced", Reason.SEQUENCE_USED):
                 raise

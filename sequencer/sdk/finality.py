@@ -154,7 +154,9 @@ class FinalityVerifier:
                 check="certificate.digest",
             )
         try:
-            certificate.verify(self._genesis.chain_id, self.light.get_committee(commitment.epoch), self.light.verifier)
+            certificate.verify(
+                self._genesis.network_id, self.light.get_committee(commitment.epoch), self.light.verifier
+            )
         except PeerError as error:
             raise VerificationError(f"certificate: {error}", check=error.check) from None
 
@@ -164,8 +166,8 @@ class FinalityVerifier:
             raise VerificationError(
                 f"block height is {commitment.height}, expected {self.next_height}", check="chain.height"
             )
-        if commitment.chain_id != self._genesis.chain_id:
-            raise VerificationError(f"block {commitment.height} belongs to another network", check="chain.chain_id")
+        if commitment.network_id != self._genesis.network_id:
+            raise VerificationError(f"block {commitment.height} belongs to another network", check="chain.network_id")
         if (commitment.epoch, commitment.validators_hash) != (committee.epoch, committee.digest):
             raise VerificationError(f"block {commitment.height} has another committee", check="chain.committee")
         if self._parent is not None and commitment.parent != self._parent.digest:

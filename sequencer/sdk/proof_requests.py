@@ -30,8 +30,8 @@ def check_matches_request(proven: VerifiedFile, request: methods.ProofParams, ge
     match request, proven:
         case methods.StateProofParams(key=key), VerifiedState() as state:
             matches = {"rollup": state.namespace == rollup, "key": state.key == key}
-        case methods.SequenceProofParams(address, channel), VerifiedState() as state:
-            matches = {"rollup": state.namespace == rollup, "key": state.key == make_sequence_key(address, channel)}
+        case methods.SequenceProofParams(address, nonce_key), VerifiedState() as state:
+            matches = {"rollup": state.namespace == rollup, "key": state.key == make_sequence_key(address, nonce_key)}
         case methods.FeeBalanceProofParams(address), VerifiedState() as state:
             matches = {"rollup": state.namespace == rollup, "key": state.key == make_fee_balance_key(address)}
         case methods.OutcomeProofParams(item_id), VerifiedReceipt() as receipt:

@@ -1,6 +1,6 @@
 """The retry rules of `Sender`: which transactions go to which node, when they are resent, and how they end.
 
-This module does no I/O. A channel is one of a payer's series of sequence numbers. It uses one node at a time and is
+This module does no I/O. A nonce key is one of a payer's series of sequence numbers. It uses one node at a time and is
 part of at most one unanswered request, so its transactions arrive in order even if some have to be retried.
 
 A transaction is *exposed* once a node may have it, because the node said so or because its response was lost. An
@@ -40,14 +40,14 @@ MIN_TARGET_BYTES = 16 << 10
 MAX_TARGET_BYTES = MAX_REQUEST_BYTES - MAX_ITEM_BYTES - 8 * MAX_REQUEST_ITEMS
 """Leaves space for the item that crosses the target and for the framing."""
 AVOID_SECONDS = 10.0
-"""How long a node gets no further channels after it has failed to make progress."""
+"""How long a node gets no further nonce keys after it has failed to make progress."""
 MAX_BLOCK_GAP_SECONDS = 1.0
 """The part of a gap between blocks that counts as the chain advancing."""
 BUSY_NODE_FACTOR = 4
 """A node gets this many times longer to order a transaction while it is ordering others."""
-MAX_CHANNEL_WINDOW = 4_096
-"""The limit on a channel's transactions that are sent but not yet ordered."""
-MAX_IDLE_CHANNELS = 65_536
+MAX_NONCE_KEY_WINDOW = 4_096
+"""The limit on a nonce key's transactions that are sent but not yet ordered."""
+MAX_IDLE_NONCE_KEYS = 65_536
 
 _PERMANENT_REASONS = (Reason.SEQUENCE_USED, Reason.EXPIRED)
 _get_sequence = attrgetter("sequence")
@@ -83,7 +83,7 @@ class _Transaction:
     id: Digest
     sequence: int
     tag: object
-    channel: _Channel
+    nonce_key: _NonceKey
     queued_at: float
     plaintext_id: Digest | None
     is_exposed: bool = False
@@ -95,7 +95,7 @@ class _Transaction:
 
 
 @dataclass(slots=True, eq=False)
-class _Channel:
+class _NonceKey:
     home: int
     """The index of the preferred node."""
     node: NodeQueue
@@ -109,8 +109,8 @@ class NodeQueue:
 
     def __init__(self, index: int) -> None:
         self.index = index
-        self.ready: OrderedDict[_Channel, None] = OrderedDict()
-        """The channels that may have something to send, in service order."""
+        self.ready: OrderedDict[_NonceKey, None] = OrderedDict()
+        """The nonce keys that may have something to send, in service order."""
         self.requests: dict[int, list[_Transaction]] = {}
         """The unanswered requests by id."""
         self.sent: OrderedDict[_Transaction, float] = OrderedDict()
@@ -148,7 +148,7 @@ class SendQueue:
         self._failover_seconds = failover_seconds
         self._open: OrderedDict[Digest, _Transaction] = OrderedDict()
         self._by_plaintext: dict[Digest, _Transaction] = {}
-        self._channels: dict[tuple[Address, int], _Channel] = {}
+        self._nonce_keys: dict[tuple[Address, int], _NonceKey] = {}
         self._last_request = 0
         self._chain_time = 0.0
         """A clock that runs only while blocks arrive, so that a stalled network is no evidence of loss."""
@@ -167,7 +167,7 @@ class SendQueue:
         now: float,
         plaintext_id: Digest | None = None,
     ) -> None:
-        """Queue a transaction of the (payer, channel) `key`. Raise `LocalError` if it is oversized or already open.
+        """Queue a transaction of the (payer, nonce key) `key`. Raise `LocalError` if it is oversized or already open.
 
         An encrypted bundle ends with the outcome of its plaintext, unless it aborts itself (H9).
         """
@@ -175,18 +175,18 @@ class SendQueue:
             raise LocalError(f"item: has {len(item)} bytes, at most {MAX_ITEM_BYTES} are allowed", check="item.size")
         if item_id in self._open or plaintext_id in self._by_plaintext:
             raise LocalError(f"{item_id.hex()} is already queued; wait for its completion", check="item.id")
-        channel = self._channels.get(key)
-        if channel is None:
-            home = len(self._channels) % len(self.nodes)
-            channel = self._channels[key] = _Channel(home, self.nodes[home])
-        if not channel.transactions and not channel.is_in_flight:
-            channel.node = self._choose_node(channel.home, now)
-        transaction = self._open[item_id] = _Transaction(item, item_id, sequence, tag, channel, now, plaintext_id)
+        nonce_key = self._nonce_keys.get(key)
+        if nonce_key is None:
+            home = len(self._nonce_keys) % len(self.nodes)
+            nonce_key = self._nonce_keys[key] = _NonceKey(home, self.nodes[home])
+        if not nonce_key.transactions and not nonce_key.is_in_flight:
+            nonce_key.node = self._choose_node(nonce_key.home, now)
+        transaction = self._open[item_id] = _Transaction(item, item_id, sequence, tag, nonce_key, now, plaintext_id)
         if plaintext_id is not None:
             self._by_plaintext[plaintext_id] = transaction
         self.size_bytes += len(item)
-        insort(channel.transactions, transaction, key=_get_sequence)
-        self._schedule(channel)
+        insort(nonce_key.transactions, transaction, key=_get_sequence)
+        self._schedule(nonce_key)
 
     def pop_request(self, node: NodeQueue, now: float) -> SubmitRequest | None:
         """Return the node's next request, which counts as sent from now on, or None if there is nothing to send."""
@@ -194,11 +194,11 @@ class SendQueue:
         size = 0
         is_full = False
         while node.ready and not is_full:
-            channel, _ = node.ready.popitem(last=False)
-            for transaction in channel.transactions[:MAX_CHANNEL_WINDOW]:
+            nonce_key, _ = node.ready.popitem(last=False)
+            for transaction in nonce_key.transactions[:MAX_NONCE_KEY_WINDOW]:
                 if transaction not in node.sent and not is_full:
                     node.sent[transaction] = self._chain_time
-                    transaction.is_in_flight = channel.is_in_flight = True
+                    transaction.is_in_flight = nonce_key.is_in_flight = True
                     batch.append(transaction)
                     size += len(transaction.item)
                     is_full = size >= node.target_bytes or len(batch) == MAX_REQUEST_ITEMS
@@ -222,7 +222,7 @@ class SendQueue:
         reasons = {r.position: r.reason for r in response.rejections if r.reason != Reason.DUPLICATE}
         retried, rejected = [], []
         for position, (transaction, code) in enumerate(zip(batch, response.codes, strict=True)):
-            transaction.is_in_flight = transaction.channel.is_in_flight = False
+            transaction.is_in_flight = transaction.nonce_key.is_in_flight = False
             # The node may lag behind the one from which the caller took `valid_from`.
             if code == SubmitCode.RETRY or reasons.get(position) == Reason.NOT_YET_VALID:
                 node.sent.pop(transaction, None)
@@ -234,11 +234,11 @@ class SendQueue:
                 transaction.rejection = reasons[position]
             else:
                 transaction.is_exposed = True
-        for channel in dict.fromkeys(transaction.channel for transaction in batch):
-            self._schedule(channel)
+        for nonce_key in dict.fromkeys(transaction.nonce_key for transaction in batch):
+            self._schedule(nonce_key)
         for transaction in reversed(retried):
-            if transaction.channel in node.ready:
-                node.ready.move_to_end(transaction.channel, last=False)
+            if transaction.nonce_key in node.ready:
+                node.ready.move_to_end(transaction.nonce_key, last=False)
         if len(retried) < len(batch):
             node.backoff.reset()
             node.overloaded_since = math.inf
@@ -256,15 +256,15 @@ class SendQueue:
             self._check_deadlines(transaction, now)
 
     def on_disconnected(self, node: NodeQueue, now: float) -> None:
-        """Move the node's channels to the next node, where everything that is not yet ordered is sent again."""
+        """Move the node's nonce keys to the next node, where everything that is not yet ordered is sent again."""
         node.is_reachable = False
         in_flight = [transaction for batch in node.requests.values() for transaction in batch]
         node.requests.clear()
         for transaction in in_flight:
             transaction.is_exposed = True
-            transaction.is_in_flight = transaction.channel.is_in_flight = False
-        for channel in dict.fromkeys(transaction.channel for transaction in (*node.sent, *in_flight)) | node.ready:
-            self._fail_over(channel, now)
+            transaction.is_in_flight = transaction.nonce_key.is_in_flight = False
+        for nonce_key in dict.fromkeys(transaction.nonce_key for transaction in (*node.sent, *in_flight)) | node.ready:
+            self._fail_over(nonce_key, now)
 
     def on_block(self, block: FinalBlock, now: float) -> None:
         """Complete the transactions that a verified block decides, or shows to be replaced or expired."""
@@ -283,7 +283,7 @@ class SendQueue:
                 if result.reason in _PERMANENT_REASONS:
                     dropped.append((transaction, result.reason))
                 continue  # This copy consumed nothing, and the node orders it again if it was merely too early.
-            transaction.channel.node.last_ordered = self._chain_time
+            transaction.nonce_key.node.last_ordered = self._chain_time
             self._unlink(transaction)
             transaction.is_ordered = True
             if result.status is not Status.PENDING:
@@ -296,17 +296,17 @@ class SendQueue:
         """Apply the deadlines and resend lost transactions. Return the unresponsive nodes, to be disconnected."""
         for transaction in list(takewhile(lambda t: now >= t.queued_at + self._accept_seconds, self._open.values())):
             self._check_deadlines(transaction, now)
-        if len(self._channels) > len(self._open) + MAX_IDLE_CHANNELS:
-            self._channels = {key: channel for key, channel in self._channels.items() if channel.transactions}
+        if len(self._nonce_keys) > len(self._open) + MAX_IDLE_NONCE_KEYS:
+            self._nonce_keys = {key: nonce_key for key, nonce_key in self._nonce_keys.items() if nonce_key.transactions}
         unresponsive = []
         for node in self.nodes:
             lost = self._find_lost(node)
             self._end_rejected(lost, now)
             if any(transaction.is_in_flight for transaction in lost):
                 unresponsive.append(node)
-            for channel in dict.fromkeys(transaction.channel for transaction in lost):
-                if not channel.is_in_flight:
-                    self._fail_over(channel, now)
+            for nonce_key in dict.fromkeys(transaction.nonce_key for transaction in lost):
+                if not nonce_key.is_in_flight:
+                    self._fail_over(nonce_key, now)
             if lost and self._is_stalled(node):
                 node.avoid_until = now + AVOID_SECONDS
         return unresponsive
@@ -338,10 +338,12 @@ class SendQueue:
         node.next_request_at = max(node.next_request_at, now + node.backoff.next_delay(hint_ms))
         node.overloaded_since = min(node.overloaded_since, now)
         if now - node.overloaded_since >= self._failover_seconds:
-            # The node may be cut off from its peers. Channels of which it has nothing can move without duplicates.
+            # The node may be cut off from its peers. Nonce keys of which it has nothing can move without duplicates.
             node.avoid_until, node.overloaded_since = now + AVOID_SECONDS, math.inf
-            for channel in [channel for channel in node.ready if node.sent.keys().isdisjoint(channel.transactions)]:
-                self._fail_over(channel, now)
+            for nonce_key in [
+                nonce_key for nonce_key in node.ready if node.sent.keys().isdisjoint(nonce_key.transactions)
+            ]:
+                self._fail_over(nonce_key, now)
 
     def _choose_node(self, first: int, now: float) -> NodeQueue:
         """Return the first healthy node from index `first`, or else the first reachable one, or else any."""
@@ -350,21 +352,21 @@ class SendQueue:
             return node
         return min(self.nodes[first:] + self.nodes[:first], key=lambda n: (not n.is_reachable, now < n.avoid_until))
 
-    def _fail_over(self, channel: _Channel, now: float) -> None:
-        channel.node.ready.pop(channel, None)
-        for transaction in channel.transactions:
-            channel.node.sent.pop(transaction, None)
-        channel.node = self._choose_node((channel.node.index + 1) % len(self.nodes), now)
-        self._schedule(channel)
+    def _fail_over(self, nonce_key: _NonceKey, now: float) -> None:
+        nonce_key.node.ready.pop(nonce_key, None)
+        for transaction in nonce_key.transactions:
+            nonce_key.node.sent.pop(transaction, None)
+        nonce_key.node = self._choose_node((nonce_key.node.index + 1) % len(self.nodes), now)
+        self._schedule(nonce_key)
 
-    def _schedule(self, channel: _Channel) -> None:
-        node = channel.node
-        if not channel.transactions:
-            node.ready.pop(channel, None)
-        elif not channel.is_in_flight:
+    def _schedule(self, nonce_key: _NonceKey) -> None:
+        node = nonce_key.node
+        if not nonce_key.transactions:
+            node.ready.pop(nonce_key, None)
+        elif not nonce_key.is_in_flight:
             if not node.ready:
                 self._on_ready(node)
-            node.ready[channel] = None
+            node.ready[nonce_key] = None
 
     def _check_deadlines(self, transaction: _Transaction, now: float) -> None:
         age = now - transaction.queued_at
@@ -412,13 +414,13 @@ class SendQueue:
         self._unlink(transaction)
 
     def _unlink(self, transaction: _Transaction) -> None:
-        """Take a transaction out of its channel, which lets a later one be sent."""
+        """Take a transaction out of its nonce key, which lets a later one be sent."""
         if not transaction.is_ordered:
-            channel = transaction.channel
-            channel.transactions.remove(transaction)
-            channel.node.sent.pop(transaction, None)
-            self._schedule(channel)
+            nonce_key = transaction.nonce_key
+            nonce_key.transactions.remove(transaction)
+            nonce_key.node.sent.pop(transaction, None)
+            self._schedule(nonce_key)
 
 
 def _get_successors(transaction: _Transaction) -> list[_Transaction]:
-    return [other for other in transaction.channel.transactions if other.sequence > transaction.sequence]
+    return [other for other in transaction.nonce_key.transactions if other.sequence > transaction.sequence]

@@ -106,7 +106,7 @@ class _Notifier:
 class Sender:
     """A bounded queue of transactions on their way to finality. Create it with `open_sender`.
 
-    Queue each payer's channel in sequence order. After a rejection, continue from the rejected sequence number.
+    Queue each payer's nonce key in sequence order. After a rejection, continue from the rejected sequence number.
     """
 
     def __init__(
@@ -153,7 +153,7 @@ class Sender:
     def send_nowait(self, signed: ClientItem | EncryptedItem, tag: object = None) -> None:
         """Queue a transaction. Its `Completion` will carry `tag`.
 
-        The channel of an `EvmBundle` consists of the nonces of its first leg's sender on that leg's rollup. The
+        The nonce key of an `EvmBundle` consists of the nonces of its first leg's sender on that leg's rollup. The
         completion of an `EncryptedItem` has the id of the encrypted bundle and, unless that aborts, the outcome of
         the plaintext.
 
@@ -164,15 +164,15 @@ class Sender:
         sent, plaintext_id = (
             (signed.signed, signed.plaintext.id) if isinstance(signed, EncryptedItem) else (signed, None)
         )
-        (payer, channel), sequence = sent.nonces[0]
-        self.send_raw_nowait(sent.item_bytes, sent.id, payer, channel, sequence, tag, plaintext_id)
+        (payer, nonce_key), sequence = sent.nonces[0]
+        self.send_raw_nowait(sent.item_bytes, sent.id, payer, nonce_key, sequence, tag, plaintext_id)
 
     def send_raw_nowait(
         self,
         item: bytes,
         item_id: Digest,
         payer: Address,
-        channel: int,
+        nonce_key: int,
         sequence: int,
         tag: object = None,
         plaintext_id: Digest | None = None,
@@ -182,7 +182,7 @@ class Sender:
             raise LocalError("the sender is closed; use it inside `async with open_sender(...)`")
         if self.is_full:
             raise anyio.WouldBlock
-        self._queue.add(item, item_id, (payer, channel), sequence, tag, anyio.current_time(), plaintext_id)
+        self._queue.add(item, item_id, (payer, nonce_key), sequence, tag, anyio.current_time(), plaintext_id)
 
     async def drain(self) -> None:
         """Wait until every queued transaction has ended."""

@@ -46,7 +46,7 @@ def check_request(request: Mapping[str, Any], file: object, genesis: Genesis) ->
         case "state", StateProof(_, proof):
             is_answer = (proof.namespace, proof.key) == (rollup, request["key"])
         case "sequence", StateProof(_, proof):
-            key = f"sequence/{request['address'].hex()}/{request['channel']}"
+            key = f"sequence/{request['address'].hex()}/{request['nonce_key']}"
             is_answer = (proof.namespace, proof.key) == (rollup, key)
         case "fee_balance", StateProof(_, proof):
             is_answer = (proof.namespace, proof.key) == (rollup, f"deposit/{request['address'].hex()}")
@@ -103,7 +103,7 @@ def list_recipient_committees(light: LightClient, chain: CertifiedChain, validat
     """Return the committees to encrypt for, given the result of `seq_getNextCommittee` (H11)."""
     commitment = chain.verify(light.genesis)
     chain.authenticate(light)
-    following = make_committee(light.genesis.chain_id, commitment.epoch + 1, validators)
+    following = make_committee(light.genesis.network_id, commitment.epoch + 1, validators)
     require(following.digest == commitment.next_validators_hash, "the commitment must name the next committee")
     require(commitment.epoch == chain.certificate.epoch and light.epoch <= following.epoch, "both epochs have ended")
     assert light.now_ms is not None

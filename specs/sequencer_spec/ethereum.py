@@ -223,7 +223,7 @@ class EvmTerms:
 
 
 def compute_binding(
-    chain_id: Digest, terms: EvmTerms, legs: Sequence[Transaction], extra: Digest = bytes(32)
+    network_id: Digest, terms: EvmTerms, legs: Sequence[Transaction], extra: Digest = bytes(32)
 ) -> Digest:
     """Return the storage key of every leg's marker (A30). The legs need a sender but no signature."""
     words = [
@@ -234,14 +234,14 @@ def compute_binding(
     extra = keccak(b"".join(words)) if words else extra
     tuples = [(leg.chain_id, leg.sender, leg.nonce, leg.gas, leg.to, leg.value, keccak(leg.data)) for leg in legs]
     types = ["bytes32", "uint64", "bytes32", "(uint256,address,uint64,uint64,bytes,uint256,bytes32)[]"]
-    return keccak(eth_abi.abi.encode(types, [chain_id, terms.valid_until, extra, tuples]))
+    return keccak(eth_abi.abi.encode(types, [network_id, terms.valid_until, extra, tuples]))
 
 
-def is_bound(chain_id: Digest, terms: EvmTerms, legs: Sequence[Transaction]) -> bool:
+def is_bound(network_id: Digest, terms: EvmTerms, legs: Sequence[Transaction]) -> bool:
     """Return whether the transactions satisfy A30."""
     if terms.valid_until == 0:
         return len(legs) == 1 and not legs[0].markers
-    binding = compute_binding(chain_id, terms, legs)
+    binding = compute_binding(network_id, terms, legs)
     return all(leg.markers == [(binding,)] for leg in legs)
 
 

@@ -33,7 +33,7 @@ from sequencer_spec.types.cross_rollup import MessageDelivery
 from sequencer_spec.types.directory import ExecutorKey, RollupRequest
 from sequencer_spec.types.encryption import compute_plaintext_marker, get_declared_gas
 from sequencer_spec.types.genesis import CLIENT_VM, DATA_VM, EVM_VM, Genesis, Security
-from sequencer_spec.types.item import CertifiedSegment, CheckedEntry, CheckedItem, EvmBundle, SignedBundle
+from sequencer_spec.types.item import CertifiedRange, CheckedEntry, CheckedItem, EvmBundle, SignedBundle
 from sequencer_spec.types.outcome import Reason, Rejection
 from sequencer_spec.types.primitives import MAX_ITEM_BYTES, MAX_LEGS, MAX_VALUE_BYTES, Digest, RollupId
 from sequencer_spec.types.staking import Accusation, L1Offence, Offence, Registration
@@ -111,14 +111,14 @@ def _check_system_argument(bundle: Bundle, genesis: Genesis) -> None:
     elif name == "register":
         decode(data, RollupRequest)
     elif name == "set_executor":
-        _check_verifies(partial(decode(data, ExecutorKey).verify, genesis.chain_id, bundle.payer))
+        _check_verifies(partial(decode(data, ExecutorKey).verify, genesis.network_id, bundle.payer))
     else:
-        _check_verifies(partial(decode(data, Registration).verify, genesis.chain_id, bundle.payer))
+        _check_verifies(partial(decode(data, Registration).verify, genesis.network_id, bundle.payer))
 
 
 def _check_offence(offence: Offence, genesis: Genesis) -> None:
     check(not isinstance(offence, L1Offence) or offence.is_for(genesis.l1), Reason.WRONG_CHAIN)
-    _check_verifies(partial(offence.verify, genesis.chain_id))
+    _check_verifies(partial(offence.verify, genesis.network_id))
 
 
 def _check_verifies(verify_signatures: Callable[[], None]) -> None:
@@ -128,13 +128,13 @@ def _check_verifies(verify_signatures: Callable[[], None]) -> None:
         raise RejectedError(Reason.BAD_SIGNATURE) from None
 
 
-def _check_inbox_item(item: inbox.InboxItem, genesis: Genesis) -> CertifiedSegment:
+def _check_inbox_item(item: inbox.InboxItem, genesis: Genesis) -> CertifiedRange:
     """B4."""
     body = item.body
     check(genesis.l1 is not None, Reason.UNKNOWN_KIND)
     for entry in body.entries:
         inbox.check_entry(entry)
-    _check_signatures(body.signers, body.compute_signing_bytes(genesis.chain_id), item.signatures)
+    _check_signatures(body.signers, body.compute_signing_bytes(genesis.network_id), item.signatures)
     items: list[tuple[bytes, CheckedEntry]] = []
     for index, entry in enumerate(body.entries, body.first_index):
         if entry[0] == inbox.FORCED_ITEM:
@@ -142,7 +142,7 @@ def _check_inbox_item(item: inbox.InboxItem, genesis: Genesis) -> CertifiedSegme
         else:
             exists = int.from_bytes(entry[21:25]) in {rollup.id for rollup in genesis.rollups}
             items.append((entry, inbox.ListedEntry(index, entry, has_leg=entry[0] == inbox.DEPOSIT and exists)))
-    return CertifiedSegment(body, tuple(items))
+    return CertifiedRange(body, tuple(items))
 
 
 def check_forced_item(item: bytes, genesis: Genesis) -> SignedBundle | EvmBundle | Rejection:
@@ -183,7 +183,7 @@ def check_plaintext(item: bytes, encrypted: Bundle, genesis: Genesis) -> Checked
         inner = checked.bundle
         if inner.is_system or any(leg.gas for leg in inner.legs):
             return Rejection(Reason.UNKNOWN_ROLLUP)
-        if (inner.payer, inner.channel, inner.sequence) != (encrypted.payer, encrypted.channel, encrypted.sequence):
+        if (inner.payer, inner.nonce_key, inner.sequence) != (encrypted.payer, encrypted.nonce_key, encrypted.sequence):
             return Rejection(Reason.BAD_BINDING)
     return checked
 
@@ -199,7 +199,7 @@ def check_certificate(certificate: ExecutorCertificate, genesis: Genesis) -> Non
     check(certificate.attestation.rollup in _get_external_rollups(genesis), Reason.UNKNOWN_ROLLUP)
     rollup, signers = genesis.get_rollup(certificate.attestation.rollup), certificate.signers
     check(len(signers) >= rollup.executor_threshold and max(signers) < len(rollup.executors), Reason.BAD_SIGNATURE)
-    message = compute_attestation_signing_bytes(genesis.chain_id, certificate.attestation)
+    message = compute_attestation_signing_bytes(genesis.network_id, certificate.attestation)
     _check_signatures([rollup.executors[signer].public_key for signer in signers], message, certificate.signatures)
 
 
@@ -210,7 +210,7 @@ def _get_external_rollups(genesis: Genesis) -> set[RollupId]:
 def check_bundle(bundle: Bundle, genesis: Genesis) -> None:
     """Raise `RejectedError` or `DecodeError` if a bundle fails a check other than that of its signatures."""
     vms, external = {rollup.id: rollup.vm for rollup in genesis.rollups}, _get_external_rollups(genesis)
-    check(bundle.chain_id == genesis.chain_id, Reason.WRONG_CHAIN)
+    check(bundle.network_id == genesis.network_id, Reason.WRONG_CHAIN)
     check(bundle.valid_from <= bundle.valid_until, Reason.BAD_WINDOW)
     if bundle.is_control:
         _check_control(bundle, genesis)
@@ -389,7 +389,7 @@ def _check_bound_wrapper(bundle: Bundle, wrapped: Sequence[wrappers.WrappedTrans
     legs = [each.transaction for each in wrapped]
     _check_nonces(legs)
     extra = wrappers.compute_extra([(index, leg) for index, leg in enumerate(bundle.legs) if not leg.gas])
-    binding = compute_binding(genesis.chain_id, EvmTerms(valid_until), legs, extra)
+    binding = compute_binding(genesis.network_id, EvmTerms(valid_until), legs, extra)
     check(all(leg.markers == [(binding,)] for leg in legs), Reason.BAD_BINDING)
 
 
@@ -419,5 +419,5 @@ def check_transactions(raws: Sequence[bytes], terms: EvmTerms, genesis: Genesis)
         check(leg.type != 4 or terms.valid_until == 0, Reason.BAD_BINDING)
     check(all(condition.chain_id in rollups for condition in terms.conditions), Reason.WRONG_CHAIN)
     _check_nonces(legs)
-    check(is_bound(genesis.chain_id, terms, legs), Reason.BAD_BINDING)
+    check(is_bound(genesis.network_id, terms, legs), Reason.BAD_BINDING)
     return EvmBundle(terms, legs, tuple(rollups[chain_id] for chain_id in chain_ids))

@@ -19,7 +19,7 @@ class LightClient:
         self.epoch: Epoch = 0
         """The epoch whose end comes next."""
         self._committees = {
-            each: make_committee(genesis.chain_id, each, genesis.committee.validators) for each in (0, 1)
+            each: make_committee(genesis.network_id, each, genesis.committee.validators) for each in (0, 1)
         }
         self._closing: dict[Epoch, Commitment] = {}
 
@@ -31,22 +31,22 @@ class LightClient:
         """Continue from the end of an epoch that the user trusts (E10)."""
         commitment = change.commitment
         require((commitment.epoch, commitment.digest) == (epoch, digest), "the commitment must be the trusted one")
-        require(commitment.chain_id == self.genesis.chain_id, "the commitment must belong to the genesis")
+        require(commitment.network_id == self.genesis.network_id, "the commitment must belong to the genesis")
         require(commitment.is_closing, "the commitment must be that of a closing block")
-        following = make_committee(self.genesis.chain_id, epoch + 1, change.next_validators)
+        following = make_committee(self.genesis.network_id, epoch + 1, change.next_validators)
         require(following.digest == commitment.next_validators_hash, "the commitment must name the next committee")
         self._advance(commitment, following)
 
     def apply(self, change: EpochChange) -> None:
         """Advance by one epoch (E8)."""
-        following = change.verify(self.genesis.chain_id, self.genesis.l1, self.get_committee(self.epoch))
+        following = change.verify(self.genesis.network_id, self.genesis.l1, self.get_committee(self.epoch))
         self.accept(change.certificate)
         self._advance(change.commitment, following)
 
     def accept(self, certificate: CommitmentCertificate) -> None:
         """Verify a certificate with the committee of its epoch (E8, E9)."""
         epoch, parameters = certificate.epoch, self.genesis.parameters
-        certificate.verify(self.genesis.chain_id, self.get_committee(epoch))
+        certificate.verify(self.genesis.network_id, self.get_committee(epoch))
         start, end = self._closing.get(epoch - 1), self._closing.get(epoch)
         require(start is None or start.height < certificate.height, "the height must be above the epoch's start")
         require(end is None or certificate.height <= end.height, "the height must not be above the epoch's end")

@@ -12,7 +12,7 @@ from sequencer_spec.types.block import BlockHeader, FinalizedBlock, Proposal
 from sequencer_spec.types.commitment import CommitmentCertificate, CommitmentVote
 from sequencer_spec.types.encryption import MAX_SHARES, ValidatorShares
 from sequencer_spec.types.epoch_change import EpochChange
-from sequencer_spec.types.inbox import SegmentVote
+from sequencer_spec.types.inbox import RangeVote
 from sequencer_spec.types.l1 import L1Vote
 from sequencer_spec.types.primitives import Digest, Epoch, Height, Position, ValidatorIndex, View
 from sequencer_spec.types.vote import Certificate, Vote
@@ -38,7 +38,7 @@ class Hello:
     """The first message on a connection and in an epoch (F5, E6)."""
 
     version: U16
-    chain_id: Digest
+    network_id: Digest
     epoch: Epoch
     view: View
     finalized_height: Height
@@ -214,7 +214,7 @@ MESSAGES: dict[str, dict[int, type]] = {
         21: SignedDigest,
         22: GetCertificates,
         25: L1Vote,
-        26: SegmentVote,
+        26: RangeVote,
         27: DecryptionShares,
     },
     "data": {
@@ -232,19 +232,19 @@ MESSAGES: dict[str, dict[int, type]] = {
         24: EpochChanges,
     },
 }
-"""The body of each message, by channel and number."""
+"""The body of each message, by stream and number."""
 SIZE_LIMITS = {"votes": 1 << 20, "data": 4 << 20}
 
 
-def decode_message(data: bytes, channel: str) -> Any:
+def decode_message(data: bytes, stream: str) -> Any:
     """Return the body of a message, or raise `DecodeError` if sending it was a protocol violation.
 
     The lower limits on requests and on decryption shares need no check here, because no valid message exceeds them.
     """
-    require(len(data) <= SIZE_LIMITS[channel], "the message exceeds the channel's limit", DecodeError)
+    require(len(data) <= SIZE_LIMITS[stream], "the message exceeds the stream's limit", DecodeError)
     number, body = decode(data, tuple[U64, Any])
-    require(number in MESSAGES[channel], "the channel has no message with this number", DecodeError)
-    return convert(body, MESSAGES[channel][number])
+    require(number in MESSAGES[stream], "the stream has no message with this number", DecodeError)
+    return convert(body, MESSAGES[stream][number])
 
 
 def get_epoch(message: Any) -> Epoch | None:

@@ -64,7 +64,7 @@ class CertifiedChain:
         """Return the first commitment, after checking that the chain leads to the certificate's subject."""
         certificate, last = self.certificate, self.commitments[-1]
         for each in self.commitments:
-            require(each.chain_id == genesis.chain_id, "a commitment belongs to another network")
+            require(each.network_id == genesis.network_id, "a commitment belongs to another network")
         for parent, child in pairwise(self.commitments):
             require(child.height == parent.height + 1, "the heights are not consecutive")
             require(child.parent == parent.digest, "a commitment names another parent")
@@ -368,7 +368,7 @@ class CommittedBundle:
 
     KIND: ClassVar = 1
     payer: Address
-    channel: U64
+    nonce_key: U64
     sequence: U64
     valid_from: Height
     valid_until: Height
@@ -377,10 +377,10 @@ class CommittedBundle:
     legs: Annotated[tuple[Leg | Digest, ...], Range(0, MAX_LEGS)]
     no_wait: bool
 
-    def compute_id(self, chain_id: Digest) -> Digest:
-        terms = (self.payer, self.channel, self.sequence, self.valid_from, self.valid_until, self.decide_within)
+    def compute_id(self, network_id: Digest) -> Digest:
+        terms = (self.payer, self.nonce_key, self.sequence, self.valid_from, self.valid_until, self.decide_within)
         digests = [leg.digest if isinstance(leg, Leg) else leg for leg in self.legs]
-        return hash_tagged(Tag.BUNDLE, chain_id, encode((*terms, self.deps, digests, self.no_wait)))
+        return hash_tagged(Tag.BUNDLE, network_id, encode((*terms, self.deps, digests, self.no_wait)))
 
 
 @dataclass(frozen=True)
@@ -409,7 +409,7 @@ class DataProof:
             if isinstance(bundle, AbortedBundle):
                 receipts += [encode((bundle.id, index, Status.ABORT, ())) for index in bundle.leg_indices]
                 continue
-            bundle_id = bundle.compute_id(commitment.chain_id)
+            bundle_id = bundle.compute_id(commitment.network_id)
             for index, leg in enumerate(bundle.legs):
                 if isinstance(leg, Leg):
                     receipts.append(encode((bundle_id, index, Status.COMMIT, ())))

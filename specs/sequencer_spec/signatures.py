@@ -22,7 +22,7 @@ class SignatureKind(enum.IntEnum):
     BATCH_HEADER = 5
     COMMITMENT = 6
     EXECUTOR = 7
-    INBOX_SEGMENT = 8
+    INBOX_RANGE = 8
 
 
 EQUIVOCATIONS = {
@@ -60,9 +60,9 @@ def is_valid_public_key(public_key: bytes) -> bool:
     return crypto_core_ed25519_is_valid_point(public_key)
 
 
-def compute_signing_bytes(chain_id: bytes, epoch: int, kind: int, number: int, digest: bytes) -> bytes:
+def compute_signing_bytes(network_id: bytes, epoch: int, kind: int, number: int, digest: bytes) -> bytes:
     """Return the 85 bytes that a validator or executor signs (G2)."""
-    return b"SSQ1" + chain_id + epoch.to_bytes(8) + kind.to_bytes(1) + number.to_bytes(8) + digest
+    return b"SSQ1" + network_id + epoch.to_bytes(8) + kind.to_bytes(1) + number.to_bytes(8) + digest
 
 
 def compute_client_signing_bytes(bundle_id: bytes) -> bytes:

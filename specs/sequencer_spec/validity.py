@@ -51,7 +51,7 @@ class ValidityState:
     void_steps: list[int] = field(default_factory=list)
 
     @classmethod
-    def from_genesis(cls, chain_id: bytes, rollup: int, state: Mapping[str, int | bytes]) -> "ValidityState":
+    def from_genesis(cls, network_id: bytes, rollup: int, state: Mapping[str, int | bytes]) -> "ValidityState":
         """Return the state before the first step."""
         balances = {
             make_account_key(key): value
@@ -59,7 +59,7 @@ class ValidityState:
             if key.startswith("balance/") and isinstance(value, int)
         }
         return cls(
-            hash_elements(*struct.unpack("<8I", chain_id), rollup), {NOBODY: 0, **dict(sorted(balances.items()))}
+            hash_elements(*struct.unpack("<8I", network_id), rollup), {NOBODY: 0, **dict(sorted(balances.items()))}
         )
 
     def run(self, number: int, payer: int, recipient: int, amount: int) -> None:

@@ -12,13 +12,13 @@ import pytest
 import trio
 
 from p2p.memory import MemoryNetwork
-from p2p.protocols import ChannelName, TopicName
+from p2p.protocols import StreamName, TopicName
 from sequencer.cli.main import main
 from sequencer.protocol.chain.batch import Batch, decode_payload
 from sequencer.protocol.chain.block import Proposal
 from sequencer.protocol.chain.vote import Vote, VoteKind
 from sequencer.protocol.crypto.pvss import POINT_BYTES, Ciphertext
-from sequencer.protocol.host.peer_messages import Channel, PeerMessage, decode_message
+from sequencer.protocol.host.peer_messages import PeerMessage, Stream, decode_message
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.encrypted_bundle import compute_label
 from sequencer.protocol.items.item import SignedBundle, check_item
@@ -61,14 +61,14 @@ class Wiretap:
         """Whether finalize votes are lost. Blocks are then still proposed and notarized."""
         send, publish = MemoryNetwork.send, MemoryNetwork.publish
 
-        def tap_send(network: MemoryNetwork, name: str, channel: ChannelName, payload: bytes) -> bool:
-            message = decode_message(payload, Channel.VOTES if channel == "votes" else Channel.DATA)
+        def tap_send(network: MemoryNetwork, name: str, stream: StreamName, payload: bytes) -> bool:
+            message = decode_message(payload, Stream.VOTES if stream == "votes" else Stream.DATA)
             self.traffic["peers"].append(payload)
             self.messages.append(message)
             if isinstance(message, Proposal):
                 self.view = max(self.view, message.header.view)
             is_lost = self.is_stalling and isinstance(message, Vote) and message.kind is VoteKind.FINALIZE
-            return is_lost or send(network, name, channel, payload)
+            return is_lost or send(network, name, stream, payload)
 
         def tap_publish(network: MemoryNetwork, data: bytes, topic: TopicName = "items") -> bool:
             self.traffic["gossip"].append(data)

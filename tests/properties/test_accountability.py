@@ -23,7 +23,7 @@ from sequencer.protocol.host.peer_messages import (
     PeerMessage,
     decode_message,
     encode_message,
-    get_channel,
+    get_stream,
 )
 from sequencer.protocol.primitives import Digest, Tip
 from sequencer.protocol.private_keys import PrivateKeys
@@ -80,13 +80,13 @@ DRAWS = (draw_vote, draw_vote, draw_signed_digest, draw_signed_digest, draw_comm
 def deliver(replica: Replica, message: PeerMessage) -> set[EvidenceKind]:
     """Deliver a message, check that all output round-trips, and return the kinds of evidence stored."""
     try:
-        message = decode_message(encode_message(message), get_channel(message))
+        message = decode_message(encode_message(message), get_stream(message))
     except DecodeError:
         return set()
     proven = set()
     for effect in replica.handle(MessageReceived(BYZANTINE, message), at(10)):
         if isinstance(effect, Send | Broadcast):
-            assert decode_message(encode_message(effect.message), get_channel(effect.message)) == effect.message
+            assert decode_message(encode_message(effect.message), get_stream(effect.message)) == effect.message
         if isinstance(effect, StoreEvidence):
             assert decode_evidence(encode_evidence(effect.evidence)) == effect.evidence
             proven.add(effect.evidence.kind)
@@ -103,6 +103,6 @@ def test_X1_X2_X3_X4_X5_X6_X7_evidence_from_random_byzantine_messages_round_trip
         for _ in range(4):
             proven |= deliver(replica, random.choice(DRAWS)(random))
         sent = [e.message for e in replica.handle(PeerConnected(1), at(20)) if isinstance(e, Send)]
-        assert all(decode_message(encode_message(m), get_channel(m)) == m for m in sent)
+        assert all(decode_message(encode_message(m), get_stream(m)) == m for m in sent)
         assert sum(isinstance(m, EvidenceMessage) for m in sent) == len(replica.get_evidence())
     assert proven == set(EvidenceKind)

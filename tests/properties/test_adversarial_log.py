@@ -78,7 +78,7 @@ class AdversarialLog:
             *legs,
             within=random.randint(1, MAX_WITHIN) if is_external else 0,
             payer=random.choice(ACCOUNTS[:3]),
-            channel=random.randrange(3),
+            nonce_key=random.randrange(3),
             deps=(random.choice(self.bundles).id,) if self.bundles and random.random() < 0.2 else (),
         )
         is_gap = random.random() < 0.02

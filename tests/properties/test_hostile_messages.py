@@ -15,12 +15,12 @@ from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.host.effects import RaiseAlarm
 from sequencer.protocol.host.events import MessageReceived, PeerConnected
 from sequencer.protocol.host.peer_messages import (
-    Channel,
     EvidenceMessage,
     PeerMessage,
+    Stream,
     decode_message,
     encode_message,
-    get_channel,
+    get_stream,
     peek_message_type,
 )
 from sequencer.protocol.private_keys import PrivateKeys
@@ -100,10 +100,10 @@ def make_replica() -> Replica:
     return replica
 
 
-def receive(data: bytes, channel: Channel) -> None:
+def receive(data: bytes, stream: Stream) -> None:
     """Decode and handle bytes as a node does. Fail on a second encoding, an unexpected exception or an alarm."""
     try:
-        message = decode_message(data, channel)
+        message = decode_message(data, stream)
     except DecodeError:
         return
     assert encode_message(message) == data, "two encodings of one message"
@@ -124,7 +124,7 @@ def test_G4_message_with_any_field_replaced_is_rejected_or_harmless(name: str) -
     value = decode_untyped(encode_message(message), "sample")
     for path in iterate_paths(value):
         for element in HOSTILE:
-            receive(msgpack.packb(put(value, path, element), use_bin_type=True), get_channel(message))
+            receive(msgpack.packb(put(value, path, element), use_bin_type=True), get_stream(message))
     assert make_replica().get_statistics().finalized_height == 0
 
 
@@ -140,13 +140,13 @@ def test_G4_message_with_a_missing_or_repeated_field_is_rejected_or_harmless(nam
         assert isinstance(inner, tuple)
         for changed in (inner[: path[-1]] + inner[path[-1] + 1 :], (*inner, inner[path[-1]])):
             data = msgpack.packb(put(value, path[:-1], changed), use_bin_type=True)
-            receive(data, get_channel(message))
+            receive(data, get_stream(message))
 
 
 @settings(max_examples=300)
-@given(st.binary(max_size=400), st.sampled_from(Channel))
-def test_G4_arbitrary_bytes_are_rejected_or_harmless(data: bytes, channel: Channel) -> None:
-    receive(data, channel)
+@given(st.binary(max_size=400), st.sampled_from(Stream))
+def test_G4_arbitrary_bytes_are_rejected_or_harmless(data: bytes, stream: Stream) -> None:
+    receive(data, stream)
 
 
 @settings(max_examples=300)
@@ -156,7 +156,7 @@ def test_G4_spliced_messages_are_rejected_or_harmless(name: str, data: st.DataOb
     other = encode_message(SAMPLES[data.draw(st.sampled_from(sorted(SAMPLES)))])
     first, last = sorted((data.draw(st.integers(0, len(whole))), data.draw(st.integers(0, len(whole)))))
     low, high = sorted((data.draw(st.integers(0, len(other))), data.draw(st.integers(0, len(other)))))
-    receive(whole[:first] + other[low:high] + whole[last:], get_channel(SAMPLES[name]))
+    receive(whole[:first] + other[low:high] + whole[last:], get_stream(SAMPLES[name]))
 
 
 def test_fuzzing_detects_a_decoder_that_leaks_another_exception(monkeypatch: pytest.MonkeyPatch) -> None:

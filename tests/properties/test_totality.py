@@ -110,7 +110,7 @@ def make_legs(draw: st.DrawFn) -> tuple[Leg, ...]:
 @given(st.lists(make_legs(), min_size=1, max_size=6))
 def test_A4_arbitrary_bundles_never_raise_and_match_the_reference(bundles: list[tuple[Leg, ...]]) -> None:
     harness, reference = EngineHarness(HOSTILE), ReferenceInterpreter(HOSTILE)
-    items = [harness.check(harness.make_bundle(*legs, channel=channel)) for channel, legs in enumerate(bundles)]
+    items = [harness.check(harness.make_bundle(*legs, nonce_key=nonce_key)) for nonce_key, legs in enumerate(bundles)]
     block = harness.execute_items(items)
     assert reference.apply(block.header, items) == block.results
     assert_equal_states(harness, reference)

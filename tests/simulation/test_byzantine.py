@@ -9,7 +9,7 @@ from importlib import import_module
 import pytest
 
 from sequencer.cli.main import main
-from sequencer.protocol.host.peer_messages import decode_message, encode_message, get_channel
+from sequencer.protocol.host.peer_messages import decode_message, encode_message, get_stream
 from sequencer.testing import byzantine
 from sequencer.testing.byzantine.behaviour import Behaviour
 from sequencer.testing.byzantine.registry import VALIDATOR_BEHAVIOURS
@@ -67,7 +67,7 @@ def test_forged_messages_survive_the_wire_encoding() -> None:
         simulation.start()
         simulation.advance(6_000_000)
         for message, _ in simulation.adversary.tracked.values():
-            assert decode_message(encode_message(message), get_channel(message)) == message, name
+            assert decode_message(encode_message(message), get_stream(message)) == message, name
 
 
 def test_I15_byzantine_run_is_deterministic() -> None:

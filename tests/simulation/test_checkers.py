@@ -205,7 +205,7 @@ def test_V5_invalid_vote_that_first_appears_in_a_hello_is_reported() -> None:
     harness.observers.add(VotingRulesChecker(harness.epoch))
     far = harness.propose(harness.make_child(harness.genesis.header, 1, {0: Tip(5, A)}))
     vote = Vote(VoteKind.NOTARIZE, 0, 1, far.digest, bytes(64))
-    hello = Hello(PROTOCOL_VERSION, harness.genesis.chain_id, 0, 2, 0, 0, A, (), (vote,), Have((), NO_DELIVERED))
+    hello = Hello(PROTOCOL_VERSION, harness.genesis.network_id, 0, 2, 0, 0, A, (), (vote,), Have((), NO_DELIVERED))
     harness.observers.on_sent(harness.nodes[1], 2, hello)
     assert harness.rules == ["V5"]
 
@@ -353,7 +353,7 @@ def test_I12_stall_of_the_whole_network_is_reported() -> None:
     assert harness.rules == ["I12"]
 
 
-def test_E2_uncertified_checkpoint_is_reported_once_it_is_overdue() -> None:
+def test_E2_uncertified_signed_height_is_reported_once_it_is_overdue() -> None:
     harness = CheckerHarness()
     commitments = CommitmentChecker(harness.history)
     interval_ms = harness.genesis.parameters.commitment_interval_ms
@@ -428,7 +428,7 @@ def test_O5_accepted_item_that_is_not_in_an_own_durable_batch_is_reported() -> N
 
 def test_O5_well_formed_bundle_rejected_as_malformed_is_reported() -> None:
     harness = CheckerHarness()
-    bundle = Bundle(harness.genesis.chain_id, A, 0, 0, 0, 100, 0, (), ())
+    bundle = Bundle(harness.genesis.network_id, A, 0, 0, 0, 100, 0, (), ())
     rejection = Rejection(Reason.MALFORMED, "item")
     harness.observers.add(SubmissionChecker(harness.history, 4, {A: bundle}, lambda _: rejection))
     harness.nodes[0].boot()

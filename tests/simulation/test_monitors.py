@@ -64,7 +64,7 @@ def receive(harness: CheckerHarness, peer: int, message: PeerMessage, *votes: Vo
 
 def certify(harness: CheckerHarness, kind: VoteKind, view: View, digest: Digest = ZERO_DIGEST) -> Certificate:
     """Return a certificate that validators 0, 1 and 2 signed."""
-    message = compute_signing_bytes(harness.genesis.chain_id, 0, SignatureKind(kind), view, digest)
+    message = compute_signing_bytes(harness.genesis.network_id, 0, SignatureKind(kind), view, digest)
     signatures = []
     for node in harness.nodes[:3]:
         assert node.config.keys[0].signer is not None
@@ -327,7 +327,7 @@ def test_L2b_hello_after_a_push_needs_a_resend_only_on_a_new_connection(is_recon
     monitor.on_push(node, model, 1, batch)
     if is_reconnected:
         monitor.on_decided(node, model, PeerDisconnected(1), ())
-    hello = Hello(1, harness.genesis.chain_id, 0, 1, 0, 0, ZERO_DIGEST, (), (), Have((), ()))
+    hello = Hello(1, harness.genesis.network_id, 0, 1, 0, 0, ZERO_DIGEST, (), (), Have((), ()))
     monitor.on_decided(node, model, MessageReceived(1, hello), ())
     assert harness.rules == rules
 

@@ -58,8 +58,8 @@ def get_run(tmp_path_factory: pytest.TempPathFactory) -> GetRun:
     return get
 
 
-def is_first_segment_deleted(segments: Path) -> bool:
-    return int(min(segments.iterdir()).stem) > 1
+def is_first_file_deleted(files: Path) -> bool:
+    return int(min(files.iterdir()).stem) > 1
 
 
 @pytest.mark.parametrize("case", CASES, ids=str)
@@ -78,7 +78,5 @@ def test_cases_cover_restart_state_sync_log_rotation_and_pruning(get_run: GetRun
     for result, homes in map(get_run, CASES):
         seen.update(restart=result.restarts, state_sync=result.fired.get("state_sync", 0))
         for home in homes.iterdir():
-            seen.update(
-                rotation=is_first_segment_deleted(home / "votes"), prune=is_first_segment_deleted(home / "blocks")
-            )
+            seen.update(rotation=is_first_file_deleted(home / "votes"), prune=is_first_file_deleted(home / "blocks"))
     assert all(seen[event] for event in ("restart", "state_sync", "rotation", "prune")), seen

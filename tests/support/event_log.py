@@ -11,7 +11,7 @@ class EventLog(EventHandler):
     def __init__(self) -> None:
         self.log: list[NetworkEvent] = []
         self.open_peers: set[str] = set()
-        """The known peers whose `open` channel is up. Their up and down events are not in `log`."""
+        """The known peers whose `open` stream is up. Their up and down events are not in `log`."""
         self._paused: set[Source] = set()
         self._changed = trio.lowlevel.ParkingLot()
 
@@ -40,7 +40,7 @@ class EventLog(EventHandler):
             await self._changed.park()
 
     def pause(self, source: Source) -> None:
-        """Accept no messages from a channel or topic until `resume`."""
+        """Accept no messages from a stream or topic until `resume`."""
         self._paused.add(source)
 
     def resume(self) -> None:

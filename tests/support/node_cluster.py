@@ -156,12 +156,12 @@ class NodeCluster:
                 while await self.get_height(name) < height:
                     await trio.lowlevel.checkpoint()
 
-    async def transfer(self, name: str, amount: int, channel: int = 0) -> VerifiedReceipt:
+    async def transfer(self, name: str, amount: int, nonce_key: int = 0) -> VerifiedReceipt:
         """Submit the result of `sign_transfer` through one node, and return the verified receipt."""
         async with self.nodes[name].client as client:
-            return await client.send_and_wait(await self.sign_transfer(name, amount, channel), seconds=90)
+            return await client.send_and_wait(await self.sign_transfer(name, amount, nonce_key), seconds=90)
 
-    async def sign_transfer(self, name: str, amount: int, channel: int = 0) -> SignedBundle:
+    async def sign_transfer(self, name: str, amount: int, nonce_key: int = 0) -> SignedBundle:
         """Return a transfer from alice to bob on alpha, with the next sequence number that one node reports."""
         alice, bob = self.accounts["alice"], self.accounts["bob"]
         async with self.nodes[name].client as client:
@@ -169,7 +169,9 @@ class NodeCluster:
         builder = BundleBuilder(self.genesis).add_leg(
             "alpha", alice, [operation("transfer", "gold", bob.address, amount)]
         )
-        return sign_bundle(builder.build(alice, account.sequences[channel], account.height, channel=channel), [alice])
+        return sign_bundle(
+            builder.build(alice, account.sequences[nonce_key], account.height, nonce_key=nonce_key), [alice]
+        )
 
     async def get_gold(self, name: str, account: str) -> int:
         key = make_balance_key("gold", self.accounts[account].address)

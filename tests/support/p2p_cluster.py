@@ -18,14 +18,14 @@ from p2p.addresses import compute_peer_id
 from p2p.host import Host
 from p2p.libp2p_network import Libp2pNetwork
 from p2p.network import LocalHost, MessageArrived, NetworkConfig, NetworkEvent, PeerUp, RemoteHost, RemotePeer
-from p2p.protocols import ChannelName
+from p2p.protocols import StreamName
 from tests.support.event_log import EventLog
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
     from trio_typing import TaskStatus  # libp2p installs outdated trio stubs.
 
-CHANNELS: tuple[ChannelName, ...] = ("votes", "data", "open")
+STREAMS: tuple[StreamName, ...] = ("votes", "data", "open")
 ANY_PORT = "/ip4/127.0.0.1/tcp/0"
 UNUSED_ADDRESS = "/ip4/127.0.0.1/tcp/9"
 """A placeholder for peers that are never dialed."""
@@ -43,32 +43,32 @@ FAST_TIMINGS = {
 """Intervals that are short enough to detect faults within a second."""
 
 
-def create_seeds(count: int) -> dict[ChannelName, list[bytes]]:
-    """Return `count` seeds per channel, sorted by their peer ids."""
+def create_seeds(count: int) -> dict[StreamName, list[bytes]]:
+    """Return `count` seeds per stream, sorted by their peer ids."""
     return {
-        channel: sorted((bytes([index, number] * 16) for number in range(count)), key=compute_peer_id)
-        for index, channel in enumerate(CHANNELS)
+        stream: sorted((bytes([index, number] * 16) for number in range(count)), key=compute_peer_id)
+        for index, stream in enumerate(STREAMS)
     }
 
 
 SEEDS = create_seeds(5)
 
 
-def get_peer(number: int, channel: ChannelName, address: str = UNUSED_ADDRESS) -> RemoteHost:
-    return RemoteHost(compute_peer_id(SEEDS[channel][number]), address)
+def get_peer(number: int, stream: StreamName, address: str = UNUSED_ADDRESS) -> RemoteHost:
+    return RemoteHost(compute_peer_id(SEEDS[stream][number]), address)
 
 
-def create_remote(number: int, addresses: dict[ChannelName, str]) -> RemotePeer:
-    hosts = {channel: get_peer(number, channel, addresses.get(channel, UNUSED_ADDRESS)) for channel in CHANNELS}
+def create_remote(number: int, addresses: dict[StreamName, str]) -> RemotePeer:
+    hosts = {stream: get_peer(number, stream, addresses.get(stream, UNUSED_ADDRESS)) for stream in STREAMS}
     return RemotePeer(f"node{number}", hosts["votes"], hosts["data"], hosts["open"])
 
 
 def make_config(
-    number: int, count: int, addresses: dict[int, dict[ChannelName, str]], listen: dict[ChannelName, str] | None = None
+    number: int, count: int, addresses: dict[int, dict[StreamName, str]], listen: dict[StreamName, str] | None = None
 ) -> NetworkConfig:
     """Return the configuration of node `number` of `count`. `addresses` lists the nodes that it can dial."""
     own = listen or {}
-    hosts = {channel: LocalHost(SEEDS[channel][number], own.get(channel, ANY_PORT)) for channel in CHANNELS}
+    hosts = {stream: LocalHost(SEEDS[stream][number], own.get(stream, ANY_PORT)) for stream in STREAMS}
     peers = tuple(create_remote(other, addresses.get(other, {})) for other in range(count) if other != number)
     return replace(
         NetworkConfig(f"node{number}", NETWORK_ID, hosts["open"], hosts["votes"], hosts["data"], peers),
@@ -124,7 +124,7 @@ class RunningNetwork(EventLog):
 @asynccontextmanager
 async def run_cluster(count: int, **overrides: Any) -> AsyncIterator[list[RunningNetwork]]:
     """Yield `count` fully connected nodes. `overrides` replace fields of their `NetworkConfig`."""
-    addresses: dict[int, dict[ChannelName, str]] = {}
+    addresses: dict[int, dict[StreamName, str]] = {}
     nodes: list[RunningNetwork] = []
     async with trio.open_nursery() as nursery:
         for number in reversed(range(count)):
@@ -152,10 +152,10 @@ async def run_node(config: NetworkConfig) -> AsyncIterator[RunningNetwork]:
 
 
 @asynccontextmanager
-async def run_raw_host(seed: bytes, channel: ChannelName) -> AsyncIterator[Host]:
+async def run_raw_host(seed: bytes, stream: StreamName) -> AsyncIterator[Host]:
     """Run a host without sessions, so that a test can write arbitrary bytes."""
     local = LocalHost(seed, ANY_PORT)
-    host = Host(NetworkConfig("raw", NETWORK_ID, local, local, local, ()), channel, Counter())
+    host = Host(NetworkConfig("raw", NETWORK_ID, local, local, local, ()), stream, Counter())
     await host.bind()
     async with trio.open_nursery() as nursery:
         await nursery.start(host.run, _reject)

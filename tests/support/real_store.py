@@ -54,9 +54,9 @@ from sequencer.testing.simulation.runtime.corruption import frame_record, frame_
 from sequencer.testing.simulation.runtime.node import Environment, SimulatedNode
 from sequencer.testing.simulation.runtime.store import SimulatedSnapshot, SimulatedStore, StoreRecord
 
-# These limits are far below the defaults, so that a one-minute run rotates and prunes segments.
+# These limits are far below the defaults, so that a one-minute run rotates and prunes files.
 MAX_VOTE_LOG_RECORDS = 64
-MAX_SEGMENT_BYTES = 16 << 10
+MAX_FILE_BYTES = 16 << 10
 MAINTENANCE_SHARE = 0.2
 """The probability that the store indexes and prunes after a group of writes."""
 INDEX_LOSS_SHARE = 0.3
@@ -76,7 +76,7 @@ class RealStore(SimulatedStore):
         self.executions: list[StoreExecution] = []
         """Execution results since the last sync. A crash that loses any record also loses these."""
         self._home = home
-        self._options = StoreOptions(genesis.parameters.retain_heights, MAX_SEGMENT_BYTES, retain_empty_heights=0)
+        self._options = StoreOptions(genesis.parameters.retain_heights, MAX_FILE_BYTES, retain_empty_heights=0)
         self._rng = rng
         self._opened = ExitStack()
         home.mkdir(parents=True)
@@ -200,5 +200,5 @@ def real_stores(directory: Path) -> Iterator[None]:
         patch.setattr(
             "sequencer.testing.simulation.simulator.SimulatedNode", partial(NodeOnRealStore, directory, homes)
         )
-        patch.setattr("sequencer.node.store.vote_log.MAX_SEGMENT_RECORDS", MAX_VOTE_LOG_RECORDS)
+        patch.setattr("sequencer.node.store.vote_log.MAX_FILE_RECORDS", MAX_VOTE_LOG_RECORDS)
         yield

@@ -91,7 +91,7 @@ def make_transfer(
     amount: int = 1,
     *,
     signer: Ed25519Signer = ALICE,
-    channel: int = 0,
+    nonce_key: int = 0,
     conditions: tuple[Condition, ...] = (),
     rollup: int = 1,
 ) -> SignedBundle:
@@ -99,7 +99,7 @@ def make_transfer(
     asset = {1: "gold", 2: "silver"}[rollup]
     operation = Operation("transfer", (asset, BOB.public_key, amount))
     leg = Leg(rollup, signer.public_key, conditions, (operation,), None)
-    bundle = Bundle(genesis.chain_id, signer.public_key, channel, sequence, 0, 1_000_000, 0, (), (leg,))
+    bundle = Bundle(genesis.network_id, signer.public_key, nonce_key, sequence, 0, 1_000_000, 0, (), (leg,))
     return SignedBundle(bundle, (signer.sign(bundle.signing_bytes),))
 
 
@@ -114,7 +114,7 @@ def make_evidence(genesis: Genesis, view: int, signer: int = 1) -> Evidence:
             signer,
             view,
             digest,
-            VALIDATORS[signer].sign(compute_signing_bytes(genesis.chain_id, 0, kind, view, digest)),
+            VALIDATORS[signer].sign(compute_signing_bytes(genesis.network_id, 0, kind, view, digest)),
         )
         for digest in digests
     )
@@ -222,8 +222,8 @@ class InMemoryBackend:
         if any(compute_item_id(*entry) == item_id for entry in self.pending):
             rejection: Rejection | None = Rejection(Reason.DUPLICATE, "item", "is held already")
         else:
-            ahead = sum(self._is_same_channel(checked, other) for _, other in self.pending)
-            expected = self.engine.get_sequence(checked.bundle.payer, checked.bundle.channel) + ahead
+            ahead = sum(self._is_same_nonce_key(checked, other) for _, other in self.pending)
+            expected = self.engine.get_sequence(checked.bundle.payer, checked.bundle.nonce_key) + ahead
             rejection = self.engine.check_admission(checked.bundle, self.engine.height + 1, expected, 0)
         if rejection is not None:
             return SubmissionResult(SubmissionStatus.REJECTED, item_id, rejection)
@@ -231,11 +231,11 @@ class InMemoryBackend:
         return SubmissionResult(SubmissionStatus.ACCEPTED, item_id)
 
     @staticmethod
-    def _is_same_channel(bundle: SignedBundle, other: CheckedItem) -> bool:
+    def _is_same_nonce_key(bundle: SignedBundle, other: CheckedItem) -> bool:
         own = bundle.bundle
-        return isinstance(other, SignedBundle) and (own.payer, own.channel) == (
+        return isinstance(other, SignedBundle) and (own.payer, own.nonce_key) == (
             other.bundle.payer,
-            other.bundle.channel,
+            other.bundle.nonce_key,
         )
 
     async def simulate_bundle(self, item: bytes, is_signed: bool) -> tuple[int, DryRunResult]:
@@ -246,7 +246,7 @@ class InMemoryBackend:
         certified = max((r.block.header.height for r in self.records if r.certificate), default=0)
         return StatusResponse(
             name="val0",
-            chain_id=self._genesis.chain_id,
+            network_id=self._genesis.network_id,
             network=self._genesis.name,
             role="validator",
             epoch=0,
@@ -329,9 +329,9 @@ class InMemoryBackend:
         return next((certificate for certificate in certificates if certificate is not None), None)
 
     async def get_account(self, address: bytes) -> AccountResponse:
-        sequences = tuple(self.engine.get_sequence(address, channel) for channel in range(16))
-        held = [(s.bundle.payer, s.bundle.channel) for _, s in self.pending if isinstance(s, SignedBundle)]
-        pending = tuple(sequence + held.count((address, channel)) for channel, sequence in enumerate(sequences))
+        sequences = tuple(self.engine.get_sequence(address, nonce_key) for nonce_key in range(16))
+        held = [(s.bundle.payer, s.bundle.nonce_key) for _, s in self.pending if isinstance(s, SignedBundle)]
+        pending = tuple(sequence + held.count((address, nonce_key)) for nonce_key, sequence in enumerate(sequences))
         return AccountResponse(
             address, self.engine.height, Amount(self.engine.get_fee_balance(address)), sequences, pending
         )
@@ -375,7 +375,7 @@ class InMemoryBackend:
 def sign_commitment(genesis: Genesis, commitment: Commitment, signers: Sequence[int]) -> CommitmentCertificate:
     """Return a certificate signed by the validators with the given indices."""
     message = compute_signing_bytes(
-        genesis.chain_id, commitment.epoch, SignatureKind.COMMITMENT, commitment.height, commitment.digest
+        genesis.network_id, commitment.epoch, SignatureKind.COMMITMENT, commitment.height, commitment.digest
     )
     signatures = tuple(VALIDATORS[index].sign(message) for index in signers)
     return CommitmentCertificate(

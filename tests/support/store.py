@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import Any
 
 from sequencer.node.store.disk import Disk, Durability, sync_data
+from sequencer.node.store.files import FrameLocation, get_file_path
 from sequencer.node.store.node_store import NodeStore, StoreOptions, initialize_store
-from sequencer.node.store.segments import FrameLocation, get_segment_path
 from sequencer.protocol.chain.batch import Batch, BatchHeader, compute_payload_hash, encode_payload
 from sequencer.protocol.chain.block import FLAG_CLOSING, BlockHeader, FinalizedBlock, make_genesis_header
 from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate
@@ -27,9 +27,9 @@ from sequencer.protocol.primitives import Digest, Tip
 from sequencer.protocol.results.executed import ExecutedBlock, NamespaceList
 from sequencer.protocol.signing import encode_signers
 
-CHAIN_ID = bytes([7]) * 32
+NETWORK_ID = bytes([7]) * 32
 LANES = 2
-GENESIS = make_genesis_header(0, CHAIN_ID, 1_000, LANES)
+GENESIS = make_genesis_header(0, NETWORK_ID, 1_000, LANES)
 
 
 def make_vote(kind: RecordKind, number: int, name: int = 1) -> VoteRecord:
@@ -78,7 +78,7 @@ class ChainBuilder:
 def make_executed(block: FinalizedBlock, *results: ItemResult) -> ExecutedBlock:
     header = block.header
     commitment = Commitment(
-        CHAIN_ID, header.epoch, header.height, header.digest, header.time_ms, *(make_digest(i) for i in range(6))
+        NETWORK_ID, header.epoch, header.height, header.digest, header.time_ms, *(make_digest(i) for i in range(6))
     )
     outcomes = tuple(
         OutcomeLeaf(r.item_id, r.status, r.reason) for r in results if r.status in (Status.COMMIT, Status.ABORT)
@@ -144,14 +144,14 @@ def open_flaky_store(home: Path) -> tuple[NodeStore, FlakySync]:
 def find_frame(home: Path, table: str, height: int) -> FrameLocation:
     """Look up a height in one of the index's tables."""
     with closing(sqlite3.connect(home / "index.sqlite")) as index:
-        query = f"SELECT segment, offset, length FROM {table} WHERE height = ?"
+        query = f"SELECT file, offset, length FROM {table} WHERE height = ?"
         return FrameLocation(*index.execute(query, (height,)).fetchone())
 
 
 def corrupt_frame(home: Path, table: str, height: int) -> None:
     """Flip one bit in the body of an indexed frame."""
     location = find_frame(home, table, height)
-    path = get_segment_path(home / "blocks", location.segment)
+    path = get_file_path(home / "blocks", location.file)
     data = bytearray(path.read_bytes())
     data[location.offset + 20] ^= 1
     path.write_bytes(data)

@@ -17,7 +17,7 @@ from sequencer.protocol.validity.step import NOBODY, Payment, make_account_key
 from tests.support.core.execution import ALICE, BOB, GENESIS, UNFUNDED_ACCOUNT
 from tests.support.core.external_rollups import DELTA, EPSILON
 
-CHAIN_ID = bytes(range(32))
+NETWORK_ID = bytes(range(32))
 """The proofs name this network instead of a real genesis, whose id changes with the protocol."""
 FOLD_PATH, AGGREGATE_PATH = (Path(__file__).parent / "proofs" / name for name in ("fold.bin", "aggregate.bin"))
 
@@ -29,17 +29,17 @@ EPSILON_STEPS = (Payment(0, NOBODY, _NEWCOMER, 70), Payment(1, _NEWCOMER, _BOB, 
 """The delivery of the first `send`, and a transfer from its recipient."""
 
 
-def make_ledger(rollup: RollupId, steps: Sequence[Payment] = (), chain_id: bytes = CHAIN_ID) -> Ledger:
-    ledger = Ledger(make_domain(chain_id, rollup), list_genesis_balances(GENESIS.rollups[0].state))
+def make_ledger(rollup: RollupId, steps: Sequence[Payment] = (), network_id: bytes = NETWORK_ID) -> Ledger:
+    ledger = Ledger(make_domain(network_id, rollup), list_genesis_balances(GENESIS.rollups[0].state))
     for step in steps:
         ledger.run(step)
     return ledger
 
 
 def make_transition(
-    rollup: RollupId, earlier: Sequence[Payment], steps: Sequence[Payment], chain_id: bytes = CHAIN_ID
+    rollup: RollupId, earlier: Sequence[Payment], steps: Sequence[Payment], network_id: bytes = NETWORK_ID
 ) -> Transition:
-    ledgers = (make_ledger(rollup, each, chain_id) for each in (earlier, [*earlier, *steps]))
+    ledgers = (make_ledger(rollup, each, network_id) for each in (earlier, [*earlier, *steps]))
     return Transition(*(ledger.state.compute_digest(ledger.domain) for ledger in ledgers))
 
 

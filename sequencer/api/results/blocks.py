@@ -97,7 +97,7 @@ class BlockResponse(Struct, frozen=True):
     time_ms: int
     header: Hex
     commitment: CommitmentInfo
-    is_checkpoint: bool
+    is_signed_height: bool
     """Whether validators sign the commitment of this height."""
     certificate: CertificateInfo | None
     rollups: tuple[NamespaceInfo, ...]

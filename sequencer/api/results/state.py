@@ -48,7 +48,7 @@ class ClientBlocksResponse(Struct, frozen=True):
 
 
 class AccountResponse(Struct, frozen=True):
-    """A payer's fee balance, and the next sequence number of each of its 16 channels."""
+    """A payer's fee balance, and the next sequence number of each of its 16 nonce keys."""
 
     address: Hex32
     height: U64

@@ -50,7 +50,7 @@ class StatusResponse(Struct, frozen=True):
     """The status of a node at one instant."""
 
     name: str
-    chain_id: Hex32
+    network_id: Hex32
     network: str
     role: Annotated[str, documented_as(Literal["validator", "observer", "executor", "full"])]
     """`validator`, `observer` (has a validator key but does not sign), `executor` or `full`."""

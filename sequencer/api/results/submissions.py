@@ -14,7 +14,7 @@ from sequencer.protocol.security.records import StepStatus
 Finality: TypeAlias = Literal["certified", "anchored"]
 PredictedStatus: TypeAlias = Literal["commit", "abort", "inadmissible", "unknown"]
 DROPPED_STATUSES = {
-    "replaced": "was replaced by another with the same payer, channel and sequence number",
+    "replaced": "was replaced by another with the same payer, nonce key and sequence number",
     "expired": "expired before it was included",
     "inadmissible": "was not admitted and had no effect; it can be sent again",
     "evicted": "was evicted from the mempool; it can be sent again",
@@ -34,7 +34,7 @@ class BundleStatus(str, enum.Enum):
     EXPIRED = "expired"
     """The validity window ended before the bundle was admitted."""
     REPLACED = "replaced"
-    """Another bundle used the same payer, channel and sequence number (A18)."""
+    """Another bundle used the same payer, nonce key and sequence number (A18)."""
     EVICTED = "evicted"
     """This node dropped it from its mempool. It can be resubmitted, and another node may still order it (O8)."""
     INADMISSIBLE = "inadmissible"

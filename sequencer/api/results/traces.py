@@ -93,7 +93,7 @@ class BundleReceiptResponse(Struct, frozen=True):
     fee: Amount | None
     replaced_by: Hex32 | None
     payer: Hex32 | None
-    channel: int | None
+    nonce_key: int | None
     sequence: int | None
     valid_until: int | None
     deps: tuple[Hex32, ...] | None

@@ -18,7 +18,7 @@ from sequencer.cli import keyring
 from sequencer.cli.commands.bundle import (
     FILE_OPTIONS,
     AbortIfContended,
-    Channel,
+    NonceKey,
     Sender,
     SequenceNumber,
     Wait,
@@ -124,7 +124,7 @@ def send(
         Option("--from", metavar="ACCOUNT", help="Key or devnet account that pays.", rich_help_panel=FILE_OPTIONS),
     ] = None,
     no_wait: AbortIfContended = False,
-    channel: Channel = 0,
+    nonce_key: NonceKey = 0,
     sequence: SequenceNumber = None,
     wait: Wait = True,
     passphrase_file: PassphraseFile = None,
@@ -134,7 +134,9 @@ def send(
     """Transfer ether, a token or an asset."""
     if is_ethereum_address(to):
         unused = {"from": sender, "abort_if_contended": no_wait or None, "no_wait": None if wait else True}
-        reject_options("cannot be used with an Ethereum address", channel=channel or None, sequence=sequence, **unused)
+        reject_options(
+            "cannot be used with an Ethereum address", nonce_key=nonce_key or None, sequence=sequence, **unused
+        )
         evm.transfer(url, evm.require_key(private_key), rollup, bytes.fromhex(to[2:]), amount, asset, as_json)
         return
     if sender is None:
@@ -142,7 +144,7 @@ def send(
     if not re.fullmatch("[1-9][0-9]{0,19}", amount):
         raise CommandError(f"--amount: expected a positive whole number, not {amount!r}")
     operation = {"name": "transfer", "arguments": ["gold" if asset is None else asset, {"account": to}, amount]}
-    draft = make_draft(sender, rollup or "alpha", operation, channel, sequence) | {"no_wait": no_wait}
+    draft = make_draft(sender, rollup or "alpha", operation, nonce_key, sequence) | {"no_wait": no_wait}
     print_outcome(submit_draft(url, draft, [sender], passphrase_file, wait), as_json)
 
 
@@ -151,7 +153,7 @@ def pay(
     sender: Sender,
     to: Recipient,
     amount: Annotated[int, Option(metavar="N", min=1, help="Amount to transfer.")],
-    channel: Channel = 0,
+    nonce_key: NonceKey = 0,
     sequence: SequenceNumber = None,
     wait: Wait = True,
     passphrase_file: PassphraseFile = None,
@@ -160,7 +162,7 @@ def pay(
 ) -> None:
     """Transfer fee balance, which an account needs to send transactions."""
     operation = {"name": "pay", "arguments": [{"account": to}, str(amount)]}
-    draft = make_draft(sender, "system", operation, channel, sequence)
+    draft = make_draft(sender, "system", operation, nonce_key, sequence)
     print_outcome(submit_draft(url, draft, [sender], passphrase_file, wait), as_json)
 
 

@@ -228,7 +228,7 @@ def force(
 def set_exit(
     sender: bundle.Sender,
     to: Annotated[str, Option(metavar="ADDRESS", help="Ethereum address (0x...) on the L1.")],
-    channel: bundle.Channel = 0,
+    nonce_key: bundle.NonceKey = 0,
     sequence: bundle.SequenceNumber = None,
     wait: bundle.Wait = True,
     passphrase_file: PassphraseFile = None,
@@ -237,7 +237,11 @@ def set_exit(
 ) -> None:
     """Name the L1 address that can claim the account's ether if the network stops."""
     draft = bundle.make_draft(
-        sender, "system", {"name": "set_exit", "arguments": ["0x" + parse_address("--to", to).hex()]}, channel, sequence
+        sender,
+        "system",
+        {"name": "set_exit", "arguments": ["0x" + parse_address("--to", to).hex()]},
+        nonce_key,
+        sequence,
     )
     print_outcome(bundle.submit_draft(url, draft, [sender], passphrase_file, wait), as_json)
 

@@ -60,7 +60,7 @@ KeyFiles = Annotated[
 ]
 Wait = Annotated[bool, Option(help=f"Wait up to {WAIT_SECONDS} seconds for the outcome.", rich_help_panel=FILE_OPTIONS)]
 Sender = Annotated[str, Option("--from", metavar="ACCOUNT", help="Key name, key file or devnet account that pays.")]
-Channel = Annotated[
+NonceKey = Annotated[
     int,
     Option(
         metavar="N", min=0, max=15, help="Which of the sender's sequence counters to use.", rich_help_panel=FILE_OPTIONS
@@ -127,7 +127,7 @@ def send(
     --salt, the CREATE2 deployer creates it, so its address is the same on every rollup. Without --gas-limit, a bundle
     whose simulation aborts is not sent.
 
-    On other rollups, FILE describes the bundle. Its chain id, sequence number, validity window and access sets are
+    On other rollups, FILE describes the bundle. Its network id, sequence number, validity window and access sets are
     filled in if omitted. A FILE that precedes --leg options makes a mixed bundle, in which its legs follow theirs.
 
     A bundle on an external Ethereum rollup goes to a gateway, which pays for its wrapper unless --payer does.
@@ -254,7 +254,7 @@ def cancel(
     bundle_id: Annotated[str | None, Argument(metavar="ID", help="Id of a bundle in this node's mempool.")] = None,
     payer: Annotated[str | None, Option(metavar="ACCOUNT", help="The bundle's payer, if ID is omitted.")] = None,
     sequence: Annotated[int | None, Option(metavar="N", help="Its sequence number, if ID is omitted.")] = None,
-    channel: Annotated[int, Option(metavar="N", help="Its sequence channel, if ID is omitted.")] = 0,
+    nonce_key: Annotated[int, Option(metavar="N", help="Its nonce key, if ID is omitted.")] = 0,
     keys: KeyFiles = None,
     wait: Wait = True,
     passphrase_file: PassphraseFile = None,
@@ -276,13 +276,13 @@ def cancel(
                 f"cannot cancel {bundle_id} here; send an Ethereum transaction with the same nonce and higher fees"
             )
             raise CommandError(message, "not_cancellable")
-        payer, channel, sequence = receipt["payer"], receipt["channel"], receipt["sequence"]
+        payer, nonce_key, sequence = receipt["payer"], receipt["nonce_key"], receipt["sequence"]
     if payer is None or sequence is None:
         raise CommandError("pass a bundle ID, or both --payer and --sequence")
     # An empty leg on an embedded rollup is decided immediately, without waiting for executors (A18).
     rollup = min(call_node(url, "seq_rollups", {}), key=lambda entry: (entry["kind"] != "embedded", entry["id"]))
     leg = {"rollup": rollup["name"], "signer": payer, "operations": [], "access": []}
-    draft = {"payer": payer, "channel": channel, "sequence": sequence, "legs": [leg]}
+    draft = {"payer": payer, "nonce_key": nonce_key, "sequence": sequence, "legs": [leg]}
     print_outcome(submit_draft(url, draft, keys, passphrase_file, wait), as_json)
 
 
@@ -290,10 +290,10 @@ app.command()(data.publish)
 app.command()(data.follow)
 
 
-def make_draft(sender: str, rollup: str, operation: object, channel: int, sequence: int | None) -> dict[str, Any]:
+def make_draft(sender: str, rollup: str, operation: object, nonce_key: int, sequence: int | None) -> dict[str, Any]:
     """Return the draft of a bundle with one operation."""
     leg = {"rollup": rollup, "signer": sender, "operations": [operation]}
-    return {"payer": sender, "channel": channel, "sequence": sequence, "legs": [leg]}
+    return {"payer": sender, "nonce_key": nonce_key, "sequence": sequence, "legs": [leg]}
 
 
 def _read_draft(source: Sequence[str]) -> dict[str, Any] | None:

@@ -79,7 +79,11 @@ def resume_deployment(directory: Path, urls: str, key: bytes, as_json: bool) -> 
                 raise
             raise CommandError(f"{error}; delete {directory} and start again", "not_deployed") from None
     contract = "0x" + (transaction.created_address or b"").hex()
-    return {"chain_id": "0x" + genesis.chain_id.hex(), "genesis": str(directory / GENESIS_FILE), "contract": contract}
+    return {
+        "network_id": "0x" + genesis.network_id.hex(),
+        "genesis": str(directory / GENESIS_FILE),
+        "contract": contract,
+    }
 
 
 def verify_deployment(genesis: Genesis, urls: str) -> int:

@@ -36,7 +36,7 @@ def approve(
     """Sign your validator's consent that a continuation takes over the contract.
 
     The command checks that the genesis inherits exactly the exported state. Its validators will control all deposits,
-    so compare the printed chain id with their operators. The approval is not secret.
+    so compare the printed network id with their operators. The approval is not secret.
     """
     from sequencer.node.home.home import read_home
     from sequencer.protocol.chain.handover import compute_approval_digest
@@ -89,7 +89,7 @@ def hand_over(
             if expected != compute_l1_committee_hash(genesis.committee.validators):
                 await _post_remaining(contract, key, verified)
                 await contract.hand_over(key, genesis, verified.committee, signatures)
-        return {"status": "handed_over", "chain_id": "0x" + genesis.chain_id.hex()}
+        return {"status": "handed_over", "network_id": "0x" + genesis.network_id.hex()}
 
     run_payment(get_state_directory(genesis).with_name("payments") / "hand-over.json", run, as_json)
 

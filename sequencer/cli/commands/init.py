@@ -458,7 +458,7 @@ def _init_node(
     config, state = override(NodeConfig(name), settings), read_state_file(genesis_file.parent, genesis)
     write_home(home, config, keys, genesis, passphrase=passphrase, inherited_state=state)
     return {
-        "chain_id": "0x" + genesis.chain_id.hex(),
+        "network_id": "0x" + genesis.network_id.hex(),
         "home": str(home),
         "peer_id": compute_peer_ids(keys)["open"],
         "follows": [*follows, *seed_peers],

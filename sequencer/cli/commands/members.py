@@ -145,10 +145,10 @@ def describe_genesis(genesis: Genesis) -> dict[str, object]:
         "parameters": {name: value for name, value in asdict(genesis.parameters).items() if value != defaults[name]},
         "contract": genesis.l1 and to_hex(genesis.l1.contract),
         "recovery_addresses": sorted({to_hex(each.recovery_address) for each in rollups if each.recovery_address}),
-        "continues": predecessor and f"{to_hex(predecessor.chain_id)} at {predecessor.height}",
+        "continues": predecessor and f"{to_hex(predecessor.network_id)} at {predecessor.height}",
     }
     return {
-        "chain_id": to_hex(genesis.chain_id),
+        "network_id": to_hex(genesis.network_id),
         "time": datetime.fromtimestamp(min(genesis.time_ms // 1_000, _LAST_SECOND), UTC).isoformat(),
         "evm_chain_ids": {rollup.name: rollup.chain_id for rollup in rollups if rollup.chain_id},
         "stakes": {validator.name: validator.power * unit for validator in genesis.validators},

@@ -132,7 +132,7 @@ def check(home: NodeHome, as_json: JsonFlag = False) -> None:
 
     config, genesis = read_config(home)
     _check_behaviours(config)
-    result = {"valid": True, "name": config.name, "role": get_role(home), "chain_id": "0x" + genesis.chain_id.hex()}
+    result = {"valid": True, "name": config.name, "role": get_role(home), "network_id": "0x" + genesis.network_id.hex()}
     print_result(result, as_json)
 
 

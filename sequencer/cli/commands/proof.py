@@ -29,7 +29,7 @@ PROOF_OPTIONS: dict[str, tuple[tuple[str, ...], tuple[str, ...]]] = {
     "inclusion": (("id",), ()),
     "list": (("rollup",), ("height",)),
     "state": (("rollup", "key"), ("height",)),
-    "sequence": (("address", "channel"), ("height",)),
+    "sequence": (("address", "nonce_key"), ("height",)),
     "fee_balance": (("address",), ("height",)),
     "message": (("rollup", "id"), ()),
     "verdict": (("rollup", "id"), ()),
@@ -100,7 +100,7 @@ def get(
     rollup: Annotated[str | None, Option(metavar="NAME", help="Rollup name, or `system` for namespace 0.")] = None,
     key: Annotated[str | None, Option("--key", metavar="KEY", help="State key.")] = None,
     address: Annotated[str | None, Option(metavar="HEX", help="Account address (0x...).")] = None,
-    channel: Annotated[int | None, Option(metavar="N", help="Sequence channel (0..15).")] = None,
+    nonce_key: Annotated[int | None, Option(metavar="N", help="Nonce key (0..15).")] = None,
     height: Annotated[int | None, Option(metavar="N", help="Height. Defaults to the latest certified block.")] = None,
     asset: Annotated[str | None, Option(metavar="NAME", help="Asset, such as eth.")] = None,
     epoch: Annotated[int | None, Option(metavar="N", help="Epoch. Defaults to the latest that has ended.")] = None,
@@ -117,7 +117,7 @@ def get(
     inclusion    A block contains an item           --id
     list         All items of a rollup in a block   --rollup
     state        A key's value or absence           --rollup --key
-    sequence     An account's next sequence number  --address --channel
+    sequence     An account's next sequence number  --address --nonce-key
     fee_balance  An account's fee balance           --address
     message      A rollup sent a message            --rollup --id
     verdict      Executors signed a verdict         --rollup --id
@@ -126,7 +126,7 @@ def get(
     if kind not in PROOF_OPTIONS:
         raise CommandError(f"unknown proof kind {kind!r}; choose from {', '.join(PROOF_OPTIONS)}")
     required, optional = PROOF_OPTIONS[kind]
-    options = {"id": item_id, "rollup": rollup, "key": key, "channel": channel, "height": height}
+    options = {"id": item_id, "rollup": rollup, "key": key, "nonce_key": nonce_key, "height": height}
     options |= {"address": address and address.lower(), "asset": asset, "epoch": epoch}
     for name, value in options.items():
         if value is None and name in required:

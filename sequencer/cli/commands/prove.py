@@ -55,10 +55,10 @@ def prove(
             need = f"needs a fee balance of {genesis.parameters.upload_deposit:,} for the deposit of an upload"
             raise CommandError(f"--key {key}: {need}; fund it with `sequencer account pay`", "unfunded")
         root = directory or Path(os.environ.get("XDG_STATE_HOME") or Path.home() / ".local/state", "sequencer/prover")
-        checkpoints = root / genesis.chain_id.hex()
+        saved_folds = root / genesis.network_id.hex()
         urls = executors or _list_default_executors(resolve_url(url))
         with ProverProgram(await run_in_thread(partial(build_prover, print_diagnostic))) as program:
-            service = ProverService(wallet.client, urls, payer, rollups, program, checkpoints, report)
+            service = ProverService(wallet.client, urls, payer, rollups, program, saved_folds, report)
             if not once:
                 print_diagnostic(f"Waiting for steps on {', '.join(rollup.name for rollup in rollups)}.")
                 await service.run()

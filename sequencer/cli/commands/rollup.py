@@ -156,10 +156,10 @@ def set_executor(
             await _create_home(wallet, home, name, seat, listen, genesis_file, recovery)
         node = read_home(home, wallet.passphrase)
         identity = find_executor_identity(node)
-        wanted = client.genesis.chain_id, rollup.id, seat
-        if identity is None or (node.genesis.chain_id, identity.rollup, identity.index) != wanted:
+        wanted = client.genesis.network_id, rollup.id, seat
+        if identity is None or (node.genesis.network_id, identity.rollup, identity.index) != wanted:
             raise CommandError(f"--home {home}: is not the home of seat {seat} of {name}; pass a new directory")
-        new = make_executor_key(client.genesis.chain_id, owner.address, rollup.id, seat, identity.signer)
+        new = make_executor_key(client.genesis.network_id, owner.address, rollup.id, seat, identity.signer)
         result: dict[str, object] = {"status": "committed"}
         if rollup.seats[seat].next_public_key != new.public_key:
             result = await send_operation(client, BundleBuilder(client.genesis).add_executor_key(owner, new), owner)

@@ -119,7 +119,7 @@ def export_registration(
     node, address = read_home(home, passphrase), resolve_address(account, passphrase)
     with out.open("wb") as file:  # A bad path must fail before keys are added.
         registration = make_home_registration(rotate_keys(node) if rotate else node, address)
-        file.write(RegistrationFile(node.genesis.chain_id, address, registration).to_bytes())
+        file.write(RegistrationFile(node.genesis.network_id, address, registration).to_bytes())
     print_result(
         {"file": str(out), "name": registration.name, "public_key": f"0x{registration.public_key.hex()}"}, as_json
     )
@@ -159,7 +159,7 @@ def set_keys(
             account, make_home_registration(rotate_keys(node) if rotate else node, account.address)
         )
 
-    _transact(register, key, passphrase_file, url, as_json, node.genesis.chain_id)
+    _transact(register, key, passphrase_file, url, as_json, node.genesis.network_id)
 
 
 def _submit_registration(path: Path, key: str, passphrase_file: Path | None, url: str | None, as_json: bool) -> None:
@@ -177,7 +177,7 @@ def _submit_registration(path: Path, key: str, passphrase_file: Path | None, url
             raise CommandError(f"--key {key}: the registration is for the account 0x{signed.account.hex()}; {remedy}")
         return builder.add_registration(account, signed.registration)
 
-    _transact(register, key, passphrase_file, url, as_json, signed.chain_id)
+    _transact(register, key, passphrase_file, url, as_json, signed.network_id)
 
 
 @app.command("list")
@@ -212,7 +212,7 @@ def _transact(
     passphrase_file: Path | None,
     url: str | None,
     as_json: bool,
-    chain_id: bytes | None = None,
+    network_id: bytes | None = None,
 ) -> None:
     """Send a system operation and print its outcome. Exit with 1 if it aborts."""
     from sequencer.cli.sending.wallet import run_with_wallet
@@ -220,7 +220,7 @@ def _transact(
 
     async def send(wallet: Wallet) -> dict[str, object]:
         client, account = wallet.client, get_signer(wallet, key)
-        if chain_id not in (None, client.genesis.chain_id):
+        if network_id not in (None, client.genesis.network_id):
             raise CommandError("--rpc belongs to another network than the validator; pass the URL of one of its peers")
         return await send_operation(client, add_operation(BundleBuilder(client.genesis), account), account)
 

@@ -80,7 +80,7 @@ class Wallet:
         payer = self.get_address(bundle["payer"])
         async with _lock_payer(payer):
             if draft.get("sequence") is None:
-                bundle["sequence"] = (await self.client.get_account(payer)).pending_sequences[bundle["channel"]]
+                bundle["sequence"] = (await self.client.get_account(payer)).pending_sequences[bundle["nonce_key"]]
             return await self._send(self.sign(bundle).item_bytes, preflight)
 
     async def submit_encrypted(self, draft: Mapping[str, Any]) -> tuple[TransactionStatus, EncryptedItem]:
@@ -94,7 +94,7 @@ class Wallet:
         async with _lock_payer(payer.address):
             account = await self.client.get_account(payer.address)
             if bundle is not None and draft.get("sequence") is None:
-                signed = self.sign(bundle | {"sequence": account.pending_sequences[bundle["channel"]]})
+                signed = self.sign(bundle | {"sequence": account.pending_sequences[bundle["nonce_key"]]})
             item = await self.client.encrypt(signed, payer)
             item.check_funds(account)
             return await self._send(item.signed.item_bytes, preflight=False), item
@@ -143,13 +143,13 @@ class Wallet:
         if "payer" not in draft or not isinstance(draft.get("legs"), list):
             raise CommandError("a bundle needs a `payer` and a list of `legs`; see `sequencer bundle send --help`")
         genesis = self.client.genesis
-        payer, channel = self._resolve(draft["payer"], "$.payer"), draft.get("channel", 0)
+        payer, nonce_key = self._resolve(draft["payer"], "$.payer"), draft.get("nonce_key", 0)
         height = (await self.client.get_status()).height
         external = {rollup.name for rollup in genesis.rollups if rollup.kind is RollupKind.EXTERNAL}
         needs_deadline = any(isinstance(leg, dict) and str(leg.get("rollup")) in external for leg in draft["legs"])
         bundle = {
-            "chain_id": to_hex(genesis.chain_id),
-            "channel": channel,
+            "network_id": to_hex(genesis.network_id),
+            "nonce_key": nonce_key,
             "valid_from": height,
             "valid_until": height + get_valid_heights(genesis),
             "decide_within": DEFAULT_DECIDE_WITHIN if needs_deadline else 0,
@@ -160,8 +160,8 @@ class Wallet:
         }
         if bundle.get("sequence") is None:
             sequences = (await self.client.get_account(bytes.fromhex(payer[2:]))).sequences
-            is_valid_channel = isinstance(channel, int) and 0 <= channel < len(sequences)
-            bundle["sequence"] = sequences[channel] if is_valid_channel else 0
+            is_valid_nonce_key = isinstance(nonce_key, int) and 0 <= nonce_key < len(sequences)
+            bundle["sequence"] = sequences[nonce_key] if is_valid_nonce_key else 0
         completed = make_unique(declare_access(read_bundle(bundle, genesis), genesis))
         return dict(to_json(make_transaction_object(completed, genesis)))
 

@@ -119,7 +119,7 @@ def _make_banner_sections(ready: Mapping[str, Any]) -> Iterator[tuple[str, Mappi
     network = {
         "Dashboard": ready["dashboard"],
         "RPC": f"{ready['rpc']} (for this command line and the SDKs)",
-        "Network id": ready["chain_id"],
+        "Network id": ready["network_id"],
         "Genesis": ready["genesis"],
         "Keys": str(Path(ready["accounts"][0]["key_file"]).parent),
         "Logs": f"{directory}/*/node.log",

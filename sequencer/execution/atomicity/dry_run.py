@@ -91,7 +91,7 @@ def dry_run_bundle(
         fee = fees.compute_inclusion_fee(bundle, parameters)
     if outcome.status is Status.COMMIT:
         checkpoint = system.checkpoint()
-        system_state.consume_sequence(system, bundle)  # A new channel takes up room as well.
+        system_state.consume_sequence(system, bundle)  # A new nonce key takes up room as well.
         abort = check_growth(system, bundle, item.growth, fee, config)
         system.revert(checkpoint)
         outcome, fee = abort or outcome, fee + (0 if abort else compute_state_fee(sum_growth(item.growth), parameters))

@@ -33,7 +33,7 @@ from sequencer.protocol.items.bundle import (
     Argument,
     Bundle,
 )
-from sequencer.protocol.items.fees import CHANNEL_BYTES, compute_prepaid_bytes
+from sequencer.protocol.items.fees import NONCE_KEY_BYTES, compute_prepaid_bytes
 from sequencer.protocol.items.inbox import WEI_PER_GWEI
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId
@@ -135,13 +135,13 @@ def _is_first_change(system: Journal, arguments: tuple[Argument, ...]) -> bool:
 
 
 def check_prepaid_room(bundle: Bundle, read_amount: Callable[[str], int], quotas: Quotas) -> Rejection | None:
-    """Return a rejection if the bundle opens a channel or sends a message although the system state is full."""
+    """Return a rejection if the bundle opens a nonce key or sends a message although the system state is full."""
     prepaid = compute_prepaid_bytes(bundle)
     if not prepaid or read_amount(SYSTEM_SIZE_KEY) + prepaid <= quotas[SYSTEM_NAMESPACE]:
         return None
-    is_first_channel = prepaid == CHANNEL_BYTES and bundle.channel == 0
+    is_first_nonce_key = prepaid == NONCE_KEY_BYTES and bundle.nonce_key == 0
     has_exit = any(operation.name in EXIT_OPERATIONS for leg in bundle.legs for operation in leg.operations)
-    if is_first_channel and has_exit and read_amount(make_fee_balance_key(bundle.payer)):
+    if is_first_nonce_key and has_exit and read_amount(make_fee_balance_key(bundle.payer)):
         return None
-    detail = "the system state has reached its quota; use an existing channel, and burn and mint instead of send"
+    detail = "the system state has reached its quota; use an existing nonce key, and burn and mint instead of send"
     return Rejection(Reason.STATE_FULL, "item.body", detail)

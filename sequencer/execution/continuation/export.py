@@ -142,7 +142,7 @@ def verify_exports(
     if len(changes) != commitment.epoch and (not changes or changes[-1].commitment != commitment):
         raise VerificationError("export.epoch_changes: do not lead to the exported block", check="export.epoch")
     committee = follower.get_committee(commitment.epoch)
-    CertifiedChain((commitment,), export.certificate).verify(genesis.chain_id, committee, verifier)
+    CertifiedChain((commitment,), export.certificate).verify(genesis.network_id, committee, verifier)
     try:
         verify_snapshot(export.snapshot, commitment)
         snapshot = read_snapshot(export.snapshot, export.header, genesis)

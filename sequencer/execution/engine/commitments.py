@@ -206,7 +206,7 @@ def make_commitment(
     """Return a block's commitment. `parent` is the digest of the previous commitment."""
     # mutant: commitment_without_time
     return Commitment(
-        chain_id=genesis.chain_id,
+        network_id=genesis.network_id,
         epoch=header.epoch,
         height=header.height,
         block_digest=header.digest,

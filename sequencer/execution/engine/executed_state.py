@@ -264,12 +264,12 @@ class ExecutedState:
         """Return COMMIT or ABORT if the item was decided within the outcome window (A16)."""
         return self._window.get_status(item_id)
 
-    def get_sequence(self, payer: Address, channel: int) -> int:
-        """Return the next sequence number of a payer's channel (A6), or the nonce of an EVM account."""
+    def get_sequence(self, payer: Address, nonce_key: int) -> int:
+        """Return the next sequence number of a payer's nonce key (A6), or the nonce of an EVM account."""
         if len(payer) == EVM_ACCOUNT_BYTES:
             rollup, address = split_evm_account(payer)
             return read_account(self._latest.states[rollup], address).nonce
-        return self._system.get_amount(make_sequence_key(payer, channel))
+        return self._system.get_amount(make_sequence_key(payer, nonce_key))
 
     def get_fee_balance(self, payer: Address) -> int:
         """Return the amount that the payer has available for fees."""
@@ -294,7 +294,7 @@ class ExecutedState:
 
     def check_header(self, header: BundleHeader, size: int, pending_fees: int) -> Rejection | None:
         """Like `check_admission` for the next block, but with the lowest fee of an item of `size` bytes (O8)."""
-        expected = max(header.sequence, self.get_sequence(header.payer, header.channel))
+        expected = max(header.sequence, self.get_sequence(header.payer, header.nonce_key))
         fee = pending_fees + fees.compute_min_fee(header, size, self._config.parameters)
         return system_state.check_admission(header, self.height + 1, expected, self.get_fee_balance(header.payer), fee)
 
@@ -354,9 +354,9 @@ class ExecutedState:
         """
         return self._history.prove(height, rollup, key)
 
-    def prove_sequence(self, height: Height, payer: Address, channel: int) -> bytes:
-        """Prove a channel's next sequence number. An absent key means 0."""
-        return self.prove_state(height, SYSTEM_NAMESPACE, make_sequence_key(payer, channel))
+    def prove_sequence(self, height: Height, payer: Address, nonce_key: int) -> bytes:
+        """Prove a nonce key's next sequence number. An absent key means 0."""
+        return self.prove_state(height, SYSTEM_NAMESPACE, make_sequence_key(payer, nonce_key))
 
     def prove_fee_balance(self, height: Height, payer: Address) -> bytes:
         """Prove a payer's fee balance. An absent key means 0."""

@@ -42,7 +42,7 @@ def make_genesis_states(genesis: Genesis, inherited_state: bytes | None = None) 
     for rollup, security in genesis.item_rules.securities.items():
         root = states[rollup].root
         if security is Security.VALIDITY:
-            record = ValidityRecord.from_genesis(genesis.chain_id, rollup, entries[rollup].items())
+            record = ValidityRecord.from_genesis(genesis.network_id, rollup, entries[rollup].items())
             system[make_proven_key(rollup)], root = encode(record), record.proven.root
         system[make_progress_key(rollup)] = encode(Progress(root, root))
     return {SYSTEM_NAMESPACE: build_tree(system.items()), **states}

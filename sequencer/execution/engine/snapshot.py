@@ -189,7 +189,7 @@ def decode_state(data: bytes) -> StateTree:
 def _find_problem(snapshot: EngineSnapshot, header: BlockHeader, genesis: Genesis) -> str | None:
     commitments = [decided.commitment for decided in snapshot.decided]
     newest = commitments[-1]
-    if (newest.chain_id, newest.height, newest.block_digest) != (genesis.chain_id, header.height, header.digest):
+    if (newest.network_id, newest.height, newest.block_digest) != (genesis.network_id, header.height, header.digest):
         return "commitment: belongs to another block or network"
     if not is_complete_window(snapshot.decided):
         return f"decided: {len(commitments)} is the wrong number of heights"

@@ -33,7 +33,7 @@ class EpochStart(NamedTuple):
 def read_committee(read: ReadState, genesis: Genesis, epoch: Epoch) -> Committee:
     """Return the committee of the previous, current or next epoch, or raise `UnknownEpochError`."""
     if epoch < 2:
-        return make_committee(genesis.chain_id, epoch, genesis.committee.validators) if epoch else genesis.committee
+        return make_committee(genesis.network_id, epoch, genesis.committee.validators) if epoch else genesis.committee
     validators = []
     for index in count():
         if not isinstance(value := read(f"committee/{epoch}/{index}"), bytes):
@@ -41,7 +41,7 @@ def read_committee(read: ReadState, genesis: Genesis, epoch: Epoch) -> Committee
         validators.append(decode(value, Validator, "validator"))
     if not validators:
         raise UnknownEpochError(f"epoch: the state does not hold the committee of epoch {epoch}", epoch)
-    return make_committee(genesis.chain_id, epoch, tuple(validators))
+    return make_committee(genesis.network_id, epoch, tuple(validators))
 
 
 class CommitteeCache:

@@ -85,11 +85,11 @@ class BridgeMonitor:
         is_unreadable = self._reading.read(reader is None or reader.error is not None) >= limit
         if reader is None:
             return "l1.url is not set, so this validator signs no deposits or forced items" if is_unreadable else None
-        has_segments = self._inbox.position.entry_count > executed
-        if reader.error is not None and (is_unreadable or (is_overdue and not has_segments)):
+        has_ranges = self._inbox.position.entry_count > executed
+        if reader.error is not None and (is_unreadable or (is_overdue and not has_ranges)):
             return f"cannot read the L1: {reader.error}"
         if is_overdue:
-            if not has_segments:
+            if not has_ranges:
                 cause = "this node is still reading them from the L1"
             elif names := self._inbox.list_missing_signers():
                 more = " and others" if len(names) > MAX_NAMES else ""

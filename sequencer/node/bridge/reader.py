@@ -100,7 +100,7 @@ class L1Reader(Collector):
         yield CounterMetricFamily("sequencer_l1_failures", "Failed polls of the L1.", self._failures)
 
     async def run(self, poll_seconds: float, deliver: Deliver) -> None:
-        """Poll until cancelled or until the replica has stopped signing segments."""
+        """Poll until cancelled or until the replica has stopped signing ranges."""
         delay = poll_seconds
         while self._inbox.halt_reason is None:
             if not await self.step(deliver):
@@ -187,9 +187,9 @@ class L1Reader(Collector):
         while room > 0 and position.entry_count < state.inbox_count:
             page = await self._contract.scanner.read_page(*position, state.inbox_count, block)
             _check_unchanged(state.block, await self._contract.l1.get_block(block))
-            for segment in page[:room]:
-                deliver(L1EntriesFinalized(segment))
-                position = self._confirmed = InboxPosition(segment.end_index, segment.inbox_hash)
+            for inbox_range in page[:room]:
+                deliver(L1EntriesFinalized(inbox_range))
+                position = self._confirmed = InboxPosition(inbox_range.end_index, inbox_range.inbox_hash)
             room -= len(page)
 
 

@@ -44,7 +44,7 @@ def make_client_genesis(genesis: Genesis, rollup: Rollup) -> dict[str, Any]:
     return {
         "config": {"chainId": rollup.chain_id, **_CANCUN},
         "timestamp": hex(max(0, genesis.time_ms // 1_000 - 1)),
-        "extraData": to_hex(keccak(genesis.chain_id + rollup.chain_id.to_bytes(32))),
+        "extraData": to_hex(keccak(genesis.network_id + rollup.chain_id.to_bytes(32))),
         "gasLimit": hex(get_block_gas_limit(rollup)),
         "baseFeePerGas": hex(MIN_BASE_FEE),
         "difficulty": "0x0",

@@ -40,8 +40,8 @@ _PROBLEM = "cannot sync: peers have pruned the next block, and the rollup has ch
 class StateServer:
     """Offers the rollup's state from this executor's memory or snapshots. Its methods block."""
 
-    def __init__(self, chain_id: Digest, identity: ExecutorIdentity, store: NodeStore) -> None:
-        self._chain_id, self._identity, self._store = chain_id, identity, store
+    def __init__(self, network_id: Digest, identity: ExecutorIdentity, store: NodeStore) -> None:
+        self._network_id, self._identity, self._store = network_id, identity, store
         self._load = lru_cache(RETAINED_SNAPSHOTS)(self._read)
         self._latest: tuple[StateOffer, bytes] | None = None
         """The last state that came from memory. Its download may take longer than the engine retains it."""
@@ -54,7 +54,9 @@ class StateServer:
         if (latest := self._latest) is not None and latest[0].height == height:
             return latest
         if retained is not None and height not in self._store.snapshot_heights:
-            offer = StateOffer.sign(self._chain_id, self._identity.rollup, height, retained.root, self._identity.signer)
+            offer = StateOffer.sign(
+                self._network_id, self._identity.rollup, height, retained.root, self._identity.signer
+            )
             self._latest = latest = offer, encode_state(retained)
             return latest
         if not (heights := self._store.snapshot_heights):
@@ -67,7 +69,7 @@ class StateServer:
             return None
         if (found := extract_external_state(stored.snapshot, rollup)) is None:
             return None
-        return StateOffer.sign(self._chain_id, rollup, stored.snapshot_header.height, found[0], signer), found[1]
+        return StateOffer.sign(self._network_id, rollup, stored.snapshot_header.height, found[0], signer), found[1]
 
 
 class StateFetcher:

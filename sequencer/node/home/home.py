@@ -5,7 +5,7 @@
     state.bin             the state that the genesis inherits, if it continues another network
     member.json           the public keys of a node whose operator generated them before the genesis
     seat.bin              the `SeatFile` of an executor whose key is not in the genesis
-    chain_id              the network that the keys and data belong to, which exposes a replaced genesis
+    network_id              the network that the keys and data belong to, which exposes a replaced genesis
     keys/consensus.pem    signs proposals, votes and batches (validators only)
     keys/l1.pem           signs checkpoints for the L1 contract (validators only)
     keys/encryption.pem   the key to which clients encrypt (validators only)
@@ -51,7 +51,7 @@ from sequencer.protocol.crypto.signatures import Ed25519Signer
 from sequencer.protocol.errors import DecodeError, LocalError
 from sequencer.protocol.primitives import RollupId
 
-CHAIN_ID_FILE = "chain_id"
+NETWORK_ID_FILE = "network_id"
 GENESIS_FILE = "genesis.bin"
 STATE_FILE = "state.bin"
 MEMBER_FILE = "member.json"
@@ -181,12 +181,12 @@ def complete_home(
     """
     role = get_role(path)
     text = _render_checked(config, role, genesis, is_devnet=accounts is not None)
-    if (path / CHAIN_ID_FILE).exists():
+    if (path / NETWORK_ID_FILE).exists():
         raise LocalError(f"{path} already belongs to a network; generate new keys in another directory")
     Disk().replace(path / GENESIS_FILE, genesis.to_bytes())
     if inherited_state is not None:
         Disk().replace(path / STATE_FILE, inherited_state)
-    Disk().replace(path / CHAIN_ID_FILE, f"0x{genesis.chain_id.hex()}\n".encode())
+    Disk().replace(path / NETWORK_ID_FILE, f"0x{genesis.network_id.hex()}\n".encode())
     if accounts is not None:
         _write_json(path / ACCOUNTS_FILE, [{"name": account.name, "seed": account.seed.hex()} for account in accounts])
     if role == "validator":
@@ -275,7 +275,7 @@ def get_role(home: Path) -> Role:
 def check_storage(home: Path) -> None:
     """Raise `HomeError` if a node could not keep its data in this home."""
     _check_path_length(home)
-    read_only = (CONFIG_FILE, GENESIS_FILE, CHAIN_ID_FILE, ACCOUNTS_FILE, KEY_DIRECTORY, "lost+found")
+    read_only = (CONFIG_FILE, GENESIS_FILE, NETWORK_ID_FILE, ACCOUNTS_FILE, KEY_DIRECTORY, "lost+found")
     for path in (home, *(entry for entry in home.iterdir() if entry.name not in read_only and entry.is_dir())):
         if not os.access(path, os.W_OK):
             raise HomeError(path, "the directory is read-only; check its owner, mode and mount options", "read_only")
@@ -341,7 +341,7 @@ def _read_config_file(home: Path) -> bytes:
 def _load_config(home: Path, text: bytes) -> tuple[NodeConfig, Genesis]:
     with _reading(home / GENESIS_FILE):
         genesis = read_genesis(home / GENESIS_FILE)
-    found, expected = f"0x{genesis.chain_id.hex()}", _read(home / CHAIN_ID_FILE).decode(errors="replace").strip()
+    found, expected = f"0x{genesis.network_id.hex()}", _read(home / NETWORK_ID_FILE).decode(errors="replace").strip()
     if found != expected:
         problem = f"this is the genesis of another network ({found}); restore that of {expected} or create a new home"
         raise HomeError(home / GENESIS_FILE, problem, "foreign_genesis")

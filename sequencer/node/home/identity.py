@@ -84,7 +84,7 @@ def make_network_config(home: Home, validators: Sequence[Validator] | None = Non
     peers = PeerDirectory(home).select_peers(validators or genesis.committee.validators)
     return NetworkConfig(
         name=config.name,
-        network_id=genesis.chain_id,
+        network_id=genesis.network_id,
         open=hosts["open"],
         votes=hosts.get("votes"),
         data=hosts.get("data"),

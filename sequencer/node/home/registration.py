@@ -21,7 +21,7 @@ MAX_FILE_BYTES = 4_096
 class RegistrationFile(WireStruct, frozen=True):
     """A registration with the network and the stake account that its proofs name. It holds no secret."""
 
-    chain_id: Digest
+    network_id: Digest
     account: Address
     registration: Registration
 
@@ -44,7 +44,7 @@ def make_home_registration(home: Home, account: Address) -> Registration:
     _require_validator(home)
     hosts = [Ed25519Signer(getattr(home.keys, role)) for role in VALIDATOR_HOSTS]
     keys, address = home.keys.key_sets[-1].to_private_keys(), str(home.config.p2p.advertise or "")
-    return make_registration(home.genesis.chain_id, account, home.config.name, keys, hosts, address)
+    return make_registration(home.genesis.network_id, account, home.config.name, keys, hosts, address)
 
 
 def rotate_keys(home: Home) -> Home:

@@ -66,7 +66,7 @@ class EventQueue:
         return sum(map(len, self._queues))
 
     def has_capacity(self, *, is_bulk: bool) -> bool:
-        """Return whether the network may deliver a message. Batches pause only bulk channels, and transactions none."""
+        """Return whether the network may deliver a message. Batches pause only bulk streams, and transactions none."""
         return not (self._is_full(_Priority.CONTROL) or (is_bulk and self._is_full(_Priority.DATA)))
 
     def _is_full(self, priority: _Priority) -> bool:

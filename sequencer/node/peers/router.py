@@ -5,8 +5,8 @@ queue. Requests from followers (full nodes and executors) go to the `FollowerSer
 message is banned (G4).
 
 The replica sees at most one connection per peer, its route. A validator's route is the mesh. A node outside the mesh
-uses the `open` channel. So does a validator that has fallen so far behind that its peers refuse its mesh connections.
-It notices that by asking for epoch changes on the `open` channel (E6).
+uses the `open` stream. So does a validator that has fallen so far behind that its peers refuse its mesh connections.
+It notices that by asking for epoch changes on the `open` stream (E6).
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ from p2p.network import (
     Source,
     ValidationResult,
 )
-from p2p.protocols import BAN_SECONDS, ChannelName
+from p2p.protocols import BAN_SECONDS, StreamName
 from sequencer.node.home.peer_directory import PeerDirectory
 from sequencer.node.logs import WireRecorder
 from sequencer.node.peers.event_queue import EventQueue
@@ -53,13 +53,13 @@ from sequencer.protocol.host.events import (
     PeerDisconnected,
 )
 from sequencer.protocol.host.peer_messages import (
-    Channel,
     EpochChanges,
     GetEpochChanges,
     PeerMessage,
+    Stream,
     decode_message,
     encode_message,
-    get_channel,
+    get_stream,
     peek_message_type,
 )
 from sequencer.protocol.items.item import CheckedItem
@@ -81,7 +81,7 @@ class _PeerState:
     is_mesh_up: bool = False
     is_open_up: bool = False
     is_followed: bool = False
-    """Whether the `open` channel may serve as the route while the mesh is down."""
+    """Whether the `open` stream may serve as the route while the mesh is down."""
     is_probed: bool = False
     """Whether the response to a probe is outstanding."""
     route: Literal["mesh", "open"] | None = None
@@ -175,16 +175,16 @@ class MessageRouter:
         state = self._peers.get(name)
         if state is not None and state.route == "open" and not self._followers.is_request(type(message)):
             return  # A node accepts only requests from its followers.
-        channel = "open" if state is not None and state.route == "open" else _get_mesh_channel(message)
+        stream = "open" if state is not None and state.route == "open" else _get_mesh_stream(message)
         payload = encode_message(message)
         if state is not None and state.limiter is not None:
             state.limiter.on_sent(message, len(payload), trio.current_time())
-        if not self._network.send(name, channel, payload):
-            self.counters[f"{channel}_not_sent"] += 1
+        if not self._network.send(name, stream, payload):
+            self.counters[f"{stream}_not_sent"] += 1
 
     def broadcast(self, message: PeerMessage) -> None:
         """Queue a message for every validator in the mesh, encoded once."""
-        self._network.broadcast(_get_mesh_channel(message), encode_message(message))
+        self._network.broadcast(_get_mesh_stream(message), encode_message(message))
 
     def ban(self, peer: ValidatorId, reason: str) -> None:
         """Disconnect a peer that violated the protocol, and reject it for `BAN_SECONDS`."""
@@ -284,7 +284,7 @@ class MessageRouter:
 
     def _dispatch(self, event: MessageArrived) -> None:
         """Filter a message by its type, then decode and deliver it. Raises `PeerError` if it is malformed."""
-        state, kind, is_open = self._peers.get(event.name), peek_message_type(event.payload), event.channel == "open"
+        state, kind, is_open = self._peers.get(event.name), peek_message_type(event.payload), event.stream == "open"
         if is_open and self._followers.is_request(kind):
             self._followers.receive(event.name, self._decode(event))
         elif state is None:
@@ -309,16 +309,16 @@ class MessageRouter:
             self._event_queue.put_nowait(MessageReceived(state.id, message))
 
     def _decode(self, event: MessageArrived) -> PeerMessage:
-        # The open channel carries a subset of the data channel's message types.
-        channel = Channel.VOTES if event.channel == "votes" else Channel.DATA
+        # The open stream carries a subset of the data stream's message types.
+        stream = Stream.VOTES if event.stream == "votes" else Stream.DATA
         try:
-            message = decode_message(event.payload, channel)
+            message = decode_message(event.payload, stream)
         except DecodeError:
             self.counters["messages_undecodable"] += 1
             raise
-        self.counters[f"{event.channel}_received"] += 1
+        self.counters[f"{event.stream}_received"] += 1
         return message
 
 
-def _get_mesh_channel(message: PeerMessage) -> ChannelName:
-    return "votes" if get_channel(message) is Channel.VOTES else "data"
+def _get_mesh_stream(message: PeerMessage) -> StreamName:
+    return "votes" if get_stream(message) is Stream.VOTES else "data"

@@ -1,6 +1,6 @@
 """The prover of validity rollups, which `sequencer prove` runs. No node needs it.
 
 program   builds and drives the Rust program that makes proofs
-folding   extends the fold of one rollup by its backlog, and resumes from a checkpoint
+folding   extends the fold of one rollup by its backlog, and resumes from a saved fold
 service   fetches steps and balances from nodes, and uploads the proofs
 """

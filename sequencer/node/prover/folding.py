@@ -1,6 +1,6 @@
 """Extend the fold of one validity rollup by its backlog (Z9).
 
-A *checkpoint* is the latest fold, which the prover saves after each batch. A prover without a usable checkpoint starts
+A *saved fold* is the latest fold, which the prover saves after each batch. A prover without a usable saved fold starts
 a new fold from the proven state, so it needs nothing but that state's balances and the later steps.
 """
 
@@ -29,7 +29,7 @@ class Circuits(Protocol):
     def fold(self, batch: bytes, previous: bytes | None) -> bytes: ...
 
 
-class Checkpoint(WireStruct, frozen=True):
+class SavedFold(WireStruct, frozen=True):
     """A fold of the steps from the start of `first_segment` up to but excluding `end_step`."""
 
     first_segment: U64
@@ -41,7 +41,7 @@ class Folded(NamedTuple):
     """A fold of a whole backlog, with what validators need to know about it."""
 
     segments: ProvenSegments
-    checkpoint: Checkpoint
+    saved: SavedFold
 
 
 def make_ledger(rollup: Rollup, backlog: Backlog, balances: Iterable[tuple[str, int]]) -> Ledger:
@@ -63,41 +63,39 @@ def fold_backlog(
     rollup: Rollup,
     backlog: Backlog,
     ledger: Ledger,
-    checkpoint: Checkpoint | None,
-    on_batch: Callable[[Checkpoint], None],
+    saved: SavedFold | None,
+    on_batch: Callable[[SavedFold], None],
 ) -> Folded:
     """Prove a backlog that is not empty. This advances `ledger`, which must be at the proven state, to its end."""
     ledger.void_steps.clear()
-    checkpoint = _resume(backlog, ledger, checkpoint)
-    start = 0 if checkpoint is None else checkpoint.end_step - backlog.record.proven_steps
+    saved = _resume(backlog, ledger, saved)
+    start = 0 if saved is None else saved.end_step - backlog.record.proven_steps
     for offset in range(start, len(backlog.payments), BATCH_STEPS):
         steps = backlog.payments[offset : offset + BATCH_STEPS]
-        fold = circuits.fold(circuits.prove_batch(ledger.run_batch(steps)), checkpoint.fold if checkpoint else None)
-        first_segment = checkpoint.first_segment if checkpoint else backlog.first_segment
-        on_batch(checkpoint := Checkpoint(first_segment, steps[-1].number + 1, fold))
-    assert checkpoint is not None
+        fold = circuits.fold(circuits.prove_batch(ledger.run_batch(steps)), saved.fold if saved else None)
+        first_segment = saved.first_segment if saved else backlog.first_segment
+        on_batch(saved := SavedFold(first_segment, steps[-1].number + 1, fold))
+    assert saved is not None
     state, void_steps = ledger.state, tuple(ledger.void_steps)
-    segments = ProvenSegments(
-        rollup.id, checkpoint.first_segment, backlog.end_segment, state.root, state.size, void_steps
-    )
-    return Folded(segments, checkpoint)
+    segments = ProvenSegments(rollup.id, saved.first_segment, backlog.end_segment, state.root, state.size, void_steps)
+    return Folded(segments, saved)
 
 
-def _resume(backlog: Backlog, ledger: Ledger, checkpoint: Checkpoint | None) -> Checkpoint | None:
-    """Advance the ledger to the end of the checkpoint and return it, unless validators would refuse its fold."""
+def _resume(backlog: Backlog, ledger: Ledger, saved: SavedFold | None) -> SavedFold | None:
+    """Advance the ledger to the end of the saved fold and return it, unless validators would refuse its fold."""
     record = backlog.record
-    if checkpoint is None or checkpoint.first_segment not in (0, backlog.first_segment):
+    if saved is None or saved.first_segment not in (0, backlog.first_segment):
         return None
-    if not 0 <= (count := checkpoint.end_step - record.proven_steps) <= len(backlog.payments):
+    if not 0 <= (count := saved.end_step - record.proven_steps) <= len(backlog.payments):
         return None
     ahead = ledger.copy() if count else ledger
     for step in backlog.payments[:count]:
         ahead.run(step)
-    first = record.genesis_digest if checkpoint.first_segment == 0 else record.proven.compute_digest(record.domain)
+    first = record.genesis_digest if saved.first_segment == 0 else record.proven.compute_digest(record.domain)
     try:
-        verify_transitions(checkpoint.fold, [Transition(first, ahead.state.compute_digest(record.domain))])
+        verify_transitions(saved.fold, [Transition(first, ahead.state.compute_digest(record.domain))])
     except VerificationError:
         return None  # The file is damaged, or from another history with the same genesis.
     for step in backlog.payments[:count]:
         ledger.run(step)
-    return checkpoint
+    return saved

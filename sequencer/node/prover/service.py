@@ -12,7 +12,7 @@ import trio
 
 from sequencer.api import methods
 from sequencer.api.validity import BacklogParams, ProvenBalancesParams
-from sequencer.node.prover.folding import Checkpoint, Circuits, Folded, fold_backlog, make_ledger
+from sequencer.node.prover.folding import Circuits, Folded, SavedFold, fold_backlog, make_ledger
 from sequencer.node.store.disk import Disk
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.codec import decode, encode
@@ -59,7 +59,7 @@ class ProverService:
         client: Serves the backlogs and takes the uploads.
         executors: The URLs of nodes that may have the balances. Their answers are checked.
         payer: Pays the fees of the uploads, and their deposit, which it gets back.
-        directory: Holds the checkpoints of this network.
+        directory: Holds the saved folds of this network.
     """
 
     def __init__(
@@ -118,13 +118,13 @@ class ProverService:
             group = folds[start : start + AGGREGATE_SLOTS]
             if len(group) > 1:
                 self._report(f"Aggregating the folds of {len(group)} rollups.", {"event": "aggregating"})
-                proofs = [each.checkpoint.fold for each in group]
+                proofs = [each.saved.fold for each in group]
                 proof = await run_in_thread(partial(self._circuits.aggregate, proofs))
                 await self._upload(ValidityProof(tuple(each.segments for each in group), proof))
             # An aggregate is stale once another prover is faster on one of its rollups. The other folds are not.
             for each in group:
                 if await self._count_final(each.segments) < each.segments.end_segment:
-                    await self._upload(ValidityProof((each.segments,), each.checkpoint.fold))
+                    await self._upload(ValidityProof((each.segments,), each.saved.fold))
         if failure is not None:
             raise failure
         return bool(folds)
@@ -148,11 +148,11 @@ class ProverService:
             return None
         ledger = await run_in_thread(proven.copy)
         self._ledgers[rollup.id] = proven, ledger
-        path, checkpoint = self._directory / f"{rollup.name}.fold", None
+        path, saved = self._directory / f"{rollup.name}.fold", None
         with suppress(FileNotFoundError, DecodeError):
-            checkpoint = decode(path.read_bytes(), Checkpoint, "checkpoint")
+            saved = decode(path.read_bytes(), SavedFold, "saved")
 
-        def save(latest: Checkpoint) -> None:
+        def save(latest: SavedFold) -> None:
             Disk().replace(path, encode(latest))
             fields = {"event": "folded", "rollup": rollup.name, "steps": latest.end_step, "of": backlog.end_step}
             self._report(f"{rollup.name}: {latest.end_step:,} of {backlog.end_step:,} steps are folded.", fields)
@@ -160,7 +160,7 @@ class ProverService:
         count = len(backlog.payments)
         fields = {"event": "proving", "rollup": rollup.name, "steps": count}
         self._report(f"{rollup.name}: proving {count:,} step{'s' * (count > 1)}.", fields)
-        return await run_in_thread(partial(fold_backlog, self._circuits, rollup, backlog, ledger, checkpoint, save))
+        return await run_in_thread(partial(fold_backlog, self._circuits, rollup, backlog, ledger, saved, save))
 
     async def _fetch_ledger(self, rollup: Rollup, backlog: Backlog) -> Ledger | None:
         """Return the proven state from the first executor that has it, or None if another proof has replaced it."""

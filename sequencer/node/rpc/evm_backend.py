@@ -154,8 +154,8 @@ class NodeEvmBackend:
     def list_pending_bundles(self) -> list[EvmBundle]:
         return list({each.id: each for each in self._replica.evm_index.bundles.values()}.values())
 
-    def get_pending_sequence(self, payer: Address, channel: int = 0) -> int:
-        return self._replica.get_pending_sequence(payer, channel)
+    def get_pending_sequence(self, payer: Address, nonce_key: int = 0) -> int:
+        return self._replica.get_pending_sequence(payer, nonce_key)
 
     def is_undecided(self, item_id: Digest) -> bool:
         return self._replica.is_pending(item_id) or self._replica.engine.get_pending(item_id) is not None

@@ -5,7 +5,7 @@ node_store     Its implementation, which orders writes and recovers after a rest
 vote_log       The write-ahead log of everything that a validator signs.
 block_store    Writing and pruning of batches, blocks, execution results and certificates.
 block_reader   Thread-safe queries of that data.
-segments       The append-only files that hold it.
+files          The append-only files that hold it.
 index          The SQLite index of those files, which is updated in the background.
 index_check    The check of a large index for damage, which does not delay the start.
 transaction_index   Its tables for finding items by id.

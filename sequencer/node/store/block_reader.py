@@ -1,6 +1,6 @@
 """Read-only queries of the block store, used for recovery, RPC and serving peers.
 
-A query finds a record in the SQLite index, reads it from a segment file and verifies its checksum and that it is the
+A query finds a record in the SQLite index, reads it from a block file and verifies its checksum and that it is the
 requested record. Getters return None for a record that is pruned, corrupt or not yet written.
 
 A block's *finalization* is its certificate of FINALIZE votes.
@@ -30,9 +30,9 @@ from sequencer.node.store.encoding import (
     decode_stored_block,
 )
 from sequencer.node.store.epoch_changes import EpochChangeStore
+from sequencer.node.store.files import FileReader, FrameLocation, list_files
 from sequencer.node.store.index import wrap_sqlite_errors
 from sequencer.node.store.interface import list_header_only_heights
-from sequencer.node.store.segments import FrameLocation, SegmentReader, list_segments
 from sequencer.node.store.transaction_index import FIND_TRANSACTION, STAGES
 from sequencer.protocol.chain.batch import Batch, decode_payload
 from sequencer.protocol.chain.block import BlockHeader, FinalizedBlock
@@ -87,19 +87,19 @@ class BlockReader:
         self._verified: dict[int, tuple[Height, int]] = {}
         """A direct-mapped cache with the height and hash of execution results that passed `is_consistent`."""
         self._directory = directory
-        self._segments = SegmentReader(directory)
+        self._files = FileReader(directory)
         self._lock = threading.Lock()
         with wrap_sqlite_errors("open"):
             self._db = sqlite3.connect(f"{index_path.absolute().as_uri()}?mode=ro", uri=True, check_same_thread=False)
 
     def get_batch(self, digest: Digest) -> Batch | None:
         """Return the batch with this digest."""
-        frame = self._find("SELECT segment, offset, length FROM batches WHERE digest = ?", digest)
+        frame = self._find("SELECT file, offset, length FROM batches WHERE digest = ?", digest)
         return self._decode(frame, decode_batch, lambda batch: batch.digest == digest and batch.is_payload_intact)
 
     def get_stored_block(self, height: Height) -> StoredBlock | None:
         """Return the block at `height` without its batches."""
-        frame = self._find("SELECT segment, offset, length FROM blocks WHERE height = ?", height)
+        frame = self._find("SELECT file, offset, length FROM blocks WHERE height = ?", height)
         return self._decode(frame, decode_stored_block, lambda block: block.header.height == height)
 
     def get_block(self, height: Height) -> FinalizedBlock | None:
@@ -294,7 +294,7 @@ class BlockReader:
         def is_valid(block: ExecutedBlock) -> bool:
             return block.header.height == height and self._is_consistent(block)
 
-        frame = self._find("SELECT segment, offset, length FROM executed WHERE height = ?", height)
+        frame = self._find("SELECT file, offset, length FROM executed WHERE height = ?", height)
         slot, fingerprint = height % MAX_VERIFIED_EXECUTIONS, (height, hash(frame))
         if self._verified.get(slot) != fingerprint and self._decode(frame, decode_executed_block, is_valid) is None:
             return None
@@ -334,8 +334,8 @@ class BlockReader:
     def get_unordered_batches(self) -> tuple[Batch, ...]:
         """Return the batches that are in no stored block, sorted by epoch, lane, position and write order."""
         rows = self._query(
-            "SELECT segment, offset, length FROM batches WHERE height IS NULL AND lane >= ? "
-            "ORDER BY epoch, lane, position, segment, offset",
+            "SELECT file, offset, length FROM batches WHERE height IS NULL AND lane >= ? "
+            "ORDER BY epoch, lane, position, file, offset",
             0,
         )
         frames = (self._read(FrameLocation(*row)) for row in rows)
@@ -345,7 +345,7 @@ class BlockReader:
     def close(self) -> None:
         """Close the files."""
         with self._lock:
-            self._segments.close()
+            self._files.close()
             self._db.close()
 
     def _get_range(self, table: str) -> tuple[Height, Height]:
@@ -370,12 +370,12 @@ class BlockReader:
 
     def _read(self, location: FrameLocation) -> Frame | None:
         with self._lock:
-            return self._segments.read(location)
+            return self._files.read(location)
 
-    def close_removed_segments(self) -> None:
-        """Close segment files that the writer has removed."""
+    def close_removed_files(self) -> None:
+        """Close block files that the writer has removed."""
         with self._lock:
-            self._segments.close_except(set(list_segments(self._directory)))
+            self._files.close_except(set(list_files(self._directory)))
 
 
 def _measure_gas(included: IncludedTransaction) -> int:

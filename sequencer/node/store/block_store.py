@@ -1,7 +1,7 @@
 """Writes and prunes batches, blocks, execution results and commitment certificates for `NodeStore`.
 
-Each value is appended to a *segment* file as a checksummed *frame*. Its location then waits in a backlog until
-`update_index` adds it to a SQLite index, so that writes do not wait for SQLite. The segments are the source of truth.
+Each value is appended to a block file as a checksummed *frame*. Its location then waits in a backlog until
+`update_index` adds it to a SQLite index, so that writes do not wait for SQLite. The files are the source of truth.
 At startup the index is updated or rebuilt from them. Corrupt frames are counted and dropped, because the node can fetch
 their contents from peers.
 """
@@ -30,16 +30,16 @@ from sequencer.node.store.encoding import (
     encode_frame,
     make_stored_block,
 )
+from sequencer.node.store.files import (
+    MAX_FILE_BYTES,
+    FileReader,
+    FileWriter,
+    FrameLocation,
+    iterate_files_from,
+    list_files,
+)
 from sequencer.node.store.index import BatchSlot, BlockIndex, CorruptIndexError
 from sequencer.node.store.index_check import IndexCheck
-from sequencer.node.store.segments import (
-    MAX_SEGMENT_BYTES,
-    FrameLocation,
-    SegmentReader,
-    SegmentWriter,
-    iterate_segments_from,
-    list_segments,
-)
 from sequencer.protocol.chain.batch import Batch, BatchHeader
 from sequencer.protocol.chain.block import FinalizedBlock
 from sequencer.protocol.chain.commitment import CommitmentCertificate
@@ -74,11 +74,11 @@ class BlockStore:
         self,
         home: Path,
         disk: Disk,
-        max_segment_bytes: int = MAX_SEGMENT_BYTES,
-        max_segment_heights: int = 2**62,
-        max_segment_content: int = 2**62,
+        max_file_bytes: int = MAX_FILE_BYTES,
+        max_file_heights: int = 2**62,
+        max_file_content: int = 2**62,
     ) -> None:
-        """A segment is rotated at any of three limits: its bytes, its heights, and its blocks with content."""
+        """A file is rotated at any of three limits: its bytes, its heights, and its blocks with content."""
         self._disk = disk
         self._damage_marker = home / DAMAGE_MARKER_FILE
         self.directory = home / BLOCK_DIRECTORY
@@ -87,24 +87,24 @@ class BlockStore:
         """The number of corruptions and repairs, by kind."""
         self._index_lock = threading.RLock()
         self._append_lock = threading.Lock()
-        """Guards the active segment. A thread that holds it must not wait for the index."""
+        """Guards the active file. A thread that holds it must not wait for the index."""
         self._has_failed = False
         self._has_unsynced_frames = False
         self._backlog: deque[_Entry] = deque()
         self._appended_bytes = self._indexed_bytes = 0
         self._unordered: dict[Digest, BatchSlot] = {}
         """The slot of each stored batch that a block can still include. The lane windows bound them."""
-        self._max_segment_heights = max_segment_heights
-        self._max_segment_content = max_segment_content
-        self._segment_start_height = self._segment_content = 0
+        self._max_file_heights = max_file_heights
+        self._max_file_content = max_file_content
+        self._file_start_height = self._file_content = 0
         self._top_height = 0
         with ExitStack() as opened:
-            self._writer = SegmentWriter(self.directory, disk, max_segment_bytes)
+            self._writer = FileWriter(self.directory, disk, max_file_bytes)
             opened.callback(self._writer.close)
             self._index = self._open_index()
             opened.callback(self._index.close)
             self._index_tail()
-            self._remove_orphan_segments()
+            self._remove_orphan_files()
             self._check = None if self._index.is_checked else IndexCheck(self.index_path)
             if self._check is not None:
                 opened.callback(self._check.close)
@@ -131,8 +131,8 @@ class BlockStore:
         end = index.get_indexed_end()
         if end is not None and end > self._writer.estimate_frames_end():
             return "index_ahead"
-        # A power loss can roll back the index's last pruning after the segment files were deleted.
-        return None if set(index.get_segment_numbers()) <= set(self.get_segment_numbers()) else "index_unpruned"
+        # A power loss can roll back the index's last pruning after the block files were deleted.
+        return None if set(index.get_file_numbers()) <= set(self.get_file_numbers()) else "index_unpruned"
 
     def _replace_index(self, reason: str) -> BlockIndex:
         self.counters[reason] += 1
@@ -142,13 +142,13 @@ class BlockStore:
         return BlockIndex(self.index_path)
 
     def _index_tail(self) -> None:
-        """Index the frames that the index lacks, and truncate a corrupt tail of the active segment."""
+        """Index the frames that the index lacks, and truncate a corrupt tail of the active file."""
         start = self._index.get_indexed_end() or FrameLocation(0, 0, 0)
-        for number, frames, size in iterate_segments_from(self.directory, start):
-            offset = start.offset if number == start.segment else 0
+        for number, frames, size in iterate_files_from(self.directory, start):
+            offset = start.offset if number == start.file else 0
             valid_bytes = frames[-1].offset + frames[-1].length if frames else offset
             if valid_bytes < size:
-                self.counters["segments_corrupt"] += 1
+                self.counters["files_corrupt"] += 1
             if number == self._writer.number and valid_bytes < self._writer.end.offset:
                 self._writer.truncate(valid_bytes)
             entries = (
@@ -158,12 +158,12 @@ class BlockStore:
             )
             self._index_entries(entries, FrameLocation(number, valid_bytes, 0))
 
-    def _remove_orphan_segments(self) -> None:
-        """Delete segments that were pruned from the index just before a crash."""
-        known = set(self._index.get_segment_numbers())
-        for number in self.get_segment_numbers():
+    def _remove_orphan_files(self) -> None:
+        """Delete files that were pruned from the index just before a crash."""
+        known = set(self._index.get_file_numbers())
+        for number in self.get_file_numbers():
             if number < self._writer.number and number not in known:
-                self.counters["segments_orphaned"] += 1
+                self.counters["files_orphaned"] += 1
                 self._writer.remove(number)
 
     def _decode_frame(self, frame: Frame) -> _IndexedValue | None:
@@ -179,7 +179,7 @@ class BlockStore:
         if not self._backlog:
             return
         with self._index_lock:
-            for number, group in groupby(self._backlog.copy(), lambda entry: entry[1].segment):
+            for number, group in groupby(self._backlog.copy(), lambda entry: entry[1].file):
                 entries = list(group)
                 last = entries[-1][1]
                 self._index_entries(entries, FrameLocation(number, last.offset + last.length, 0))
@@ -225,7 +225,7 @@ class BlockStore:
     def check_unordered_batches(self) -> None:
         """Find the intact batches that no block contains. Corrupt ones are unindexed and can be stored again."""
         self._unordered = {}
-        with self.lock_index() as index, closing(SegmentReader(self.directory)) as reader:
+        with self.lock_index() as index, closing(FileReader(self.directory)) as reader:
             for digest, slot, location in index.get_unordered_batches():
                 if not _is_intact_batch(reader.read(location)):
                     self.counters["frames_unreadable"] += 1
@@ -254,7 +254,7 @@ class BlockStore:
                 stored = make_stored_block(value, position)
                 yield stored, encode_frame(FrameKind.BLOCK, encode(stored))
             case ExecutedBlock():
-                self._segment_content += value.has_content
+                self._file_content += value.has_content
                 yield value, encode_frame(FrameKind.EXECUTED, encode_executed_block(value))
             case CommitmentCertificate():
                 yield value, encode_frame(FrameKind.COMMITMENT_CERTIFICATE, encode(value))
@@ -275,15 +275,15 @@ class BlockStore:
             self._has_failed = False
 
     def _rotate(self) -> None:
-        """Start a new segment if the active one is full, or spans so many heights that it would delay pruning."""
-        if self._segment_start_height == 0:
-            self._segment_start_height = self._top_height
-        is_old = self._top_height >= self._segment_start_height + self._max_segment_heights
-        if self._writer.rotate_if_full(force=is_old or self._segment_content >= self._max_segment_content):
-            self._segment_start_height, self._segment_content = self._top_height, 0
+        """Start a new file if the active one is full, or spans so many heights that it would delay pruning."""
+        if self._file_start_height == 0:
+            self._file_start_height = self._top_height
+        is_old = self._top_height >= self._file_start_height + self._max_file_heights
+        if self._writer.rotate_if_full(force=is_old or self._file_content >= self._max_file_content):
+            self._file_start_height, self._file_content = self._top_height, 0
 
     def prune(self, query_floor: Height, block_floor: Height) -> bool:
-        """Prune old data, and return whether a segment was deleted. A long history takes several calls.
+        """Prune old data, and return whether a file was deleted. A long history takes several calls.
 
         Args:
             query_floor: The lowest height whose execution results and certificates are retained.
@@ -296,18 +296,18 @@ class BlockStore:
             )
             with index.transaction():
                 index.prune(query_floor, block_floor)
-            expired = index.get_segments_below(min(query_floor, block_floor))
+            expired = index.get_files_below(min(query_floor, block_floor))
             for number in expired:
                 self._copy_live_frames(number)
-                index.delete_segment(number)
+                index.delete_file(number)
         for number in expired:
             self._writer.remove(number)
         return bool(expired)
 
     def _copy_live_frames(self, number: int) -> None:
-        """Durably copy frames that are still indexed, such as unordered batches, out of an expired segment."""
+        """Durably copy frames that are still indexed, such as unordered batches, out of an expired file."""
         copies = []
-        with closing(SegmentReader(self.directory)) as reader:
+        with closing(FileReader(self.directory)) as reader:
             for frame in map(reader.read, self._index.get_live_frames(number)):
                 if frame is None:
                     self.counters["frames_unreadable"] += 1
@@ -317,13 +317,13 @@ class BlockStore:
         self.update_index()
 
     @property
-    def segment_count(self) -> int:
-        """The number of segments on disk."""
+    def file_count(self) -> int:
+        """The number of files on disk."""
         return self._writer.count
 
-    def get_segment_numbers(self) -> list[int]:
-        """Return the numbers of the segments on disk."""
-        return list_segments(self.directory)
+    def get_file_numbers(self) -> list[int]:
+        """Return the numbers of the files on disk."""
+        return list_files(self.directory)
 
     def close(self) -> None:
         """Update the index and close the files. If the update fails, the next startup repeats it."""

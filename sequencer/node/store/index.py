@@ -1,10 +1,10 @@
 """The SQLite index of the block store. `BlockStore` updates it and `BlockReader` queries it.
 
-It maps digests and heights to *frames* (records) in the append-only *segment* files, and item ids to heights. It can be
-deleted and rebuilt from the segments, so commits are not synced. Each commit records how far the segments are indexed,
+It maps digests and heights to *frames* (records) in the append-only block files, and item ids to heights. It can be
+deleted and rebuilt from the files, so commits are not synced. Each commit records how far the files are indexed,
 which lets startup replay any updates lost in a power failure.
 
-In `batches`, a NULL height means that no stored block contains the batch. Segment -1 marks a placeholder for a batch
+In `batches`, a NULL height means that no stored block contains the batch. File -1 marks a placeholder for a batch
 whose frame is corrupt or not yet indexed.
 """
 
@@ -18,14 +18,14 @@ from typing import NamedTuple
 
 from sequencer.node.store import evm_index, index_checksum, transaction_index
 from sequencer.node.store.encoding import StoredBlock, VoteLogPosition
-from sequencer.node.store.segments import FrameLocation
+from sequencer.node.store.files import FrameLocation
 from sequencer.protocol.chain.batch import BatchHeader
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.errors import StoreError
 from sequencer.protocol.primitives import Cut, Digest, Epoch, Height, Position, ValidatorIndex
 from sequencer.protocol.results.executed import ExecutedBlock
 
-SCHEMA_VERSION = 9
+SCHEMA_VERSION = 10
 MAX_STARTUP_CHECK_BYTES = 32 << 20
 """A larger index is checked in the background, because reading all its rows would delay the node's start."""
 MAX_PRUNED_HEIGHTS = 2_048
@@ -33,20 +33,20 @@ MAX_PRUNED_HEIGHTS = 2_048
 
 _SCHEMA = f"""
 CREATE TABLE meta (name TEXT PRIMARY KEY, first INTEGER NOT NULL, second INTEGER NOT NULL) WITHOUT ROWID;
-CREATE TABLE segments (number INTEGER PRIMARY KEY, top_height INTEGER NOT NULL, size INTEGER NOT NULL);
+CREATE TABLE files (number INTEGER PRIMARY KEY, top_height INTEGER NOT NULL, size INTEGER NOT NULL);
 CREATE TABLE batches (
     digest BLOB PRIMARY KEY, epoch INTEGER NOT NULL, lane INTEGER NOT NULL, position INTEGER NOT NULL,
-    height INTEGER, segment INTEGER NOT NULL, offset INTEGER NOT NULL, length INTEGER NOT NULL) WITHOUT ROWID;
+    height INTEGER, file INTEGER NOT NULL, offset INTEGER NOT NULL, length INTEGER NOT NULL) WITHOUT ROWID;
 CREATE INDEX batches_by_height ON batches (height, epoch);
 CREATE TABLE blocks (
     height INTEGER PRIMARY KEY, epoch INTEGER NOT NULL, has_finalization INTEGER NOT NULL, is_closing INTEGER NOT NULL,
-    segment INTEGER NOT NULL, offset INTEGER NOT NULL, length INTEGER NOT NULL);
+    file INTEGER NOT NULL, offset INTEGER NOT NULL, length INTEGER NOT NULL);
 CREATE TABLE executed (
-    height INTEGER PRIMARY KEY, segment INTEGER NOT NULL, offset INTEGER NOT NULL, length INTEGER NOT NULL,
+    height INTEGER PRIMARY KEY, file INTEGER NOT NULL, offset INTEGER NOT NULL, length INTEGER NOT NULL,
     has_content INTEGER NOT NULL);
 CREATE INDEX executed_with_content ON executed (height) WHERE has_content;
 CREATE TABLE certificates (
-    height INTEGER PRIMARY KEY, segment INTEGER NOT NULL, offset INTEGER NOT NULL, length INTEGER NOT NULL);
+    height INTEGER PRIMARY KEY, file INTEGER NOT NULL, offset INTEGER NOT NULL, length INTEGER NOT NULL);
 {transaction_index.SCHEMA}
 {evm_index.SCHEMA}
 {index_checksum.SCHEMA}
@@ -54,13 +54,13 @@ CREATE TABLE certificates (
 
 _PUT_BATCH = """
 INSERT INTO batches VALUES (?, ?, ?, ?, NULL, ?, ?, ?) ON CONFLICT (digest) DO UPDATE SET
-    epoch = excluded.epoch, lane = excluded.lane, position = excluded.position, segment = excluded.segment,
+    epoch = excluded.epoch, lane = excluded.lane, position = excluded.position, file = excluded.file,
     offset = excluded.offset, length = excluded.length
 """
 _SET_BATCH_HEIGHT = """
 INSERT INTO batches VALUES (?, -1, -1, -1, ?, -1, -1, 0) ON CONFLICT (digest) DO UPDATE SET height = excluded.height
 """
-"""Inserts a placeholder if needed, because pruning can copy a batch to a later segment than its block."""
+"""Inserts a placeholder if needed, because pruning can copy a batch to a later file than its block."""
 
 
 _ENVIRONMENT_ERRORS = frozenset(
@@ -95,7 +95,7 @@ class BatchSlot(NamedTuple):
 
 
 class CorruptIndexError(StoreError):
-    """The index is unusable and must be rebuilt from the segments."""
+    """The index is unusable and must be rebuilt from the files."""
 
 
 @contextmanager
@@ -169,15 +169,15 @@ class BlockIndex:
             index_checksum.update_checksum(self._db)
 
     def set_indexed_end(self, end: FrameLocation, top_height: Height) -> None:
-        """Record that all frames before `end` are indexed and that their segment reaches `top_height`."""
+        """Record that all frames before `end` are indexed and that their file reaches `top_height`."""
         with wrap_sqlite_errors("write"):
-            self._put_meta("indexed", end.segment, end.offset)
-            # Without the newest block's height, a segment of unordered batches would expire at once, as would its copy.
+            self._put_meta("indexed", end.file, end.offset)
+            # Without the newest block's height, a file of unordered batches would expire at once, as would its copy.
             self._db.execute(
-                "INSERT INTO segments VALUES (?, MAX(?, (SELECT COALESCE(MAX(height), 0) FROM blocks)), ?) "
+                "INSERT INTO files VALUES (?, MAX(?, (SELECT COALESCE(MAX(height), 0) FROM blocks)), ?) "
                 "ON CONFLICT DO UPDATE "
                 "SET top_height = MAX(top_height, excluded.top_height), size = excluded.size",
-                (end.segment, top_height, end.offset),
+                (end.file, top_height, end.offset),
             )
 
     def put_batch(self, header: BatchHeader, location: FrameLocation) -> None:
@@ -194,10 +194,10 @@ class BlockIndex:
                 (header.height, header.epoch, block.finalization is not None, header.is_closing, *location),
             )
             self._db.executemany(_SET_BATCH_HEIGHT, [(digest, header.height) for digest in block.batches])
-            # An earlier segment with one of these batches lives as long as the block, so pruning never copies them.
+            # An earlier file with one of these batches lives as long as the block, so pruning never copies them.
             self._db.execute(
-                "UPDATE segments SET top_height = MAX(top_height, :height) "
-                "WHERE number IN (SELECT segment FROM batches WHERE height = :height)",
+                "UPDATE files SET top_height = MAX(top_height, :height) "
+                "WHERE number IN (SELECT file FROM batches WHERE height = :height)",
                 {"height": header.height},
             )
             self.delete_orphan_batches(header)
@@ -235,13 +235,13 @@ class BlockIndex:
     def get_unordered_batches(self) -> list[tuple[Digest, BatchSlot, FrameLocation]]:
         """Return the digest, slot and location of each batch that no stored block contains."""
         with wrap_sqlite_errors("read"):
-            rows = self._db.execute("SELECT * FROM batches WHERE height IS NULL AND segment >= 0").fetchall()
+            rows = self._db.execute("SELECT * FROM batches WHERE height IS NULL AND file >= 0").fetchall()
         return [(row[0], BatchSlot(*row[1:4]), FrameLocation(*row[5:])) for row in rows]
 
     def clear_batch_location(self, digest: Digest) -> None:
         """Turn the batch's row into a placeholder, which the next `put_batch` fills."""
         with self.transaction():
-            self._db.execute("UPDATE batches SET segment = -1, offset = -1, length = 0 WHERE digest = ?", (digest,))
+            self._db.execute("UPDATE batches SET file = -1, offset = -1, length = 0 WHERE digest = ?", (digest,))
 
     def get_contiguous_height(self, base: Height) -> Height:
         """Return the end of the unbroken run of indexed blocks above `base`, or `base` if the run is empty."""
@@ -254,7 +254,7 @@ class BlockIndex:
         return max(int(top), base)
 
     def get_indexed_end(self) -> FrameLocation | None:
-        """Return the location up to which the segments are indexed, or None for a new index."""
+        """Return the location up to which the files are indexed, or None for a new index."""
         found = self._get_meta("indexed")
         return None if found is None else FrameLocation(*found, 0)
 
@@ -295,40 +295,40 @@ class BlockIndex:
             row = self._db.execute(query, (count - 1,)).fetchone()
         return 0 if row is None else int(row[0])
 
-    def get_segment_numbers(self) -> list[int]:
-        """Return the numbers of the indexed segments in ascending order."""
+    def get_file_numbers(self) -> list[int]:
+        """Return the numbers of the indexed files in ascending order."""
         with wrap_sqlite_errors("read"):
-            return [number for (number,) in self._db.execute("SELECT number FROM segments ORDER BY number")]
+            return [number for (number,) in self._db.execute("SELECT number FROM files ORDER BY number")]
 
-    def get_segments_below(self, floor: Height) -> list[int]:
-        """Return the segments that contain only heights below `floor`, except the last, which can still grow."""
-        query = "SELECT number FROM segments WHERE top_height < ? AND number < (SELECT MAX(number) FROM segments)"
+    def get_files_below(self, floor: Height) -> list[int]:
+        """Return the files that contain only heights below `floor`, except the last, which can still grow."""
+        query = "SELECT number FROM files WHERE top_height < ? AND number < (SELECT MAX(number) FROM files)"
         with wrap_sqlite_errors("read"):
             return [number for (number,) in self._db.execute(query + " ORDER BY number", (floor,))]
 
     def get_size_floor(self, max_bytes: int) -> Height:
-        """Return the height below which pruning leaves at most `max_bytes` of segments."""
+        """Return the height below which pruning leaves at most `max_bytes` of files."""
         with wrap_sqlite_errors("read"):
             (height,) = self._db.execute(
                 "SELECT COALESCE(MAX(top_height), 0) FROM "
-                "(SELECT top_height, SUM(size) OVER (ORDER BY number DESC) AS total FROM segments) WHERE total > ?",
+                "(SELECT top_height, SUM(size) OVER (ORDER BY number DESC) AS total FROM files) WHERE total > ?",
                 (max_bytes,),
             ).fetchone()
         return int(height) + 1
 
-    def get_live_frames(self, segment: int) -> list[FrameLocation]:
-        """Return the locations of an expired segment's batches and certificates that are still indexed, in order."""
+    def get_live_frames(self, file: int) -> list[FrameLocation]:
+        """Return the locations of an expired file's batches and certificates that are still indexed, in order."""
         found: list[FrameLocation] = []
         with wrap_sqlite_errors("read"):
             for table in ("batches", "certificates"):
-                rows = self._db.execute(f"SELECT segment, offset, length FROM {table} WHERE segment = ?", (segment,))
+                rows = self._db.execute(f"SELECT file, offset, length FROM {table} WHERE file = ?", (file,))
                 found.extend(FrameLocation(*row) for row in rows)
         return sorted(found)
 
-    def delete_segment(self, number: int) -> None:
-        """Delete a segment's row. The caller deletes the file after committing."""
+    def delete_file(self, number: int) -> None:
+        """Delete a file's row. The caller deletes the file after committing."""
         with self.transaction():
-            self._db.execute("DELETE FROM segments WHERE number = ?", (number,))
+            self._db.execute("DELETE FROM files WHERE number = ?", (number,))
 
     def delete_above(self, height: Height) -> None:
         """Delete the blocks above `height` and mark their batches as unordered."""

@@ -29,9 +29,9 @@ from sequencer.node.store.disk import Disk, wrap_os_errors
 from sequencer.node.store.encoding import VoteLogPosition
 from sequencer.node.store.epoch_changes import EpochChangeStore
 from sequencer.node.store.evidence_log import EvidenceLog
+from sequencer.node.store.files import MAX_FILE_BYTES
 from sequencer.node.store.index import BlockIndex
 from sequencer.node.store.interface import PersistEffect, StoreEffect
-from sequencer.node.store.segments import MAX_SEGMENT_BYTES
 from sequencer.node.store.snapshots import SnapshotStore, find_provable_snapshot
 from sequencer.node.store.vote_log import (
     VIEW_KINDS,
@@ -81,10 +81,10 @@ from sequencer.protocol.results.executed import ExecutedBlock
 
 MAX_LOAD_BYTES = 3 << 20
 """A soft limit on the batch payloads or the proofs that are loaded for one response."""
-MIN_SEGMENT_HEIGHTS = 32
-"""A block segment is rotated after a quarter of the retained heights or after this many, whichever is more."""
-MIN_RETAINED_SEGMENTS = 8
-"""Segments are small enough for this many to fit in `retain_bytes`."""
+MIN_FILE_HEIGHTS = 32
+"""A block file is rotated after a quarter of the retained heights or after this many, whichever is more."""
+MIN_RETAINED_FILES = 8
+"""Files are small enough for this many to fit in `retain_bytes`."""
 DEFAULT_RETAIN_HEIGHTS = 40_000
 DEFAULT_RETAIN_EMPTY_HEIGHTS = 500_000
 DEFAULT_RETAIN_BYTES = 2 << 30
@@ -95,7 +95,7 @@ EVIDENCE_FILE = "evidence.log"
 LOCK_FILE = "lock"
 FORMAT_FILE = "store_format"
 STORE_FORMAT = 5
-"""The version of the frames in the block segments. Version 1 had no `FORMAT_FILE`."""
+"""The version of the frames in the block files. Version 1 had no `FORMAT_FILE`."""
 ALARM_FILE = "alarm.txt"
 
 
@@ -105,23 +105,23 @@ class StoreOptions:
 
     retain_heights: int = DEFAULT_RETAIN_HEIGHTS
     """The number of recent blocks with content that are retained with their results. It must be at least 1."""
-    max_segment_bytes: int = MAX_SEGMENT_BYTES
-    """The size at which a block segment is rotated."""
+    max_file_bytes: int = MAX_FILE_BYTES
+    """The size at which a block file is rotated."""
     retain_bytes: int = DEFAULT_RETAIN_BYTES
-    """The total size of the block segments above which heights are pruned even within `retain_heights`."""
+    """The total size of the block files above which heights are pruned even within `retain_heights`."""
     retain_empty_heights: int = DEFAULT_RETAIN_EMPTY_HEIGHTS
     """The number of further heights that are retained if they lie between or above those blocks."""
     is_archive: bool = False
     """Whether the store prunes nothing and keeps the history of the state."""
 
-    def get_segment_limits(self) -> tuple[int, int, int]:
-        """Return the bytes, the heights and the blocks with content after which a block segment is rotated."""
+    def get_file_limits(self) -> tuple[int, int, int]:
+        """Return the bytes, the heights and the blocks with content after which a block file is rotated."""
         if self.is_archive:
-            return self.max_segment_bytes, 2**62, 2**62
+            return self.max_file_bytes, 2**62, 2**62
         return (
-            min(self.max_segment_bytes, self.retain_bytes // MIN_RETAINED_SEGMENTS),
-            max(MIN_SEGMENT_HEIGHTS, (self.retain_heights + self.retain_empty_heights) // 4),
-            max(MIN_SEGMENT_HEIGHTS, self.retain_heights // 4),
+            min(self.max_file_bytes, self.retain_bytes // MIN_RETAINED_FILES),
+            max(MIN_FILE_HEIGHTS, (self.retain_heights + self.retain_empty_heights) // 4),
+            max(MIN_FILE_HEIGHTS, self.retain_heights // 4),
         )
 
 
@@ -132,7 +132,7 @@ class StoreStatistics:
     sync_count: int
     log_position: VoteLogPosition | None
     """The durable end of the vote log, or None if the node has no usable log."""
-    block_segments: int
+    block_files: int
     counters: dict[str, int]
     """The number of corruptions and repairs, by kind. Zero counts are omitted."""
 
@@ -162,7 +162,7 @@ class NodeStore:
         with ExitStack() as opened:
             opened.callback(os.close, lock_home(home))
             _check_format(home, disk)
-            self._blocks = opened.enter_context(closing(BlockStore(home, disk, *self._options.get_segment_limits())))
+            self._blocks = opened.enter_context(closing(BlockStore(home, disk, *self._options.get_file_limits())))
             self.archive: Archive | None = None
             if self._options.is_archive:
                 self.archive = opened.enter_context(closing(Archive(home, disk.durability)))
@@ -345,7 +345,7 @@ class NodeStore:
         self._vote_log.sync()
 
     def _write(self, effects: Sequence[StoreEffect]) -> None:
-        """Write effects other than votes, syncing the block segment only if one of them must be durable."""
+        """Write effects other than votes, syncing the block file only if one of them must be durable."""
         if not effects:
             return
         values: list[StoredValue] = []
@@ -406,7 +406,7 @@ class NodeStore:
         # A leader needs a finalization certificate to propose after a restart (P1).
         proven = self.reader.get_finalized_heights(1)
         if self._blocks.prune(query_floor, min(query_floor, self._snapshots.get_block_floor(certified), *proven)):
-            self.reader.close_removed_segments()
+            self.reader.close_removed_files()
 
     def _get_certified_height(self) -> Height:
         newest = self.reader.get_newest_certificate(2**62)
@@ -468,7 +468,7 @@ class NodeStore:
         return StoreStatistics(
             self._disk.sync_count,
             None if self._vote_log is None else self._vote_log.position,
-            self._blocks.segment_count,
+            self._blocks.file_count,
             {name: counters[name] for name in sorted(counters)},
         )
 
@@ -483,7 +483,7 @@ def initialize_store(home: Path, genesis_digest: Digest, disk: Disk) -> None:
 
 
 def _check_format(home: Path, disk: Disk) -> None:
-    """Refuse segments of another version, whose frames would be dropped as corrupt. Mark a store that has none."""
+    """Refuse files of another version, whose frames would be dropped as corrupt. Mark a store that has none."""
     path, expected = home / FORMAT_FILE, f"{STORE_FORMAT}\n".encode()
     with wrap_os_errors("read", path):
         if path.exists() and path.read_bytes() == expected:

@@ -3,9 +3,9 @@
 `NodeStore` syncs each record before the signed message is sent. As a last defence against consensus bugs, the log
 rejects a record that conflicts with an earlier one.
 
-The log is a numbered file, or *segment*, that starts with a *mark*: the latest finalized block when it was created. A
-full segment is atomically replaced by one with a newer mark and only the records that are still needed. A
-segment belongs to the epoch of its mark, and each epoch starts with a new one.
+The log is a numbered file, or *file*, that starts with a *mark*: the latest finalized block when it was created. A
+full file is atomically replaced by one with a newer mark and only the records that are still needed. A
+file belongs to the epoch of its mark, and each epoch starts with a new one.
 
 A crash can leave the last write incomplete. This *torn tail* is truncated, because its messages were never sent.
 So is the padding that follows it. Corruption anywhere else makes the log unusable.
@@ -40,8 +40,8 @@ from sequencer.protocol.errors import DecodeError, InvariantViolation, StoreErro
 from sequencer.protocol.host.recovery import FinalizedMark, RecordKind, VoteRecord, split_have_number
 from sequencer.protocol.primitives import Digest, Epoch
 
-MAX_SEGMENT_RECORDS = 4_096
-"""The number of records, headers and certificates appended before a segment is rotated."""
+MAX_FILE_RECORDS = 4_096
+"""The number of records, headers and certificates appended before a file is rotated."""
 MAX_CARRIED_PER_KIND = 256
 """The number of OWN_BATCH records, and of COMMITMENT records, that survive rotation. It must cover a lane window."""
 VIEW_KINDS = frozenset({RecordKind.PROPOSAL, RecordKind.NOTARIZE, RecordKind.NULLIFY, RecordKind.FINALIZE})
@@ -55,21 +55,21 @@ class UnusableVoteLogError(StoreError):
     """The log is missing or its durable part is corrupt, so the validator must not sign (D1)."""
 
 
-class SegmentContent(NamedTuple):
-    """A parsed segment."""
+class FileContent(NamedTuple):
+    """A parsed file."""
 
     mark: FinalizedMark
     records: tuple[VoteRecord, ...]
     headers: tuple[BlockHeader, ...]
     certificates: tuple[Certificate, ...]
     valid_bytes: int
-    """The size of the segment without its torn tail."""
+    """The size of the file without its torn tail."""
 
 
 class VoteLog:
     """A log that `open_vote_log` has opened for appending. This class is not thread-safe."""
 
-    def __init__(self, directory: Path, number: int, content: SegmentContent, disk: Disk) -> None:
+    def __init__(self, directory: Path, number: int, content: FileContent, disk: Disk) -> None:
         self.mark = content.mark
         self.position = VoteLogPosition(number, content.valid_bytes)
         """The durable end of the log."""
@@ -80,7 +80,7 @@ class VoteLog:
         self._certificates = {_get_certificate_key(certificate): certificate for certificate in content.certificates}
         self._buffer: list[bytes] = []
         self._appended_count = 0
-        self._file = AppendFile(get_segment_path(directory, number), disk, is_padded=True)
+        self._file = AppendFile(get_file_path(directory, number), disk, is_padded=True)
         if self._file.size > content.valid_bytes:
             # mutant: torn_tail_not_truncated
             self._file.truncate(content.valid_bytes)
@@ -96,7 +96,7 @@ class VoteLog:
         """Append a write marker and the frames, and sync them."""
         self._file.write(encode_write_marker(self._file.size) + frames)
         self._file.sync()
-        self.position = VoteLogPosition(self.position.segment, self._file.size)
+        self.position = VoteLogPosition(self.position.file, self._file.size)
 
     @property
     def records(self) -> tuple[VoteRecord, ...]:
@@ -157,33 +157,33 @@ class VoteLog:
         self._buffer.clear()
 
     def rotate_if_full(self, mark: FinalizedMark) -> None:
-        """Replace a full segment with one that starts at `mark`, provided that the mark is newer and all is synced."""
+        """Replace a full file with one that starts at `mark`, provided that the mark is newer and all is synced."""
         is_newer = mark.epoch == self.mark.epoch and mark.view > self.mark.view
-        if self._appended_count < MAX_SEGMENT_RECORDS or self._buffer or not is_newer:
+        if self._appended_count < MAX_FILE_RECORDS or self._buffer or not is_newer:
             return
         carried = select_live_records(self._records.values(), mark)
         headers = [header for header in self._headers.values() if header.view >= mark.view]
         certificates = [certificate for certificate in self._certificates.values() if certificate.view >= mark.view]
-        self._replace_segment(mark, carried, headers, certificates)
+        self._replace_file(mark, carried, headers, certificates)
 
     def start_epoch(self, epoch: Epoch) -> None:
-        """Start the segment of a later epoch, which keeps only the records of a rollback (D3, E5)."""
+        """Start the file of a later epoch, which keeps only the records of a rollback (D3, E5)."""
         if epoch > self.mark.epoch:
             rollbacks = [record for record in self._records.values() if record.kind is RecordKind.ROLLBACK]
-            self._replace_segment(FinalizedMark(epoch, 0, 0, ZERO_DIGEST, None), rollbacks, (), ())
+            self._replace_file(FinalizedMark(epoch, 0, 0, ZERO_DIGEST, None), rollbacks, (), ())
 
-    def _replace_segment(
+    def _replace_file(
         self,
         mark: FinalizedMark,
         carried: Sequence[VoteRecord],
         headers: Sequence[BlockHeader],
         certificates: Sequence[Certificate],
     ) -> None:
-        number = self.position.segment + 1
-        data = encode_segment(mark, carried, headers, certificates)
-        self._disk.replace(get_segment_path(self._directory, number), data)
+        number = self.position.file + 1
+        data = encode_file(mark, carried, headers, certificates)
+        self._disk.replace(get_file_path(self._directory, number), data)
         old = self._file
-        self._file = AppendFile(get_segment_path(self._directory, number), self._disk, is_padded=True)
+        self._file = AppendFile(get_file_path(self._directory, number), self._disk, is_padded=True)
         old.close()
         remove_file(old.path)
         self.mark, self.position, self._appended_count = mark, VoteLogPosition(number, len(data)), 0
@@ -197,57 +197,57 @@ class VoteLog:
 
 
 def create_vote_log(directory: Path, mark: FinalizedMark, disk: Disk) -> None:
-    """Write the first segment, which distinguishes a new log from a lost one. Raise `StoreError` if a log exists."""
+    """Write the first file, which distinguishes a new log from a lost one. Raise `StoreError` if a log exists."""
     with wrap_os_errors("create", directory):
         directory.mkdir(parents=True, exist_ok=True)
-    if _list_segments(directory):
+    if _list_files(directory):
         raise StoreError(f"{directory} already contains a vote log", check="vote_log.exists")
-    disk.replace(get_segment_path(directory, 1), encode_segment(mark, (), (), ()))
+    disk.replace(get_file_path(directory, 1), encode_file(mark, (), (), ()))
 
 
 def open_vote_log(directory: Path, disk: Disk) -> VoteLog:
-    """Open the newest segment, make it durable, truncate its torn tail and delete older segments (D1).
+    """Open the newest file, make it durable, truncate its torn tail and delete older files (D1).
 
     Raises:
         UnusableVoteLogError: The log is missing or corrupt.
     """
-    segments = _list_segments(directory)
-    if not segments:
-        raise UnusableVoteLogError(f"vote log is missing: no segment in {directory.name}/", check="vote_log.missing")
-    number, path = segments[-1]
+    files = _list_files(directory)
+    if not files:
+        raise UnusableVoteLogError(f"vote log is missing: no file in {directory.name}/", check="vote_log.missing")
+    number, path = files[-1]
     disk.rewrite(path)
-    content = read_segment(path)
-    for _, older in segments[:-1]:
+    content = read_file(path)
+    for _, older in files[:-1]:
         remove_file(older)
     return VoteLog(directory, number, content, disk)
 
 
 def read_records(path: Path) -> tuple[FinalizedMark, tuple[VoteRecord, ...]]:
-    """Return a log's mark and records without modifying it. `path` is a segment or the log's directory."""
+    """Return a log's mark and records without modifying it. `path` is a file or the log's directory."""
     if path.is_dir():
-        segments = _list_segments(path)
-        if not segments:
-            raise UnusableVoteLogError(f"vote log is missing: no segment in {path.name}/", check="vote_log.missing")
-        path = segments[-1][1]
+        files = _list_files(path)
+        if not files:
+            raise UnusableVoteLogError(f"vote log is missing: no file in {path.name}/", check="vote_log.missing")
+        path = files[-1][1]
     try:
-        content = read_segment(path)
+        content = read_file(path)
     except UnusableVoteLogError:
         # A running node can fill padding that was already read, and then write beyond it. That looks like corruption.
-        content = read_segment(path)
+        content = read_file(path)
     return content.mark, content.records
 
 
-def read_segment(path: Path) -> SegmentContent:
-    """Read and parse a segment file, or raise `UnusableVoteLogError`."""
+def read_file(path: Path) -> FileContent:
+    """Read and parse a file, or raise `UnusableVoteLogError`."""
     with wrap_os_errors("read", path):
         data = try_read(path.read_bytes)
     if data is None:
         raise UnusableVoteLogError(f"vote log {path.name} has an unreadable sector", check="vote_log.corrupt")
-    return parse_segment(data, path.name)
+    return parse_file(data, path.name)
 
 
-def parse_segment(data: bytes, name: str) -> SegmentContent:
-    """Parse the segment called `name`, ignoring a torn tail. Other corruption raises `UnusableVoteLogError` (D1)."""
+def parse_file(data: bytes, name: str) -> FileContent:
+    """Parse the file called `name`, ignoring a torn tail. Other corruption raises `UnusableVoteLogError` (D1)."""
     frames = list(scan_frames(data))
     valid_bytes = frames[-1].offset + frames[-1].length if frames else 0
     if not frames:
@@ -260,7 +260,7 @@ def parse_segment(data: bytes, name: str) -> SegmentContent:
         certificates = tuple(decode_certificate(frame) for frame in frames[1:] if frame.kind == FrameKind.CERTIFICATE)
         records = tuple(decode_vote_record(frame) for frame in frames[1:] if frame.kind not in _NON_RECORD_KINDS)
         # mutant: newest_records_dropped
-        return SegmentContent(decode_mark(frames[0]), records, headers, certificates, valid_bytes)
+        return FileContent(decode_mark(frames[0]), records, headers, certificates, valid_bytes)
     except DecodeError as error:
         raise UnusableVoteLogError(
             f"vote log {name} has an invalid record: {error}", check="vote_log.corrupt"
@@ -268,7 +268,7 @@ def parse_segment(data: bytes, name: str) -> SegmentContent:
 
 
 def select_live_records(records: Iterable[VoteRecord], mark: FinalizedMark) -> tuple[VoteRecord, ...]:
-    """Return the records that rotation must copy to the next segment.
+    """Return the records that rotation must copy to the next file.
 
     These are the proposals and votes from the mark's view onwards (C4), the batch acknowledgements (HAVE) for
     unfinalized lane positions (L4), the newest own batches and commitments, and any record of a rollback (D3).
@@ -287,8 +287,8 @@ def _is_unfinalized(record: VoteRecord, mark: FinalizedMark) -> bool:
     return mark.header is None or lane >= len(mark.header.cut) or position > mark.header.cut[lane].position
 
 
-def get_segment_path(directory: Path, number: int) -> Path:
-    """Return the path of a segment."""
+def get_file_path(directory: Path, number: int) -> Path:
+    """Return the path of a file."""
     return directory / f"{number:08d}.log"
 
 
@@ -304,19 +304,19 @@ def _get_certificate_key(certificate: Certificate) -> tuple[VoteKind, int, int, 
     return (certificate.kind, certificate.epoch, certificate.view, certificate.digest)
 
 
-def encode_segment(
+def encode_file(
     mark: FinalizedMark,
     records: Sequence[VoteRecord],
     headers: Sequence[BlockHeader],
     certificates: Sequence[Certificate],
 ) -> bytes:
-    """Return a new segment's bytes. They end with a write marker, so corruption in them is never a torn tail."""
+    """Return a new file's bytes. They end with a write marker, so corruption in them is never a torn tail."""
     justification = [*map(encode_certificate, certificates), *map(encode_header, headers)]
     data = b"".join([encode_mark(mark), *justification, *map(encode_vote_record, records)])
     return data + encode_write_marker(len(data))
 
 
-def _list_segments(directory: Path) -> list[tuple[int, Path]]:
+def _list_files(directory: Path) -> list[tuple[int, Path]]:
     return sorted((int(path.stem), path) for path in directory.glob("[0-9]" * 8 + ".log"))
 
 

@@ -71,7 +71,7 @@ class ConsensusState:
 
     def __init__(
         self,
-        chain_id: Digest,
+        network_id: Digest,
         committee: Committee,
         parameters: Parameters,
         own_index: ValidatorIndex | None,
@@ -80,7 +80,7 @@ class ConsensusState:
         availability: Availability,
         anchor: Anchor,
     ) -> None:
-        self.chain_id = chain_id
+        self.network_id = network_id
         self.committee = committee
         self.parameters = parameters
         self.own_index = own_index
@@ -150,7 +150,7 @@ class ConsensusState:
 
     def verify_vote(self, signer: ValidatorIndex, vote: Vote) -> bool:
         """Return whether the vote has a valid signature from `signer`."""
-        message = compute_signing_bytes(self.chain_id, vote.epoch, SignatureKind(vote.kind), vote.view, vote.digest)
+        message = compute_signing_bytes(self.network_id, vote.epoch, SignatureKind(vote.kind), vote.view, vote.digest)
         return self.verifier(self.committee.validators[signer].public_key, message, vote.signature)
 
     def find_uncertified_view(self) -> View:

@@ -57,7 +57,7 @@ class Lanes:
 
     def __init__(
         self,
-        chain_id: Digest,
+        network_id: Digest,
         committee: Committee,
         parameters: Parameters,
         own_index: ValidatorIndex | None,
@@ -83,7 +83,7 @@ class Lanes:
         self._spam = spam or make_spam_window(0, parameters, committee.size)
         self._tips = TipSelector(self._state, self._reputation, parameters, own_index, is_optimistic)
         self._receiver = BatchReceiver(
-            chain_id, committee, parameters, verifier, self._state, self._reputation, self._fetcher
+            network_id, committee, parameters, verifier, self._state, self._reputation, self._fetcher
         )
         self._tip_age_timers_ms: deque[int] = deque(maxlen=MAX_TIP_AGE_TIMERS)
         """When each pushed batch becomes old enough to propose, in ascending order (P2)."""
@@ -96,7 +96,7 @@ class Lanes:
         """This validator's lane. None on non-signing nodes, with `--disable-lane`, and after a safety violation."""
         if own_index is not None and signer is not None:
             top = own_top or cut[own_index]
-            self.own = OwnLane(chain_id, committee.epoch, own_index, signer, parameters, top)
+            self.own = OwnLane(network_id, committee.epoch, own_index, signer, parameters, top)
 
     # Queries
 

@@ -41,14 +41,14 @@ class OwnLane:
 
     def __init__(
         self,
-        chain_id: Digest,
+        network_id: Digest,
         epoch: Epoch,
         index: ValidatorIndex,
         signer: Signer,
         parameters: Parameters,
         top: Tip,
     ) -> None:
-        self._chain_id = chain_id
+        self._network_id = network_id
         self._epoch = epoch
         self._index = index
         self._signer = signer
@@ -157,7 +157,7 @@ class OwnLane:
             len(taken),
         )
         signing_bytes = compute_signing_bytes(
-            self._chain_id, self._epoch, SignatureKind.BATCH_HEADER, header.position, header.digest
+            self._network_id, self._epoch, SignatureKind.BATCH_HEADER, header.position, header.digest
         )
         self.top = Tip(header.position, header.digest)
         self._dirty = dict.fromkeys(self._receivers)

@@ -9,17 +9,17 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 
 from sequencer.ordering.mempool.evm_index import EvmIndex
-from sequencer.ordering.mempool.queues import ChannelQueue
+from sequencer.ordering.mempool.queues import SequenceQueue
 from sequencer.ordering.mempool.tables import MempoolEntry
 from sequencer.protocol.items.evm_bundle import EvmBundle
 from sequencer.protocol.items.outcome import Reason, Rejection
-from sequencer.protocol.primitives import ChannelKey
+from sequencer.protocol.primitives import QueueKey
 
 
 def check_delegations(
     entry: MempoolEntry,
-    queues: Mapping[ChannelKey, ChannelQueue],
-    all_queues: Mapping[ChannelKey, ChannelQueue],
+    queues: Mapping[QueueKey, SequenceQueue],
+    all_queues: Mapping[QueueKey, SequenceQueue],
     index: EvmIndex,
     is_delegated: Callable[[bytes], bool],
 ) -> Rejection | None:
@@ -29,7 +29,7 @@ def check_delegations(
     """
     if not isinstance(entry.signed, EvmBundle):
         return None
-    for key, first in entry.channels.items():
+    for key, first in entry.nonce_keys.items():
         if first > queues[key].next_sequence and (key in index.authorities or is_delegated(key[0])):
             problem = "in-flight transaction limit reached for" if queues[key].slots else "gapped-nonce tx from"
             remedy = f"wait until nonce {first - 1} has been executed"

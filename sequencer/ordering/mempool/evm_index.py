@@ -8,7 +8,7 @@ from itertools import islice
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.items.evm_bundle import EvmBundle
 from sequencer.protocol.items.item import ClientItem
-from sequencer.protocol.primitives import ChannelKey, Digest, RollupId
+from sequencer.protocol.primitives import Digest, QueueKey, RollupId
 
 MAX_RECENT_HASHES = 4_096
 
@@ -19,7 +19,7 @@ class EvmIndex:
     def __init__(self) -> None:
         self.bundles: dict[Digest, EvmBundle] = {}
         """The bundle or plain transaction that contains each transaction hash."""
-        self.authorities: Counter[ChannelKey] = Counter()
+        self.authorities: Counter[QueueKey] = Counter()
         """The number of transactions with an EIP-7702 authorization of each account."""
         self.arrivals = 0
         """The number of transactions added so far."""

@@ -17,7 +17,7 @@ from itertools import count
 from typing import Protocol
 
 from sequencer.protocol.items.evm_bundle import ENCRYPTED_BUDGET, BudgetId, GasDemand
-from sequencer.protocol.primitives import ChannelKey
+from sequencer.protocol.primitives import QueueKey
 
 PRIOR_GAS = 1_000_000
 """Counts as declared and used, so that the estimate equals the gas limit until much gas has been left unused."""
@@ -39,8 +39,8 @@ class GasState(Protocol):
 class BudgetQueue:
     """One node's demand on one budget."""
 
-    waiting: dict[ChannelKey, GasDemand] = field(default_factory=dict)
-    """The channels whose next transaction waits for gas or for a lower base fee, in order of arrival."""
+    waiting: dict[QueueKey, GasDemand] = field(default_factory=dict)
+    """The nonce keys whose next transaction waits for gas or for a lower base fee, in order of arrival."""
     min_tip: int = 0
     """The highest tip that is still waiting. A transaction that offers less must not overtake it."""
     backlog_certain: int = 0
@@ -107,15 +107,15 @@ class GasPacer:
         """Return whether an item offers more than everything that was left waiting after the latest block."""
         return all(self.get_tip(each) > self.queues[each.budget].min_tip for each in demands)
 
-    def is_waiting(self, key: ChannelKey) -> bool:
+    def is_waiting(self, key: QueueKey) -> bool:
         return any(key in queue.waiting for queue in self.queues.values())
 
-    def stop_waiting(self, key: ChannelKey) -> None:
+    def stop_waiting(self, key: QueueKey) -> None:
         for queue in self.queues.values():
             queue.waiting.pop(key, None)
 
-    def serve(self, promote: Callable[[ChannelKey], None], can_decrypt: Callable[[], bool]) -> None:
-        """Call `promote` for the waiting channels by descending tip and then by arrival, while budgets have room."""
+    def serve(self, promote: Callable[[QueueKey], None], can_decrypt: Callable[[], bool]) -> None:
+        """Call `promote` for the waiting nonce keys by descending tip and then by arrival, while budgets have room."""
         for budget, queue in list(self.queues.items()):
             turns = count()
             heap = [(-self.get_tip(demand), next(turns), key) for key, demand in queue.waiting.items()]

@@ -1,12 +1,12 @@
 """Admission of client transactions, and their hand-over to this validator's lane (A5, A6, A18).
 
-Each payer has several channels, which are independent series of sequence numbers (nonces). The replica submits
+Each payer has several nonce keys, which are independent series of sequence numbers (nonces). The replica submits
 transactions here, and the mempool passes them to the lane for batching in sequence order. A transaction stays until its
 sequence number is consumed, or until it expires, is replaced or is evicted.
 
 Transactions that have all their predecessors form the backlog, which admission windows limit (O6). The others are
 parked. If the node has no lane or blocks leave its lane out, it gossips its backlog. Each receiving validator waits in
-proportion to its rank for a transaction's channel, so that usually only one includes it (O7).
+proportion to its rank for a transaction's nonce key, so that usually only one includes it (O7).
 """
 
 from __future__ import annotations
@@ -21,13 +21,13 @@ from sequencer.ordering.mempool.delegation import check_delegations
 from sequencer.ordering.mempool.evm_index import EvmIndex
 from sequencer.ordering.mempool.gas_pacing import GasPacer, GasState
 from sequencer.ordering.mempool.queues import (
-    ChannelQueue,
+    SequenceQueue,
     TransactionQueues,
     follows_gap,
     has_predecessors,
     list_conflicts,
 )
-from sequencer.ordering.mempool.ranking import compute_channel_rank
+from sequencer.ordering.mempool.ranking import compute_nonce_key_rank
 from sequencer.ordering.mempool.replacement import check_replacement
 from sequencer.ordering.mempool.responses import MAX_PENDING_REQUESTS, PendingResponses
 from sequencer.ordering.mempool.screening import ScreenedItems
@@ -57,11 +57,11 @@ from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import (
     Address,
-    ChannelKey,
     Digest,
     Height,
     Instant,
     Nonce,
+    QueueKey,
     TableBounds,
     ValidatorIndex,
     get_earliest,
@@ -91,7 +91,7 @@ class AccountState(AdmissionState, GasState, Protocol):
 
     def is_delegated(self, account: bytes) -> bool: ...
 
-    def get_sequence(self, payer: Address, channel: int) -> int: ...
+    def get_sequence(self, payer: Address, nonce_key: int) -> int: ...
 
     def check_header(self, header: BundleHeader, size: int, pending_fees: int) -> Rejection | None: ...
 
@@ -156,12 +156,12 @@ class Mempool:
         """When the latest block was executed."""
         self._lane_retry_ms = 0
         """The time until which the lane is assumed to be full."""
-        self._lane_queue: OrderedDict[ChannelKey, None] = OrderedDict()
-        """Channels waiting for lane capacity, in service order."""
+        self._lane_queue: OrderedDict[QueueKey, None] = OrderedDict()
+        """Nonce keys waiting for lane capacity, in service order."""
         self._certified_height = 0
         self._pacer = GasPacer(committee_size, accounts)
         self._queues = TransactionQueues(self._pacer)
-        self._entries, self._channels = self._queues.entries, self._queues.channels
+        self._entries, self._nonce_keys = self._queues.entries, self._queues.nonce_keys
         self._reservations = FeeReservations(parameters)
         self._by_time = TimerQueue()
         self._by_height = TimerQueue()
@@ -182,10 +182,10 @@ class Mempool:
         entry = self._entries.get(bundle_id)
         return None if entry is None else entry.signed
 
-    def get_pending_sequence(self, payer: Address, channel: int) -> int:
-        """Return the channel's lowest sequence number that is neither executed nor in the mempool."""
-        queue = self._channels.get((payer, channel))
-        return self._accounts.get_sequence(payer, channel) if queue is None else queue.first_missing
+    def get_pending_sequence(self, payer: Address, nonce_key: int) -> int:
+        """Return the nonce key's lowest sequence number that is neither executed nor in the mempool."""
+        queue = self._nonce_keys.get((payer, nonce_key))
+        return self._accounts.get_sequence(payer, nonce_key) if queue is None else queue.first_missing
 
     @property
     def size(self) -> int:
@@ -204,8 +204,8 @@ class Mempool:
 
     def check_header(self, header: BundleHeader, size: int) -> Rejection | None:
         """Return why an item of `size` bytes with this header is stale or unfunded whatever its legs are (O8)."""
-        key = header.payer, header.channel
-        is_stale = (queue := self._channels.get(key)) and header.sequence < queue.next_sequence
+        key = header.payer, header.nonce_key
+        is_stale = (queue := self._nonce_keys.get(key)) and header.sequence < queue.next_sequence
         pending_fees = 0 if is_stale else self._reservations.compute_pending_fees(key, header.sequence)
         return self._accounts.check_header(header, size, pending_fees)
 
@@ -215,7 +215,7 @@ class Mempool:
         Stale, unfunded, gapped and replacing transactions do not count. Screening cannot tell the first two for
         Ethereum transactions, whose senders are known only from their signatures.
         """
-        awaited: dict[ChannelKey, int] = {}
+        awaited: dict[QueueKey, int] = {}
         paying = 0
         items = [each for each in message if isinstance(each, ClientItem)]
         for item in sorted(items, key=lambda each: each.nonces[0][1]):
@@ -228,8 +228,8 @@ class Mempool:
                 paying += 1
         return paying > 0 and 2 * paying >= len(message)
 
-    def _get_first_gapped(self, key: ChannelKey) -> int:
-        queue = self._channels.get(key)
+    def _get_first_gapped(self, key: QueueKey) -> int:
+        queue = self._nonce_keys.get(key)
         return self._accounts.get_sequence(*key) if queue is None else queue.first_gapped
 
     # Events
@@ -314,7 +314,7 @@ class Mempool:
 
     def on_executed(
         self,
-        touched: Iterable[ChannelKey],
+        touched: Iterable[QueueKey],
         own_delivered: Sequence[Digest],
         height: Height,
         now: Instant,
@@ -325,16 +325,16 @@ class Mempool:
         """Drop consumed, expired and old transactions after a block, and requeue those that were ordered too early.
 
         Args:
-            touched: The channels of all bundles in the block.
+            touched: The nonce keys of all bundles in the block.
             own_delivered: The ids of the block's items from this validator's lane.
             height: The block's height.
             now: The current time.
-            consumers: The bundle that consumed each (channel, sequence number) in the block.
+            consumers: The bundle that consumed each (nonce key, sequence number) in the block.
             over_capacity: Bundles rejected by a rollup's pending limit. They are dropped and may be resubmitted.
             gas_used: The gas that each Ethereum transaction used in the block, by its encoding.
         """
         self._executed_ms = now.mono_ms
-        keys = dict.fromkeys(key for key in touched if key in self._channels)
+        keys = dict.fromkeys(key for key in touched if key in self._nonce_keys)
         passed = (entry for key in keys for entry in self._queues.advance(key, self._accounts.get_sequence(*key)))
         consumed = list({entry.id: entry for entry in passed}.values())
         self._report_to_windows(consumed, height, now)
@@ -345,35 +345,35 @@ class Mempool:
             entry = self._entries.get(item_id)
             if entry is not None and entry.stage is not EntryStage.HELD:
                 self._requeue(entry, item_id in over_capacity)
-                keys |= dict.fromkeys(entry.channels)
+                keys |= dict.fromkeys(entry.nonce_keys)
         for entry in self._pop_due(self._by_height, height) + self._pop_due(self._by_timestamp, self._accounts.time_ms):
             if entry.signed.expiry.has_passed(height, self._accounts.time_ms):
                 self.counters.expired += 1
                 self._drop(entry, DropReason.EXPIRED)
-            keys |= dict.fromkeys(entry.channels)
+            keys |= dict.fromkeys(entry.nonce_keys)
         self._serve_paced(now)
         for key in keys:
-            if key in self._channels:
+            if key in self._nonce_keys:
                 self._promote(key, now)
                 self._evict(self._queues.find_far_ahead(key))
         self._evict(self._queues.find_aged(now.mono_ms))
         self._enforce_gapped_quota()
         self._gossip_if_left_out(bool(own_delivered), now)
 
-    def evict_rewound(self) -> list[ChannelKey]:
-        """Evict the transactions of senders whose nonces a test control has lowered, and return the other channels."""
+    def evict_rewound(self) -> list[QueueKey]:
+        """Evict the transactions of senders whose nonces a test control has lowered, and return the other queues."""
         rewound = [
-            each for key, each in self._channels.items() if self._accounts.get_sequence(*key) < each.next_sequence
+            each for key, each in self._nonce_keys.items() if self._accounts.get_sequence(*key) < each.next_sequence
         ]
         self._evict({each.id: each for queue in rewound for slot in queue.slots.values() for each in slot}.values())
-        return list(self._channels)
+        return list(self._nonce_keys)
 
     def pause_evm(self, is_paused: bool) -> None:
         """Hold back Ethereum transactions outside the backlog, or release them after the next block (B4)."""
         self._pacer.is_paused = is_paused
 
     def _serve_paced(self, now: Instant) -> None:
-        """Give the channels that wait for a pacer their turns."""
+        """Give the nonce keys that wait for a pacer their turns."""
         self._pacer.serve(lambda key: self._promote(key, now), self._decryption_pacer.admits)
         for key in list(self._queues.awaiting_decryption):
             if not self._decryption_pacer.admits():
@@ -443,7 +443,7 @@ class Mempool:
                     entry.gossip_ms = now.mono_ms
                 self._add_timer(self._by_time, entry.gossip_ms, entry)
         in_lane = [entry.id for entry in self._entries.values() if entry.stage is not EntryStage.HELD]
-        self.on_executed(tuple(self._channels), in_lane, self._accounts.height, now)
+        self.on_executed(tuple(self._nonce_keys), in_lane, self._accounts.height, now)
 
     def _requeue(self, entry: MempoolEntry, is_over_capacity: bool) -> None:
         """Requeue a transaction that was ordered but not consumed, or drop it if it is inadmissible (A4, A6)."""
@@ -465,7 +465,7 @@ class Mempool:
         while self._lane_queue and now.mono_ms >= self._lane_retry_ms:
             self._promote(self._lane_queue.popitem(last=False)[0], now)
         due = self._pop_due(self._by_time, now.mono_ms)
-        keys = dict.fromkeys(key for entry in due for key in entry.channels)
+        keys = dict.fromkeys(key for entry in due for key in entry.nonce_keys)
         for key in keys:
             self._promote(key, now)
         if self._add_to_lane is None:
@@ -501,7 +501,7 @@ class Mempool:
         rejection = (
             self._check(entry, queues)
             or check_replacement(entry, queues)
-            or check_delegations(entry, queues, self._channels, self.evm_index, self._accounts.is_delegated)
+            or check_delegations(entry, queues, self._nonce_keys, self.evm_index, self._accounts.is_delegated)
             or self._make_room(entry, queues)
         )
         if rejection is None:
@@ -512,21 +512,21 @@ class Mempool:
                 self._enforce_gapped_quota()
         return rejection
 
-    def _get_queues(self, entry: MempoolEntry) -> dict[ChannelKey, ChannelQueue]:
-        """Return the queues of the entry's channels. Missing ones are created, and `_insert` will register them."""
+    def _get_queues(self, entry: MempoolEntry) -> dict[QueueKey, SequenceQueue]:
+        """Return the queues of the entry's nonce keys. Missing ones are created, and `_insert` will register them."""
         queues = {}
-        for key in entry.channels:
-            if (queue := self._channels.get(key)) is None:
+        for key in entry.nonce_keys:
+            if (queue := self._nonce_keys.get(key)) is None:
                 expected = self._accounts.get_sequence(*key)
-                queue = ChannelQueue(expected, expected, expected, expected)
+                queue = SequenceQueue(expected, expected, expected, expected)
             queues[key] = queue
         return queues
 
-    def _insert(self, entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue], now: Instant) -> None:
+    def _insert(self, entry: MempoolEntry, queues: Mapping[QueueKey, SequenceQueue], now: Instant) -> None:
         # The newer transaction replaces those not yet in the lane (A18).
         replaced = [each for each in list_conflicts(entry, queues) if each.stage is EntryStage.HELD]
         # A bundle's predecessor can depend on what it replaces. Opening that gap first keeps the cycle parked.
-        while replaced and len(entry.channels) > 1:
+        while replaced and len(entry.nonce_keys) > 1:
             self._drop(replaced.pop(), DropReason.REPLACED, entry.id)
         self.by_bytes[entry.signed.item_bytes] = entry.signed
         self.dropped.discard(entry.id)
@@ -537,7 +537,7 @@ class Mempool:
         self._schedule(entry)
         for nonce in entry.nonces:
             self._reservations.update(nonce, entry.signed)
-        for key in reversed(entry.channels):
+        for key in reversed(entry.nonce_keys):
             self._promote(key, now)
 
     def _expedite(self, entry: MempoolEntry, now: Instant) -> None:
@@ -549,11 +549,11 @@ class Mempool:
             entry.gossip_ms = min(entry.gossip_ms, now.mono_ms + self._parameters.gossip_delay_ms)
             self._add_timer(self._by_time, entry.gossip_ms, entry)
 
-    def _check(self, entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue]) -> Rejection | None:
+    def _check(self, entry: MempoolEntry, queues: Mapping[QueueKey, SequenceQueue]) -> Rejection | None:
         """Return why the bundle cannot be queued or would be inadmissible after its predecessors, or None (A3)."""
         is_stale = False
         reserved: dict[bytes, int] = {}
-        for key, first in entry.channels.items():
+        for key, first in entry.nonce_keys.items():
             if first < queues[key].next_sequence:
                 is_stale, reserved = True, {}
                 break
@@ -562,7 +562,7 @@ class Mempool:
             return rejection
         return entry.signed.check(self._accounts, queues[entry.nonces[0][0]].next_sequence, reserved)
 
-    def _make_room(self, entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue]) -> Rejection | None:
+    def _make_room(self, entry: MempoolEntry, queues: Mapping[QueueKey, SequenceQueue]) -> Rejection | None:
         """Evict parked transactions until a new one fits, or return a rejection (O8)."""
         while follows_gap(entry, queues) and self._queues.unpaid.is_exceeded(entry):
             if (gapped := self._queues.unpaid.find_evictable(entry)) is None:
@@ -581,13 +581,13 @@ class Mempool:
             self._evict([gapped])
 
     def _is_pending(self, nonce: Nonce) -> bool:
-        queue = self._channels.get(nonce[0])
+        queue = self._nonce_keys.get(nonce[0])
         return queue is not None and nonce[1] in queue.slots
 
     def _make_entry(self, signed: ClientItem, now: Instant, is_gossiped: bool) -> MempoolEntry:
         delay_ms = 0
         if is_gossiped and self._own_index is not None:
-            rank = compute_channel_rank(signed.nonces[0][0], self._own_index, self._committee_size)
+            rank = compute_nonce_key_rank(signed.nonces[0][0], self._own_index, self._committee_size)
             delay_ms = rank * self._parameters.rank_delay_ms
         gossip_ms = None
         if self._is_gossip_enabled and (not is_gossiped or self._add_to_lane is None):
@@ -622,8 +622,8 @@ class Mempool:
         """Pop the timers up to `limit` and return the entries that are still in the mempool."""
         return [self._entries[item_id] for item_id in timers.pop_due(limit) if item_id in self._entries]
 
-    def _promote(self, key: ChannelKey, now: Instant) -> None:
-        """Pass a channel's transactions to the lane in sequence order, until one is missing or has to wait (A6)."""
+    def _promote(self, key: QueueKey, now: Instant) -> None:
+        """Pass a nonce key's transactions to the lane in sequence order, until one is missing or has to wait (A6)."""
         for entry in self._queues.filled:
             if self._add_to_lane is None and entry.gossip_ms is not None and not entry.is_gossiped:
                 entry.gossip_ms = now.mono_ms
@@ -631,25 +631,25 @@ class Mempool:
         self._queues.filled.clear()
         keys = [key]
         while keys:
-            if (key := keys.pop()) in self._channels:
+            if (key := keys.pop()) in self._nonce_keys:
                 keys += self._queues.unpark(key, now.mono_ms)
                 keys += self._add_ready_to_lane(key, now)
 
-    def _add_ready_to_lane(self, key: ChannelKey, now: Instant) -> list[ChannelKey]:
-        """Return the other channels of the transactions that were added, whose successors may now follow."""
-        queue = self._channels[key]
-        others: list[ChannelKey] = []
+    def _add_ready_to_lane(self, key: QueueKey, now: Instant) -> list[QueueKey]:
+        """Return the other nonce keys of the transactions that were added, whose successors may now follow."""
+        queue = self._nonce_keys[key]
+        others: list[QueueKey] = []
         while queue.first_held < queue.first_unready:
             for entry in queue.slots[queue.first_held]:
                 if entry.stage is EntryStage.HELD:
                     if not self._try_add_to_lane(key, entry, now):
                         return others
-                    if len(entry.channels) > 1:
-                        others += [other for other in entry.channels if other != key]
+                    if len(entry.nonce_keys) > 1:
+                        others += [other for other in entry.nonce_keys if other != key]
             queue.first_held += 1
         return others
 
-    def _try_add_to_lane(self, key: ChannelKey, entry: MempoolEntry, now: Instant) -> bool:
+    def _try_add_to_lane(self, key: QueueKey, entry: MempoolEntry, now: Instant) -> bool:
         if entry.rank_delay_ms and entry.include_ms < entry.ready_ms + entry.rank_delay_ms:
             # Every validator unparks it after the same block, so the ranks must take their turns from there (O7).
             entry.include_ms = entry.ready_ms + entry.rank_delay_ms
@@ -657,8 +657,8 @@ class Mempool:
         is_open = self._accounts.height + 1 >= entry.valid_from
         if self._add_to_lane is None or now.mono_ms < entry.include_ms or not is_open:
             return False
-        for other, first in entry.channels.items():
-            if self._channels[other].first_held < first:
+        for other, first in entry.nonce_keys.items():
+            if self._nonce_keys[other].first_held < first:
                 return False
         if now.mono_ms < self._lane_retry_ms:
             self._lane_queue[key] = None
@@ -719,7 +719,7 @@ class Mempool:
         self.evm_index.remove(entry.signed)
         for nonce, newest in self._queues.remove(entry):
             self._reservations.update(nonce, None if newest is None else newest.signed)
-            if nonce[0] not in self._channels:
+            if nonce[0] not in self._nonce_keys:
                 self._lane_queue.pop(nonce[0], None)
 
 

@@ -1,8 +1,8 @@
 """The mempool's transactions, queued by sequence number (nonce) and limited by decoded size (A6, O6, O8).
 
-A channel is one series of sequence numbers. Its *ready* transactions have all their predecessors and count towards an
+A nonce key is one series of sequence numbers. Its *ready* transactions have all their predecessors and count towards an
 admission window. The rest are *parked*, either because they wait for capacity or because they are gapped. A transaction
-that uses nonces of several channels is in all their queues, and advances only when it can do so in each of them.
+that uses nonces of several nonce keys is in all their queues, and advances only when it can do so in each of them.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from sequencer.ordering.mempool.unpaid import UnpaidQuotas
 from sequencer.ordering.mempool.window import PayerTotals
 from sequencer.protocol.items.evm_bundle import BudgetId
 from sequencer.protocol.items.outcome import Reason, Rejection
-from sequencer.protocol.primitives import ChannelKey, Digest, Nonce, TableBounds
+from sequencer.protocol.primitives import Digest, Nonce, QueueKey, TableBounds
 
 MAX_ENTRIES = 20_000
 MAX_BYTES = 64 << 20
@@ -40,11 +40,11 @@ MAX_TXS_PER_SEQUENCE = 2
 
 
 @dataclass(slots=True)
-class ChannelQueue:
-    """The transactions of one channel. The cursors keep the cost of admission independent of their number."""
+class SequenceQueue:
+    """The transactions of one nonce key. The cursors keep the cost of admission independent of their number."""
 
     next_sequence: int
-    """The channel's next sequence number in the executed state."""
+    """The nonce key's next sequence number in the executed state."""
     first_held: int
     """Every transaction below this sequence number has been passed to the lane."""
     first_unready: int
@@ -62,23 +62,23 @@ class ChannelQueue:
         )
 
 
-def has_predecessors(entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue]) -> bool:
-    """Return whether all earlier transactions of the entry's channels are ready."""
-    for key, sequence in entry.channels.items():  # noqa: SIM110 - a generator is slower, and every admission gets here
+def has_predecessors(entry: MempoolEntry, queues: Mapping[QueueKey, SequenceQueue]) -> bool:
+    """Return whether all earlier transactions of the entry's nonce keys are ready."""
+    for key, sequence in entry.nonce_keys.items():  # noqa: SIM110 - a generator is slower, and every admission gets here
         if sequence > queues[key].first_unready:
             return False
     return True
 
 
-def follows_gap(entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue]) -> bool:
-    """Return whether an earlier transaction of one of the entry's channels is missing or gapped."""
-    for key, sequence in entry.channels.items():  # noqa: SIM110 - as above
+def follows_gap(entry: MempoolEntry, queues: Mapping[QueueKey, SequenceQueue]) -> bool:
+    """Return whether an earlier transaction of one of the entry's nonce keys is missing or gapped."""
+    for key, sequence in entry.nonce_keys.items():  # noqa: SIM110 - as above
         if sequence > queues[key].first_gapped:
             return True
     return False
 
 
-def list_conflicts(entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue]) -> list[MempoolEntry]:
+def list_conflicts(entry: MempoolEntry, queues: Mapping[QueueKey, SequenceQueue]) -> list[MempoolEntry]:
     """Return the transactions that use one of a new entry's nonces."""
     conflicts: dict[Digest, MempoolEntry] = {}
     for key, number in entry.nonces:
@@ -87,12 +87,12 @@ def list_conflicts(entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue
     return list(conflicts.values())
 
 
-def _extends_queue(entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue]) -> bool:
+def _extends_queue(entry: MempoolEntry, queues: Mapping[QueueKey, SequenceQueue]) -> bool:
     """Return whether the entry comes after all pending transactions of a sender that has some."""
-    return any(first > max(queues[key].slots, default=first) for key, first in entry.channels.items())
+    return any(first > max(queues[key].slots, default=first) for key, first in entry.nonce_keys.items())
 
 
-def _follows_other_kind(entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue]) -> bool:
+def _follows_other_kind(entry: MempoolEntry, queues: Mapping[QueueKey, SequenceQueue]) -> bool:
     """Return whether exactly one of the entry and its pending predecessor is encrypted (O11).
 
     A block admits its encrypted bundles first, and may have no room for them, so the two must not share a block.
@@ -104,7 +104,7 @@ def _follows_other_kind(entry: MempoolEntry, queues: Mapping[ChannelKey, Channel
     return False
 
 
-def _may_wait(entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue]) -> bool:
+def _may_wait(entry: MempoolEntry, queues: Mapping[QueueKey, SequenceQueue]) -> bool:
     """Return whether `unpark` must check the entry even if it has all its predecessors."""
     return entry.is_paced or _follows_other_kind(entry, queues)
 
@@ -114,19 +114,19 @@ def _get_max_successors(entry: MempoolEntry) -> int:
 
 
 class TransactionQueues:
-    """The queues of all channels. The `find_*` methods select transactions for the caller to remove."""
+    """The queues of all nonce keys. The `find_*` methods select transactions for the caller to remove."""
 
     def __init__(self, pacer: GasPacer) -> None:
         self._pacer = pacer
         self.entries: dict[Digest, MempoolEntry] = {}
         """In order of admission."""
-        self.channels: dict[ChannelKey, ChannelQueue] = {}
-        self.throttled: dict[ChannelKey, None] = {}
-        """Channels whose next parked transaction waits only for the admission window, in service order."""
-        self.awaiting_decryption: dict[ChannelKey, None] = {}
-        """Channels whose next parked transaction is or follows an encrypted bundle and must wait, in service order."""
-        self._parked: OrderedDict[ChannelKey, None] = OrderedDict()
-        """Channels that may have parked transactions, oldest first. No other channel has any."""
+        self.nonce_keys: dict[QueueKey, SequenceQueue] = {}
+        self.throttled: dict[QueueKey, None] = {}
+        """Nonce keys whose next parked transaction waits only for the admission window, in service order."""
+        self.awaiting_decryption: dict[QueueKey, None] = {}
+        """Queues whose next parked transaction is or follows an encrypted bundle and must wait, in service order."""
+        self._parked: OrderedDict[QueueKey, None] = OrderedDict()
+        """Nonce keys that may have parked transactions, oldest first. No other nonce key has any."""
         self.unpaid = UnpaidQuotas()
         self.filled: list[MempoolEntry] = []
         """The transactions that have stopped being gapped. The caller empties this list."""
@@ -142,8 +142,8 @@ class TransactionQueues:
             **self.unpaid.get_bounds(),
         }
 
-    def check_limits(self, entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue]) -> Rejection | None:
-        """Return a rejection if a new entry exceeds a limit of its payer or of one of its channels."""
+    def check_limits(self, entry: MempoolEntry, queues: Mapping[QueueKey, SequenceQueue]) -> Rejection | None:
+        """Return a rejection if a new entry exceeds a limit of its payer or of one of its nonce keys."""
         limit = MAX_BYTES_PER_PAYER
         for key, sequence in entry.nonces:
             queue = queues[key]
@@ -159,7 +159,7 @@ class TransactionQueues:
             if entry.is_duplicate and not self.unpaid.has_room_for_duplicate(entry):
                 detail = "is already in use, and too many transactions compete with others; retry later"
                 return Rejection(Reason.QUEUE_FULL, "item.body.sequence", detail)
-            if entry.channels[key] > queue.first_unready:
+            if entry.nonce_keys[key] > queue.first_unready:
                 limit = MAX_BYTES_TO_PARK
         if self._bytes.by_payer.get(entry.payer, 0) + entry.size > limit:
             awaited = queues[entry.nonces[0][0]].first_unready
@@ -173,7 +173,7 @@ class TransactionQueues:
             return Rejection(Reason.QUEUE_FULL, "item", f"too many transactions wait for {resource}; retry later")
         return None
 
-    def _get_waiting_share(self, entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue]) -> float:
+    def _get_waiting_share(self, entry: MempoolEntry, queues: Mapping[QueueKey, SequenceQueue]) -> float:
         """Return the part of the mempool that an entry may fill if others already wait for the same capacity."""
         if entry.decryption_pacer is None and all(self._has_reserve(each.budget) for each in entry.signed.demands):
             return 7 / 8
@@ -204,9 +204,9 @@ class TransactionQueues:
         size = self._bytes.total - self.unpaid.size + entry.size
         return len(self.entries) - self.unpaid.entries >= share * MAX_ENTRIES or size > share * MAX_BYTES
 
-    def add(self, entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue], now_ms: int) -> None:
-        """Add an entry to the queues of its channels."""
-        self.channels.update(queues)
+    def add(self, entry: MempoolEntry, queues: Mapping[QueueKey, SequenceQueue], now_ms: int) -> None:
+        """Add an entry to the queues of its nonce keys."""
+        self.nonce_keys.update(queues)
         self.entries[entry.id] = entry
         self._count(entry, 1)
         for key, sequence in entry.nonces:
@@ -225,7 +225,7 @@ class TransactionQueues:
         entry.leave_backlog()
         remaining, gaps, emptied = [], [], []
         for key, sequence in entry.nonces:
-            queue = self.channels[key]
+            queue = self.nonce_keys[key]
             slot = queue.slots[sequence]
             slot.remove(entry)
             remaining.append(((key, sequence), slot[-1] if slot else None))
@@ -240,21 +240,21 @@ class TransactionQueues:
         if emptied:
             self._mark_gapped(emptied)
         if entry.is_gapped:  # An older transaction with its nonce may have all its predecessors.
-            self._fill_gaps(entry.channels)
-        for key in entry.channels:
-            if not self.channels[key].slots:
-                del self.channels[key]
+            self._fill_gaps(entry.nonce_keys)
+        for key in entry.nonce_keys:
+            if not self.nonce_keys[key].slots:
+                del self.nonce_keys[key]
                 self._parked.pop(key, None)
                 self._stop_waiting(key)
         return remaining
 
     def _locate(self, entry: MempoolEntry) -> None:
         """Update which transactions are gapped, now that an entry has joined the queues or returned from the lane."""
-        if entry.stage is EntryStage.HELD and follows_gap(entry, self.channels):
+        if entry.stage is EntryStage.HELD and follows_gap(entry, self.nonce_keys):
             self._set_gapped(entry, True)
-            self._mark_gapped(list(entry.channels.items()))
+            self._mark_gapped(list(entry.nonce_keys.items()))
         else:
-            self._fill_gaps(entry.channels)
+            self._fill_gaps(entry.nonce_keys)
 
     def _set_gapped(self, entry: MempoolEntry, is_gapped: bool) -> None:
         if entry.is_gapped != is_gapped:
@@ -268,51 +268,51 @@ class TransactionQueues:
         """Mark the transactions from these nonces onwards, and their successors, unless they are in the lane."""
         while gaps:
             key, first = gaps.pop()
-            queue = self.channels[key]
+            queue = self.nonce_keys[key]
             behind = range(max(first, queue.next_sequence), queue.first_gapped)
             queue.first_gapped = min(queue.first_gapped, behind.start)
             for sequence in behind:
                 for entry in queue.slots.get(sequence, ()):
                     if entry.stage is EntryStage.HELD:
                         self._set_gapped(entry, True)
-                        gaps += entry.channels.items()
+                        gaps += entry.nonce_keys.items()
 
-    def _fill_gaps(self, channels: Iterable[ChannelKey]) -> None:
-        """Unmark the transactions that now have all their predecessors, starting with those of these channels."""
-        keys = list(channels)
+    def _fill_gaps(self, nonce_keys: Iterable[QueueKey]) -> None:
+        """Unmark the transactions that now have all their predecessors, starting with those of these nonce keys."""
+        keys = list(nonce_keys)
         while keys:
-            queue = self.channels[key := keys.pop()]
+            queue = self.nonce_keys[key := keys.pop()]
             while slot := queue.slots.get(queue.first_gapped):
-                if slot[-1].is_gapped and follows_gap(slot[-1], self.channels):
+                if slot[-1].is_gapped and follows_gap(slot[-1], self.nonce_keys):
                     break
                 for entry in slot:
                     if entry.is_gapped:
                         self._set_gapped(entry, False)
-                        keys += [other for other in entry.channels if other != key]
+                        keys += [other for other in entry.nonce_keys if other != key]
                 queue.first_gapped += 1
 
-    def _stop_waiting(self, key: ChannelKey) -> None:
+    def _stop_waiting(self, key: QueueKey) -> None:
         self.throttled.pop(key, None)
         self._pacer.stop_waiting(key)
         self.awaiting_decryption.pop(key, None)
 
-    def _waits_for_capacity(self, key: ChannelKey) -> bool:
+    def _waits_for_capacity(self, key: QueueKey) -> bool:
         return key in self.throttled or key in self.awaiting_decryption or self._pacer.is_waiting(key)
 
     def _rewind(self, entry: MempoolEntry) -> None:
-        for key, sequence in entry.channels.items():
-            self.channels[key].first_held = min(self.channels[key].first_held, sequence)
+        for key, sequence in entry.nonce_keys.items():
+            self.nonce_keys[key].first_held = min(self.nonce_keys[key].first_held, sequence)
 
     def _park(self, entry: MempoolEntry) -> None:
         """Keep an entry and its successors out of the backlog until `unpark` has checked it."""
         entry.leave_backlog()
-        self._open_gaps(list(entry.channels.items()))
+        self._open_gaps(list(entry.nonce_keys.items()))
 
     def _open_gaps(self, gaps: list[Nonce]) -> None:
         """Park the transactions from these nonces onwards. Those in the lane stay in the backlog until ordered."""
         while gaps:
             key, first = gaps.pop()
-            queue = self.channels[key]
+            queue = self.nonce_keys[key]
             self._parked[key] = None
             parked = range(max(first, queue.next_sequence), queue.first_unready)
             if parked:
@@ -321,35 +321,35 @@ class TransactionQueues:
                 for entry in queue.slots.get(sequence, ()):
                     if entry.stage is EntryStage.HELD:
                         entry.leave_backlog()
-                        gaps += entry.channels.items()
+                        gaps += entry.nonce_keys.items()
 
-    def unpark(self, key: ChannelKey, now_ms: int) -> list[ChannelKey]:
-        """Make a channel's transactions ready, until one is missing or has to wait for capacity or another channel.
+    def unpark(self, key: QueueKey, now_ms: int) -> list[QueueKey]:
+        """Make a nonce key's transactions ready, until one is missing or has to wait for capacity or another nonce key.
 
-        Returns the other channels of the transactions that became ready.
+        Returns the other nonce keys of the transactions that became ready.
         """
-        queue = self.channels[key]
-        others: list[ChannelKey] = []
+        queue = self.nonce_keys[key]
+        others: list[QueueKey] = []
         start = queue.first_unready
         while slot := queue.slots.get(queue.first_unready):
             newest = slot[-1]
             if newest.stage is EntryStage.HELD and not newest.is_in_backlog:
-                if not has_predecessors(newest, self.channels):
+                if not has_predecessors(newest, self.nonce_keys):
                     break
                 if self._wait_for_capacity(key, newest, has_had_turn=queue.first_unready > start):
                     return others
-                others += [other for other in newest.channels if other != key]
+                others += [other for other in newest.nonce_keys if other != key]
             for entry in slot:
                 entry.enter_backlog(now_ms)
             queue.first_unready += 1
         self._stop_waiting(key)
         return others
 
-    def _wait_for_capacity(self, key: ChannelKey, entry: MempoolEntry, has_had_turn: bool) -> bool:
-        """Put the channel on a wait list unless its next entry may enter the backlog, and return whether it waits."""
-        waiting: dict[ChannelKey, Any]
+    def _wait_for_capacity(self, key: QueueKey, entry: MempoolEntry, has_had_turn: bool) -> bool:
+        """Put the nonce key on a wait list unless its next entry may enter the backlog, and return whether it waits."""
+        waiting: dict[QueueKey, Any]
         demand: Any = None  # Only the lists of the gas budgets have values.
-        if _follows_other_kind(entry, self.channels) or (
+        if _follows_other_kind(entry, self.nonce_keys) or (
             entry.decryption_pacer and not entry.decryption_pacer.admits()
         ):
             waiting = self.awaiting_decryption
@@ -360,7 +360,7 @@ class TransactionQueues:
         else:
             waiting = self.throttled
         if has_had_turn or key not in waiting:
-            self._stop_waiting(key)  # The other waiting channels get the next turn.
+            self._stop_waiting(key)  # The other waiting nonce keys get the next turn.
         waiting[key] = demand
         return True
 
@@ -369,12 +369,12 @@ class TransactionQueues:
         entry.stage = EntryStage.HELD
         self._locate(entry)
         self._rewind(entry)
-        if _may_wait(entry, self.channels) or not has_predecessors(entry, self.channels):
+        if _may_wait(entry, self.nonce_keys) or not has_predecessors(entry, self.nonce_keys):
             self._park(entry)
 
-    def advance(self, key: ChannelKey, expected: int) -> list[MempoolEntry]:
-        """Move a channel's cursors up to the executed state, and return the transactions that they have passed."""
-        queue = self.channels[key]
+    def advance(self, key: QueueKey, expected: int) -> list[MempoolEntry]:
+        """Move a nonce key's cursors up to the executed state, and return the transactions that they have passed."""
+        queue = self.nonce_keys[key]
         passed: Sequence[int] = range(queue.next_sequence, expected)
         if expected - queue.next_sequence > len(queue.slots):  # The length of a range must fit in 63 bits.
             passed = [sequence for sequence in queue.slots if sequence < expected]
@@ -386,9 +386,9 @@ class TransactionQueues:
             self._fill_gaps((key,))
         return [entry for sequence in passed for entry in queue.slots.get(sequence, ())]
 
-    def find_far_ahead(self, key: ChannelKey) -> list[MempoolEntry]:
+    def find_far_ahead(self, key: QueueKey) -> list[MempoolEntry]:
         """Return the transactions more than `MAX_SUCCESSORS` above a gap that opened after their admission."""
-        queue = self.channels.get(key)
+        queue = self.nonce_keys.get(key)
         if queue is None or len(queue.slots) == queue.first_unready - queue.next_sequence:
             return []
         if self._waits_for_capacity(key):
@@ -410,16 +410,16 @@ class TransactionQueues:
 
     def _is_on_its_way(self, entry: MempoolEntry) -> bool:
         if entry.is_paced:
-            return any(map(self._waits_for_capacity, entry.channels))
+            return any(map(self._waits_for_capacity, entry.nonce_keys))
         return entry.nonces[0][0] in self.awaiting_decryption
 
-    def find_evictable(self, spared: ChannelKey) -> MempoolEntry | None:
-        """Return the last transaction of the oldest channel with a gap, trying the channel `spared` last."""
+    def find_evictable(self, spared: QueueKey) -> MempoolEntry | None:
+        """Return the last transaction of the oldest nonce key with a gap, trying the nonce key `spared` last."""
         if spared in self._parked:
             self._parked.move_to_end(spared)
         while self._parked:
             key = next(iter(self._parked))
-            queue = self.channels[key]
+            queue = self.nonce_keys[key]
             entry = queue.slots[last := max(queue.slots)][-1]
             if entry.stage is EntryStage.HELD and last >= queue.first_unready + (not entry.is_paced):
                 return entry

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from sequencer.protocol.crypto.hashing import Tag, hash_tagged
-from sequencer.protocol.primitives import ChannelKey, Digest, ValidatorIndex
+from sequencer.protocol.primitives import Digest, QueueKey, ValidatorIndex
 
 
-def compute_channel_rank(key: ChannelKey, own_index: ValidatorIndex, size: int) -> int:
-    """Return this validator's rank for a channel, whose transactions one lane should carry in order."""
+def compute_nonce_key_rank(key: QueueKey, own_index: ValidatorIndex, size: int) -> int:
+    """Return this validator's rank for a nonce key, whose transactions one lane should carry in order."""
     return compute_rank(hash_tagged(Tag.RANK, key[0], bytes([key[1]])), own_index, size)
 
 

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from sequencer.ordering.mempool.queues import ChannelQueue
+from sequencer.ordering.mempool.queues import SequenceQueue
 from sequencer.ordering.mempool.tables import MempoolEntry
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.items.evm_bundle import EvmBundle
 from sequencer.protocol.items.outcome import Reason, Rejection
-from sequencer.protocol.primitives import ChannelKey
+from sequencer.protocol.primitives import QueueKey
 
 PRICE_BUMP_PERCENT = 10
 
 
-def check_replacement(entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue]) -> Rejection | None:
+def check_replacement(entry: MempoolEntry, queues: Mapping[QueueKey, SequenceQueue]) -> Rejection | None:
     """Return a rejection unless each Ethereum transaction outbids the pending one with its nonce, if there is one."""
     if not isinstance(entry.signed, EvmBundle):
         return None

@@ -35,7 +35,7 @@ class ScreenedItems:
 class ItemScreen:
     """Screens items against a mempool."""
 
-    chain_id: Digest
+    network_id: Digest
     known: Container[bytes]
     """A live view of the mempool's encoded transactions."""
     check_header: Callable[[BundleHeader, int], Rejection | None]
@@ -67,7 +67,7 @@ class ItemScreen:
     def _check(self, item: bytes, header: BundleHeader | None) -> SubmissionResult | None:
         if header is None or len(item) > MAX_ITEM_BYTES:
             return None
-        rejection = check_chain_and_window(header, self.chain_id) or self.check_header(header, len(item))
+        rejection = check_chain_and_window(header, self.network_id) or self.check_header(header, len(item))
         return None if rejection is None else _reject(item, rejection)
 
 

@@ -1,7 +1,7 @@
 """The data structures of `Mempool`: its entries, timers, fee reservations and recently dropped transactions.
 
-It uses one sequence number (nonce) in one of its payer's independent channels. A bundle of Ethereum transactions uses
-one per leg, and each sender counts as a payer with a single channel.
+It uses one sequence number (nonce) in one of its payer's independent nonce keys. A bundle of Ethereum transactions uses
+one per leg, and each sender counts as a payer with a single nonce key.
 
 A lane is the chain of batches through which a validator submits transactions for ordering.
 """
@@ -20,7 +20,7 @@ from sequencer.ordering.mempool.gas_pacing import GasPacer
 from sequencer.ordering.mempool.window import AdmissionWindow, compute_weight
 from sequencer.protocol.items.item import ClientItem
 from sequencer.protocol.parameters import Parameters
-from sequencer.protocol.primitives import Address, ChannelKey, Digest, Height, Nonce
+from sequencer.protocol.primitives import Address, Digest, Height, Nonce, QueueKey
 
 _MIN_SWEEP_SIZE = 1_024
 """A timer queue smaller than this is not worth sweeping."""
@@ -72,8 +72,8 @@ class MempoolEntry:
     """When it entered that backlog."""
     id: Digest = field(init=False)
     nonces: tuple[Nonce, ...] = field(init=False)
-    channels: dict[ChannelKey, int] = field(init=False)
-    """The first of those nonces in each channel. Any others follow it without a gap."""
+    nonce_keys: dict[QueueKey, int] = field(init=False)
+    """The first of those nonces in each nonce key. Any others follow it without a gap."""
     is_paced: bool = field(init=False)
     """Whether it routinely has to wait for capacity, although it has all its predecessors."""
     valid_from: Height = field(init=False)
@@ -85,7 +85,7 @@ class MempoolEntry:
     def __post_init__(self) -> None:
         signed = self.signed
         self.id, self.nonces, self.size = signed.id, signed.nonces, signed.decoded_bytes
-        self.channels, self.payer = dict(reversed(self.nonces)), self.nonces[0][0][0]
+        self.nonce_keys, self.payer = dict(reversed(self.nonces)), self.nonces[0][0][0]
         self.valid_from = signed.valid_from
         self.is_paced = self.pacer is not None or self.decryption_pacer is not None
         self.weight = compute_weight(signed.item_bytes)
@@ -119,27 +119,27 @@ class FeeReservations:
 
     def __init__(self, parameters: Parameters) -> None:
         self._parameters = parameters
-        self._by_sequence: dict[ChannelKey, dict[int, int]] = {}
-        self._highest: dict[ChannelKey, int] = {}
-        """An upper bound on each channel's reserved sequence numbers."""
+        self._by_sequence: dict[QueueKey, dict[int, int]] = {}
+        self._highest: dict[QueueKey, int] = {}
+        """An upper bound on each nonce key's reserved sequence numbers."""
         self._totals: dict[Address, int] = {}
 
     def update(self, nonce: Nonce, newest: ClientItem | None) -> None:
         """Reserve the fee of the newest bundle at a sequence number, or release the reservation if it is None."""
-        channel_key, sequence = nonce
-        fees = self._by_sequence.setdefault(channel_key, {})
-        total = self._totals.pop(channel_key[0], 0) - fees.pop(sequence, 0)
+        queue_key, sequence = nonce
+        fees = self._by_sequence.setdefault(queue_key, {})
+        total = self._totals.pop(queue_key[0], 0) - fees.pop(sequence, 0)
         if newest is not None:
             fees[sequence] = newest.compute_reservation(nonce, self._parameters)
             total += fees[sequence]
-            self._highest[channel_key] = max(sequence, self._highest.get(channel_key, 0))
+            self._highest[queue_key] = max(sequence, self._highest.get(queue_key, 0))
         if total:
-            self._totals[channel_key[0]] = total
+            self._totals[queue_key[0]] = total
         if not fees:
-            del self._by_sequence[channel_key], self._highest[channel_key]
+            del self._by_sequence[queue_key], self._highest[queue_key]
 
-    def compute_pending_fees(self, key: ChannelKey, first: int) -> int:
-        """Return the payer's reserved fees for earlier sequence numbers of this channel and for all other channels."""
+    def compute_pending_fees(self, key: QueueKey, first: int) -> int:
+        """Return the payer's reserved fees for earlier sequence numbers of this nonce key and for its other keys."""
         total = self._totals.get(key[0], 0)
         if first > self._highest.get(key, -1):
             return total
@@ -195,7 +195,7 @@ class DropReason(enum.Enum):
     """Why a transaction left the mempool without being executed."""
 
     REPLACED = "replaced"
-    """Another transaction used the same payer, channel and sequence number."""
+    """Another transaction used the same payer, nonce key and sequence number."""
     EXPIRED = "expired"
     """Its validity window ended."""
     EVICTED = "evicted"

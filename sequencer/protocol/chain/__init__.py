@@ -4,6 +4,6 @@ A *batch* is a signed list of items, and a *lane* is one validator's hash chain 
 digest of one batch. A block's *cut* holds the last ordered tip of each lane. In each *view*, validators vote to
 *notarize* (accept) a block, to *finalize* it, or to *nullify* (skip) the view.
 
-A *commitment* holds the Merkle roots that result from executing a block. A *checkpoint* is a height whose commitment
+A *commitment* holds the Merkle roots that result from executing a block. A *signed height* is a height whose commitment
 the validators sign. *Evidence* proves that a validator is faulty.
 """

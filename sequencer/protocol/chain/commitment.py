@@ -1,10 +1,10 @@
 """Commitments, which hold the Merkle roots that result from executing a finalized block.
 
 Every node computes a commitment for every height, and each commitment contains the hash of the previous one.
-Validators sign only those of checkpoint blocks. A certificate therefore also authenticates all earlier commitments,
+Validators sign only those of signed heights. A certificate therefore also authenticates all earlier commitments,
 and every proof starts from such a `CertifiedChain`.
 
-A checkpoint is a block with content, or the first in an interval of block time.
+A height is signed if it has a block with content, or the first in an interval of block time.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ MAX_CHAIN_LENGTH = 4_096
 class Commitment(WireStruct, frozen=True, dict=True):
     """The result of executing the chain up to and including the block at `height`."""
 
-    chain_id: Digest
+    network_id: Digest
     epoch: Epoch
     height: Height
     block_digest: Digest
@@ -69,7 +69,7 @@ class Commitment(WireStruct, frozen=True, dict=True):
         return hash_tagged(Tag.COMMITMENT, encode(self))
 
 
-def is_checkpoint_block(parent: BlockHeader, header: BlockHeader, has_outcomes: bool, interval_ms: int) -> bool:
+def is_at_signed_height(parent: BlockHeader, header: BlockHeader, has_outcomes: bool, interval_ms: int) -> bool:
     """Return whether validators sign the block's commitment (E2).
 
     They do if the block orders a batch, decides an outcome, closes its epoch, or is the first in its interval of block
@@ -92,9 +92,9 @@ class CommitmentVote(WireStruct, frozen=True):
     digest: Digest
     signature: Signature
 
-    def compute_signing_bytes(self, chain_id: Digest) -> bytes:
+    def compute_signing_bytes(self, network_id: Digest) -> bytes:
         """Return the bytes that `signature` covers."""
-        return compute_signing_bytes(chain_id, self.epoch, SignatureKind.COMMITMENT, self.height, self.digest)
+        return compute_signing_bytes(network_id, self.epoch, SignatureKind.COMMITMENT, self.height, self.digest)
 
 
 class CommitmentCertificate(WireStruct, frozen=True, dict=True):
@@ -115,9 +115,9 @@ class CommitmentCertificate(WireStruct, frozen=True, dict=True):
         if len(self.signers) != len(self.signatures):
             raise DecodeError("signatures", f"must have {len(self.signers)} elements, one per signer")
 
-    def verify(self, chain_id: Digest, committee: Committee, verifier: Verifier) -> None:
+    def verify(self, network_id: Digest, committee: Committee, verifier: Verifier) -> None:
         """Raise `PeerError` unless the signers are a quorum of `committee` and every signature is valid."""
-        message = compute_signing_bytes(chain_id, self.epoch, SignatureKind.COMMITMENT, self.height, self.digest)
+        message = compute_signing_bytes(network_id, self.epoch, SignatureKind.COMMITMENT, self.height, self.digest)
         verify_signer_set(self.epoch, self.signers, self.signatures, message, committee, verifier)
 
 
@@ -127,15 +127,15 @@ class CertifiedChain(WireStruct, frozen=True):
     commitments: Annotated[tuple[Commitment, ...], Meta(min_length=1, max_length=MAX_CHAIN_LENGTH)]
     certificate: CommitmentCertificate
 
-    def verify(self, chain_id: Digest, committee: Committee, verifier: Verifier) -> None:
+    def verify(self, network_id: Digest, committee: Committee, verifier: Verifier) -> None:
         """Raise `VerificationError` unless the certificate authenticates every commitment for the given network.
 
         The chain of a receipt can start in an earlier epoch. The hashes then authenticate those commitments (E8).
         """
         for commitment in self.commitments:
-            if commitment.chain_id != chain_id:
+            if commitment.network_id != network_id:
                 message = f"chain: commitment {commitment.height} belongs to another network"
-                raise VerificationError(message, check="chain.chain_id")
+                raise VerificationError(message, check="chain.network_id")
             is_earlier = commitment.epoch < committee.epoch and commitment is not self.commitments[-1]
             if not is_earlier and (commitment.epoch, commitment.validators_hash) != (committee.epoch, committee.digest):
                 message = f"chain: commitment {commitment.height} names another committee"
@@ -148,6 +148,6 @@ class CertifiedChain(WireStruct, frozen=True):
         if (self.certificate.height, self.certificate.digest) != (last.height, last.digest):
             raise VerificationError(f"certificate: does not match commitment {last.height}", check="certificate.digest")
         try:
-            self.certificate.verify(chain_id, committee, verifier)
+            self.certificate.verify(network_id, committee, verifier)
         except PeerError as error:
             raise VerificationError(f"certificate: {error}", check=error.check) from None

@@ -142,19 +142,19 @@ class ExecutorKey(WireStruct, frozen=True):
         if not is_valid_public_key(self.public_key):
             raise DecodeError("public_key", "is not a valid Ed25519 key")
 
-    def has_valid_proof(self, chain_id: Digest, account: Address, verifier: Verifier) -> bool:
+    def has_valid_proof(self, network_id: Digest, account: Address, verifier: Verifier) -> bool:
         """Return whether the key's holder has agreed to serve for this account on this network."""
-        return verifier(self.public_key, _compute_possession_bytes(chain_id, account, self.public_key), self.proof)
+        return verifier(self.public_key, _compute_possession_bytes(network_id, account, self.public_key), self.proof)
 
 
-def make_executor_key(chain_id: Digest, account: Address, rollup: RollupId, seat: int, signer: Signer) -> ExecutorKey:
+def make_executor_key(network_id: Digest, account: Address, rollup: RollupId, seat: int, signer: Signer) -> ExecutorKey:
     """Sign the proof of possession. The result holds no secret, and only `account` can submit it."""
-    proof = signer.sign(_compute_possession_bytes(chain_id, account, signer.public_key))
+    proof = signer.sign(_compute_possession_bytes(network_id, account, signer.public_key))
     return ExecutorKey(rollup, seat, signer.public_key, proof)
 
 
-def _compute_possession_bytes(chain_id: Digest, account: Address, key: PublicKey) -> bytes:
-    return b"SSQK" + chain_id + account + _EXECUTOR_ROLE + key
+def _compute_possession_bytes(network_id: Digest, account: Address, key: PublicKey) -> bytes:
+    return b"SSQK" + network_id + account + _EXECUTOR_ROLE + key
 
 
 class SeatKeys(NamedTuple):
@@ -249,7 +249,7 @@ def decode_directory(data: bytes) -> Directory:
 
 
 class AmendedGenesis(Genesis, frozen=True, kw_only=True):
-    """A genesis whose `rollups` are those of a later directory. Its bytes and its chain id are the original ones."""
+    """A genesis whose `rollups` are those of a later directory. Its bytes and its network id are the original ones."""
 
     base: Genesis
     directory: Directory
@@ -262,8 +262,8 @@ class AmendedGenesis(Genesis, frozen=True, kw_only=True):
         return self.base.to_bytes()
 
     @cached_property
-    def chain_id(self) -> Digest:
-        return self.base.chain_id
+    def network_id(self) -> Digest:
+        return self.base.network_id
 
     @cached_property
     def committee(self) -> Committee:

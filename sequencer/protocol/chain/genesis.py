@@ -1,4 +1,4 @@
-"""The genesis, which defines a network's validators, rollups, balances and parameters. Its hash is the chain id."""
+"""The genesis, which defines a network's validators, rollups, balances and parameters. Its hash is the network id."""
 
 from __future__ import annotations
 
@@ -296,7 +296,7 @@ class Supply(NamedTuple):
 class Predecessor(WireStruct, frozen=True):
     """The block of another network after which a continuation takes over its state (U3)."""
 
-    chain_id: Digest
+    network_id: Digest
     height: Height
     commitment: Digest
     state_hash: Digest
@@ -312,7 +312,7 @@ class Predecessor(WireStruct, frozen=True):
 class ItemRules:
     """The part of the genesis and of an epoch's directory that the stateless checks of items need."""
 
-    chain_id: Digest
+    network_id: Digest
     embedded_rollups: frozenset[RollupId]
     executor_sets: Mapping[RollupId, ExecutorSet]
     """One entry per external rollup."""
@@ -422,7 +422,7 @@ class Genesis(WireStruct, frozen=True, dict=True):
         return decode(data, cls, "genesis")
 
     @cached_property
-    def chain_id(self) -> Digest:
+    def network_id(self) -> Digest:
         """The hash of the genesis. Every signature covers it, which prevents replay on other networks."""
         return hash_tagged(Tag.GENESIS, self.to_bytes())
 
@@ -447,21 +447,21 @@ class Genesis(WireStruct, frozen=True, dict=True):
     @cached_property
     def committee(self) -> Committee:
         """The validators of epoch 0."""
-        return make_committee(self.chain_id, 0, tuple(each.to_validator(i) for i, each in enumerate(self.validators)))
+        return make_committee(self.network_id, 0, tuple(each.to_validator(i) for i, each in enumerate(self.validators)))
 
     @cached_property
     def header(self) -> BlockHeader:
         """The block at height 0, which is final by definition."""
-        return make_genesis_header(0, self.chain_id, self.time_ms, len(self.validators))
+        return make_genesis_header(0, self.network_id, self.time_ms, len(self.validators))
 
     def __hash__(self) -> int:
-        return int.from_bytes(self.chain_id[:7])
+        return int.from_bytes(self.network_id[:7])
 
     @cached_property
     def item_rules(self) -> ItemRules:
         """The inputs of the stateless item checks."""
         return ItemRules(
-            self.chain_id,
+            self.network_id,
             frozenset(rollup.id for rollup in self.rollups if rollup.kind is RollupKind.EMBEDDED),
             {rollup.id: rollup.executor_set for rollup in self.rollups if rollup.kind is RollupKind.EXTERNAL},
             min(MAX_DECIDE_WITHIN, self.committee.max_faulty_leader_run + MIN_DECISION_HEIGHTS),
@@ -494,7 +494,7 @@ class Genesis(WireStruct, frozen=True, dict=True):
             UnknownEpochError: The epoch is later.
         """
         if epoch == 1:
-            return make_committee(self.chain_id, 1, self.committee.validators)
+            return make_committee(self.network_id, 1, self.committee.validators)
         if epoch != 0:
             message = f"epoch: no committee is known for epoch {epoch}; the genesis defines only epochs 0 and 1"
             raise UnknownEpochError(message, epoch)

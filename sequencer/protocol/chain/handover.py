@@ -19,7 +19,7 @@ def compute_approval_digest(continuation: Genesis) -> Digest:
     assert l1 is not None
     words = (l1.chain_id.to_bytes(32), l1.contract.rjust(32, b"\0"), l1.first_epoch.to_bytes(32))
     return keccak(
-        b"".join((*words, continuation.chain_id, compute_l1_committee_hash(continuation.committee.validators)))
+        b"".join((*words, continuation.network_id, compute_l1_committee_hash(continuation.committee.validators)))
     )
 
 

@@ -68,10 +68,10 @@ class Registration(WireStruct, frozen=True):
         """The libp2p peer ids of `hosts`."""
         return tuple(map(encode_peer_id, self.hosts))
 
-    def find_invalid_proof(self, chain_id: Digest, account: Address, verifier: Verifier) -> str | None:
+    def find_invalid_proof(self, network_id: Digest, account: Address, verifier: Verifier) -> str | None:
         """Return the name of the first proof of possession that is not valid for this network and account."""
         keys = (self.public_key, self.l1_address, self.encryption_key, *self.hosts)
-        messages = _map_messages(chain_id, account, keys)
+        messages = _map_messages(network_id, account, keys)
         if not verifier(self.public_key, messages[KeyRole.CONSENSUS], self.consensus_proof):
             return "consensus_proof"
         if recover_address(keccak(messages[KeyRole.L1]), self.l1_proof) != self.l1_address:
@@ -93,28 +93,28 @@ class Registration(WireStruct, frozen=True):
         )
 
 
-def compute_possession_bytes(chain_id: Digest, account: Address, role: KeyRole, key: bytes) -> bytes:
+def compute_possession_bytes(network_id: Digest, account: Address, role: KeyRole, key: bytes) -> bytes:
     """Return the bytes that the proof of possession of a public key or L1 address signs.
 
     A secp256k1 key signs their Keccak hash. Without the key among them, any such signature would be a valid proof for
     the key that it recovers to.
     """
-    return b"SSQK" + chain_id + account + bytes((role,)) + key
+    return b"SSQK" + network_id + account + bytes((role,)) + key
 
 
-def _map_messages(chain_id: Digest, account: Address, keys: Sequence[bytes]) -> dict[KeyRole, bytes]:
+def _map_messages(network_id: Digest, account: Address, keys: Sequence[bytes]) -> dict[KeyRole, bytes]:
     return {
-        role: compute_possession_bytes(chain_id, account, role, key) for role, key in zip(KeyRole, keys, strict=True)
+        role: compute_possession_bytes(network_id, account, role, key) for role, key in zip(KeyRole, keys, strict=True)
     }
 
 
 def make_registration(
-    chain_id: Digest, account: Address, name: str, keys: PrivateKeys, hosts: Sequence[Signer], address: str = ""
+    network_id: Digest, account: Address, name: str, keys: PrivateKeys, hosts: Sequence[Signer], address: str = ""
 ) -> Registration:
     """Sign the proofs of possession. The result holds no secret, and only `account` can submit it.
 
     Args:
-        chain_id: The network.
+        network_id: The network.
         account: The account that owns the stake.
         name: The validator's name, which then belongs to this account for good.
         keys: The consensus, L1 and decryption keys. All three are required, also in a network without an L1.
@@ -129,7 +129,7 @@ def make_registration(
         raise LocalError("keys: a registration needs a consensus key, an L1 key, a decryption key and three host keys")
     public_keys = (keys.signer.public_key, get_address(keys.l1_key), derive_public_key(keys.decryption_key))
     host_keys = [host.public_key for host in hosts]
-    messages = _map_messages(chain_id, account, (*public_keys, *host_keys))
+    messages = _map_messages(network_id, account, (*public_keys, *host_keys))
     fields = (
         name,
         *public_keys,

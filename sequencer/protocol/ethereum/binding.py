@@ -27,7 +27,7 @@ def compute_binding(network_id: bytes, valid_until: int, extra: bytes, transacti
     dataHash)`.
 
     Args:
-        network_id: The sequencer's 32-byte chain id.
+        network_id: The 32-byte network id.
         valid_until: The last block timestamp, in seconds, at which the bundle may execute.
         extra: `NO_EXTRA`, or a hash of further terms such as conditions.
         transactions: The legs in order. They need a `sender` but no signature.

@@ -24,7 +24,7 @@ from sequencer.protocol.host.peer_messages import (
 from sequencer.protocol.host.recovery import RecoveredState
 from sequencer.protocol.host.stored_data import StoredData, StoreRequest
 from sequencer.protocol.items.attestation import ExecutorVote
-from sequencer.protocol.items.inbox import Segment
+from sequencer.protocol.items.inbox import InboxRange
 from sequencer.protocol.items.item import CheckedItem, estimate_decoded_bytes
 from sequencer.protocol.primitives import ValidatorId
 from sequencer.protocol.private_keys import PrivateKeys
@@ -33,14 +33,14 @@ from sequencer.protocol.state.state_tree import StateTree
 
 @dataclass(frozen=True, slots=True)
 class PeerConnected:
-    """Both channels to a peer are open. Messages sent before this event may have been lost (G4)."""
+    """Both streams to a peer are open. Messages sent before this event may have been lost (G4)."""
 
     peer: ValidatorId
 
 
 @dataclass(frozen=True, slots=True)
 class PeerDisconnected:
-    """A channel to a peer has closed. Any number of the most recent messages may have been lost (G4)."""
+    """A stream to a peer has closed. Any number of the most recent messages may have been lost (G4)."""
 
     peer: ValidatorId
 
@@ -126,13 +126,13 @@ class L1EntriesFinalized:
     The replica keeps only what continues `Replica.inbox.position` and fits, so the host must offer the rest again.
     """
 
-    block: Segment
+    block: InboxRange
     """Valid entries that extend to the block's last one, and start at its first one or at that position."""
 
 
 @dataclass(frozen=True, slots=True)
 class L1FinalityViolated:
-    """The host has seen a finalized L1 block change. The replica stops signing segments (B7)."""
+    """The host has seen a finalized L1 block change. The replica stops signing ranges (B7)."""
 
     reason: str
 

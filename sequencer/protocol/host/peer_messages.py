@@ -1,7 +1,7 @@
-"""The messages that nodes exchange, with their numbers, channels and size limits (specs/messages.md).
+"""The messages that nodes exchange, with their numbers, streams and size limits (specs/messages.md).
 
-A message is encoded as [number, body]. Small consensus messages use the votes channel and bulk transfers use the data
-channel, so that a large transfer cannot delay a vote. Votes, proposals and batches are defined in their own modules.
+A message is encoded as [number, body]. Small consensus messages use the votes stream and bulk transfers use the data
+stream, so that a large transfer cannot delay a vote. Votes, proposals and batches are defined in their own modules.
 A lane is one validator's chain of batches, and a position is an index in that chain.
 """
 
@@ -24,7 +24,7 @@ from sequencer.protocol.chain.snapshot import SNAPSHOT_CHUNK_BYTES, SnapshotMani
 from sequencer.protocol.chain.vote import Certificate, Vote
 from sequencer.protocol.codec import U16, U32, WireStruct, check_size, decode, encode
 from sequencer.protocol.errors import DecodeError
-from sequencer.protocol.items.inbox import SegmentVote
+from sequencer.protocol.items.inbox import RangeVote
 from sequencer.protocol.parameters import MAX_COMMITTEE_SIZE
 from sequencer.protocol.primitives import Digest, Epoch, Height, Position, ValidatorIndex, View
 from sequencer.protocol.share_allocation import MAX_BLOCK_SHARE_BYTES, ValidatorShares
@@ -47,7 +47,7 @@ MAX_SYNC_HEADERS = 512
 """Limit on the consecutive blocks that it carries as headers only, in order to reach a finalization."""
 
 
-class Channel(enum.Enum):
+class Stream(enum.Enum):
     """One of the two independent, ordered streams between a pair of nodes."""
 
     VOTES = "votes"
@@ -78,10 +78,10 @@ class Have(WireStruct, frozen=True):
 
 
 class Hello(WireStruct, frozen=True):
-    """The first message on the votes channel, and again in each epoch. It replaces lost messages (F5, E6)."""
+    """The first message on the votes stream, and again in each epoch. It replaces lost messages (F5, E6)."""
 
     version: U16
-    chain_id: Digest
+    network_id: Digest
     epoch: Epoch
     view: View
     finalized_height: Height
@@ -262,37 +262,37 @@ PeerMessage: TypeAlias = (
     | GetEpochChanges
     | EpochChanges
     | L1Vote
-    | SegmentVote
+    | RangeVote
     | DecryptionShares
 )
 
-MESSAGE_TYPES: tuple[tuple[int, type, Channel], ...] = (
-    (1, Hello, Channel.VOTES),
-    (2, Have, Channel.VOTES),
-    (3, Proposal, Channel.VOTES),
-    (4, Vote, Channel.VOTES),
-    (5, Certificate, Channel.VOTES),
-    (6, GetBlockHeaders, Channel.VOTES),
-    (7, BlockHeaders, Channel.VOTES),
-    (8, CommitmentVote, Channel.VOTES),
-    (9, CommitmentCertificate, Channel.VOTES),
-    (10, Batch, Channel.DATA),
-    (11, GetBatches, Channel.DATA),
-    (12, Batches, Channel.DATA),
-    (13, SyncRequest, Channel.DATA),
-    (14, SyncResponse, Channel.DATA),
-    (15, GetSnapshot, Channel.DATA),
-    (16, SnapshotOffer, Channel.DATA),
-    (17, GetSnapshotChunk, Channel.DATA),
-    (18, SnapshotChunk, Channel.DATA),
-    (20, EvidenceMessage, Channel.DATA),
-    (21, SignedDigest, Channel.VOTES),
-    (22, GetCertificates, Channel.VOTES),
-    (23, GetEpochChanges, Channel.DATA),
-    (24, EpochChanges, Channel.DATA),
-    (25, L1Vote, Channel.VOTES),
-    (26, SegmentVote, Channel.VOTES),
-    (27, DecryptionShares, Channel.VOTES),
+MESSAGE_TYPES: tuple[tuple[int, type, Stream], ...] = (
+    (1, Hello, Stream.VOTES),
+    (2, Have, Stream.VOTES),
+    (3, Proposal, Stream.VOTES),
+    (4, Vote, Stream.VOTES),
+    (5, Certificate, Stream.VOTES),
+    (6, GetBlockHeaders, Stream.VOTES),
+    (7, BlockHeaders, Stream.VOTES),
+    (8, CommitmentVote, Stream.VOTES),
+    (9, CommitmentCertificate, Stream.VOTES),
+    (10, Batch, Stream.DATA),
+    (11, GetBatches, Stream.DATA),
+    (12, Batches, Stream.DATA),
+    (13, SyncRequest, Stream.DATA),
+    (14, SyncResponse, Stream.DATA),
+    (15, GetSnapshot, Stream.DATA),
+    (16, SnapshotOffer, Stream.DATA),
+    (17, GetSnapshotChunk, Stream.DATA),
+    (18, SnapshotChunk, Stream.DATA),
+    (20, EvidenceMessage, Stream.DATA),
+    (21, SignedDigest, Stream.VOTES),
+    (22, GetCertificates, Stream.VOTES),
+    (23, GetEpochChanges, Stream.DATA),
+    (24, EpochChanges, Stream.DATA),
+    (25, L1Vote, Stream.VOTES),
+    (26, RangeVote, Stream.VOTES),
+    (27, DecryptionShares, Stream.VOTES),
 )
 FIXED_SIZE_TYPES = frozenset(
     [
@@ -305,7 +305,7 @@ FIXED_SIZE_TYPES = frozenset(
         CommitmentVote,
         GetEpochChanges,
         L1Vote,
-        SegmentVote,
+        RangeVote,
     ]
 )
 """Messages without lists. Untrusted peers may send some of them, so they get a tight size limit before decoding."""
@@ -321,7 +321,7 @@ _TYPES_WITH_EPOCH = frozenset(
         GetBatches,
         SignedDigest,
         L1Vote,
-        SegmentVote,
+        RangeVote,
         DecryptionShares,
     ]
 )
@@ -330,14 +330,14 @@ _SIZE_LIMITS: dict[type | None, int] = {
     DecryptionShares: MAX_SHARES_MESSAGE_BYTES,
 }
 MESSAGE_NUMBERS = {kind: number for number, kind, _ in MESSAGE_TYPES}
-_CHANNELS = {kind: channel for _, kind, channel in MESSAGE_TYPES}
+_STREAMS = {kind: stream for _, kind, stream in MESSAGE_TYPES}
 # 0x92 starts an array of two elements, and a number below 128 is encoded as one byte.
 _TYPES_BY_PREFIX = {bytes((0x92, number)): kind for number, kind, _ in MESSAGE_TYPES}
 
 
-def get_channel(message: PeerMessage) -> Channel:
-    """Return the channel on which the message must be sent."""
-    return _CHANNELS[type(message)]
+def get_stream(message: PeerMessage) -> Stream:
+    """Return the stream on which the message must be sent."""
+    return _STREAMS[type(message)]
 
 
 def get_message_epoch(message: PeerMessage) -> Epoch | None:
@@ -365,17 +365,17 @@ def encode_message(message: PeerMessage) -> bytes:
     return encode((MESSAGE_NUMBERS[type(message)], body))
 
 
-def decode_message(data: bytes, channel: Channel) -> PeerMessage:
-    """Decode a message that arrived on `channel`, without verifying its signatures.
+def decode_message(data: bytes, stream: Stream) -> PeerMessage:
+    """Decode a message that arrived on `stream`, without verifying its signatures.
 
     Raises:
-        DecodeError: If the message is too large, malformed, or not allowed on this channel.
+        DecodeError: If the message is too large, malformed, or not allowed on this stream.
     """
     kind = peek_message_type(data)
-    channel_limit = MAX_VOTES_MESSAGE_BYTES if channel is Channel.VOTES else MAX_MESSAGE_BYTES
-    check_size(data, _SIZE_LIMITS.get(kind, channel_limit), "message")
-    if kind is None or _CHANNELS[kind] is not channel:
-        raise DecodeError("message.number", f"does not identify a message of the {channel.value} channel")
+    stream_limit = MAX_VOTES_MESSAGE_BYTES if stream is Stream.VOTES else MAX_MESSAGE_BYTES
+    check_size(data, _SIZE_LIMITS.get(kind, stream_limit), "message")
+    if kind is None or _STREAMS[kind] is not stream:
+        raise DecodeError("message.number", f"does not identify a message of the {stream.value} stream")
     body, path = data[2:], f"message[{MESSAGE_NUMBERS[kind]}]"
     if kind is EvidenceMessage:
         (evidence,) = decode(body, tuple[Raw], path)

@@ -106,7 +106,7 @@ EMPTY_RECOVERY = RecoveredState(None, None, (), None, None, (), (), None, None)
 
 
 class FinalizedMark(WireStruct, frozen=True):
-    """The first record of each vote log segment. The validator never votes at or below this finalized view again."""
+    """The first record of each vote log file. The validator never votes at or below this finalized view again."""
 
     epoch: Epoch
     view: View

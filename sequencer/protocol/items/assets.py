@@ -31,9 +31,9 @@ OUTBOX_PREFIX = "outbox/"
 WITHDRAWN_PREFIX = "withdrawn/"
 
 
-def make_sequence_key(payer: Address, channel: int) -> str:
-    """Return the key of a channel's next sequence number."""
-    return f"{SEQUENCE_PREFIX}{payer.hex()}/{channel}"
+def make_sequence_key(payer: Address, nonce_key: int) -> str:
+    """Return the key of a nonce key's next sequence number."""
+    return f"{SEQUENCE_PREFIX}{payer.hex()}/{nonce_key}"
 
 
 def make_fee_balance_key(payer: Address) -> str:

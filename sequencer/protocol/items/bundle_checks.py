@@ -35,10 +35,10 @@ _Balance: TypeAlias = defaultdict[tuple[str, OutputReference | None], int]
 """Burns minus mints, by asset and output reference. The key None accumulates the literal amounts."""
 
 
-def check_chain_and_window(bundle: Bundle | BundleHeader, chain_id: Digest) -> Rejection | None:
+def check_chain_and_window(bundle: Bundle | BundleHeader, network_id: Digest) -> Rejection | None:
     """Run the stateless checks that need only the header."""
-    if bundle.chain_id != chain_id:
-        return Rejection(Reason.WRONG_CHAIN, "item.body.chain_id", "belongs to another network")
+    if bundle.network_id != network_id:
+        return Rejection(Reason.WRONG_CHAIN, "item.body.network_id", "belongs to another network")
     if bundle.valid_from > bundle.valid_until:
         return Rejection(Reason.BAD_WINDOW, "item.body.valid_from", "is above valid_until")
     return None
@@ -46,7 +46,7 @@ def check_chain_and_window(bundle: Bundle | BundleHeader, chain_id: Digest) -> R
 
 def check_bundle(bundle: Bundle, rules: ItemRules) -> Rejection | None:
     """Return a rejection if the bundle is invalid regardless of its position in the log (A3)."""
-    if rejection := check_chain_and_window(bundle, rules.chain_id):
+    if rejection := check_chain_and_window(bundle, rules.network_id):
         return rejection
     if bundle.is_encrypted:
         return _check_system_item(bundle) or _check_encrypted_bundle(bundle, rules.max_item_gas)

@@ -41,13 +41,15 @@ def get_declared_gas(encrypted: Bundle) -> int:
 
 def compute_label(header: Bundle | BundleHeader, gas: int) -> Digest:
     """Return the label that binds a ciphertext to the public fields of its encrypted bundle (H4)."""
-    fields = (header.payer, header.channel, header.sequence, header.valid_from, header.valid_until, gas)
-    return hash_tagged(Tag.ENCRYPTION_LABEL, header.chain_id, encode(fields))
+    fields = (header.payer, header.nonce_key, header.sequence, header.valid_from, header.valid_until, gas)
+    return hash_tagged(Tag.ENCRYPTION_LABEL, header.network_id, encode(fields))
 
 
 def compute_plaintext_marker(header: Bundle | BundleHeader) -> Digest:
     """Return the access list key that binds an Ethereum transaction to an encrypted bundle's sequence number (H5)."""
-    return hash_tagged(Tag.PLAINTEXT_MARKER, header.chain_id, encode((header.payer, header.channel, header.sequence)))
+    return hash_tagged(
+        Tag.PLAINTEXT_MARKER, header.network_id, encode((header.payer, header.nonce_key, header.sequence))
+    )
 
 
 def pad(item: bytes) -> bytes:
@@ -67,7 +69,7 @@ def make_encrypted_bundle(
     """Return the unsigned encrypted bundle for an item.
 
     Args:
-        item: A signed bundle with the payer, channel and sequence number of `header`, or Ethereum transactions that
+        item: A signed bundle with the payer, nonce key and sequence number of `header`, or Ethereum transactions that
             carry `compute_plaintext_marker(header)`.
         header: The public fields.
         recipients: Those of one or two committees. Equal recipients get one ciphertext.

@@ -34,7 +34,7 @@ from sequencer.protocol.ethereum.transaction import (
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.parameters import MAX_LEGS, Parameters
-from sequencer.protocol.primitives import ChannelKey, Digest, Expiry, Height, Nonce, RollupId
+from sequencer.protocol.primitives import Digest, Expiry, Height, Nonce, QueueKey, RollupId
 
 EVM_BUNDLE_KIND = 7
 MAX_CONDITIONS = 256
@@ -203,7 +203,7 @@ class EvmBundle:
         return tuple(demands)
 
     @cached_property
-    def authorities(self) -> tuple[ChannelKey, ...]:
+    def authorities(self) -> tuple[QueueKey, ...]:
         """The accounts whose nonces the authorizations can use. Only a plain transaction has any."""
         signers = dict.fromkeys(each.authority for each in self.transactions[0].authorizations)
         return tuple([(make_evm_account(self.rollups[0], signer), 0) for signer in signers if signer is not None])
@@ -302,7 +302,7 @@ def check_parsed_item(
     bundle = make_evm_bundle(transactions, parsed.terms, rules, parsed.item_bytes)
     if isinstance(bundle, Rejection):
         return bundle
-    if rejection := check_binding(bundle, rules.chain_id) or _check_plaintext_markers(bundle, plaintext_marker):
+    if rejection := check_binding(bundle, rules.network_id) or _check_plaintext_markers(bundle, plaintext_marker):
         return rejection
     # This comes last, because an item has room for over three times as many authorizations as the gas cap allows.
     is_delegating = bool(transactions[0].authorizations)

@@ -8,8 +8,8 @@ from __future__ import annotations
 from sequencer.protocol.items.bundle import Bundle, BundleHeader
 from sequencer.protocol.parameters import Parameters
 
-CHANNEL_BYTES = 108
-"""The state size of the sequence number that a channel's first bundle creates."""
+NONCE_KEY_BYTES = 108
+"""The state size of the sequence number that a nonce key's first bundle creates."""
 DELIVERY_BYTES = 223
 """The most state that a delivery creates: the delivered id and the recipient's balance."""
 MAX_FRAMING_BYTES = 39
@@ -18,13 +18,13 @@ MAX_FRAMING_BYTES = 39
 
 def compute_min_fee(header: BundleHeader, item_bytes: int, parameters: Parameters) -> int:
     """Return a lower bound on the fee of a bundle that has not been decoded, given the length of its item."""
-    channel_fee = parameters.fee_per_state_byte * CHANNEL_BYTES * (header.sequence == 0)
-    return parameters.fee_base + channel_fee + parameters.fee_per_byte * max(item_bytes - MAX_FRAMING_BYTES, 0)
+    nonce_key_fee = parameters.fee_per_state_byte * NONCE_KEY_BYTES * (header.sequence == 0)
+    return parameters.fee_base + nonce_key_fee + parameters.fee_per_byte * max(item_bytes - MAX_FRAMING_BYTES, 0)
 
 
 def compute_prepaid_bytes(bundle: Bundle) -> int:
     """Return the state growth that admission permits. It cannot be refused later, so it is paid in advance (A28)."""
-    return CHANNEL_BYTES * (bundle.sequence == 0) + DELIVERY_BYTES * bundle.send_count
+    return NONCE_KEY_BYTES * (bundle.sequence == 0) + DELIVERY_BYTES * bundle.send_count
 
 
 def compute_inclusion_fee(bundle: Bundle, parameters: Parameters) -> int:

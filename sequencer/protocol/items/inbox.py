@@ -1,4 +1,4 @@
-"""The entries of the L1 contract's inbox, and the signed segments in which they enter the log (B3, B4).
+"""The entries of the L1 contract's inbox, and the signed ranges in which they enter the log (B3, B4).
 
 The inbox is a hash chain of deposits, forced items, accepted checkpoints and the freeze. Entries have the fixed-width,
 big-endian layout that the contract produces with `abi.encodePacked`.
@@ -25,7 +25,7 @@ from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, Epoch, Heigh
 from sequencer.protocol.signing import QuorumSignatures, SignatureKind, compute_signing_bytes
 
 INBOX_KIND = 8
-"""The item kind of a certified segment."""
+"""The item kind of a certified range."""
 ETHER = "eth"
 """The asset that represents bridged ether on rollups with balances. It is counted in gwei."""
 WEI_PER_GWEI = 10**9
@@ -34,10 +34,10 @@ MAX_FORCED_ITEM_BYTES = 4_096
 MAX_FORCED_GAS = 500_000
 """Limit on the sum of the gas limits of one forced Ethereum transaction or bundle (B8)."""
 MAX_ENTRY_BYTES = 21 + MAX_FORCED_ITEM_BYTES
-MAX_SEGMENT_ENTRIES = 64
-MAX_SEGMENT_BYTES = 48 << 10
-MAX_SEGMENT_FORCED_ITEMS = 16
-"""With `MAX_FORCED_GAS`, this keeps a segment as cheap as the most expensive ordinary item."""
+MAX_RANGE_ENTRIES = 64
+MAX_RANGE_BYTES = 48 << 10
+MAX_RANGE_FORCED_ITEMS = 16
+"""With `MAX_FORCED_GAS`, this keeps a range as cheap as the most expensive ordinary item."""
 
 FORCED_ONLY_HEIGHT = U64_MAX
 """A bundle with this `valid_from` and `valid_until` never expires and is admissible only as a forced item (B8)."""
@@ -173,7 +173,7 @@ def extend_inbox_hash(inbox_hash: Digest, entries: Iterable[bytes]) -> Digest:
 
 
 @dataclass(frozen=True)
-class Segment:
+class InboxRange:
     """Consecutive entries of the inbox."""
 
     first_index: int
@@ -183,7 +183,7 @@ class Segment:
 
     @property
     def end_index(self) -> int:
-        """The number of entries in the inbox after this segment."""
+        """The number of entries in the inbox after this range."""
         return self.first_index + len(self.entries)
 
     @cached_property
@@ -191,46 +191,46 @@ class Segment:
         """The inbox hash after the last entry."""
         return extend_inbox_hash(self.previous_hash, self.entries)
 
-    def compute_signing_bytes(self, chain_id: Digest, epoch: Epoch) -> bytes:
-        """Return the bytes that a validator of `epoch` signs. They hold for every segment with the same end."""
-        return compute_signing_bytes(chain_id, epoch, SignatureKind.INBOX_SEGMENT, self.end_index, self.inbox_hash)
+    def compute_signing_bytes(self, network_id: Digest, epoch: Epoch) -> bytes:
+        """Return the bytes that a validator of `epoch` signs. They hold for every range with the same end."""
+        return compute_signing_bytes(network_id, epoch, SignatureKind.INBOX_RANGE, self.end_index, self.inbox_hash)
 
 
-def _fits_segment(entries: tuple[bytes, ...]) -> bool:
+def _fits_range(entries: tuple[bytes, ...]) -> bool:
     return (
-        len(entries) <= MAX_SEGMENT_ENTRIES
-        and sum(map(len, entries)) <= MAX_SEGMENT_BYTES
-        and sum(entry[0] == EntryKind.FORCED_ITEM for entry in entries) <= MAX_SEGMENT_FORCED_ITEMS
+        len(entries) <= MAX_RANGE_ENTRIES
+        and sum(map(len, entries)) <= MAX_RANGE_BYTES
+        and sum(entry[0] == EntryKind.FORCED_ITEM for entry in entries) <= MAX_RANGE_FORCED_ITEMS
     )
 
 
-def cut_segments(block: Segment) -> Iterator[Segment]:
-    """Cut the valid entries of one L1 block greedily into segments that fit an item (B4).
+def cut_ranges(block: InboxRange) -> Iterator[InboxRange]:
+    """Cut the valid entries of one L1 block greedily into ranges that fit an item (B4).
 
-    Cutting the rest of a block after any of its segments gives the same remaining segments.
+    Cutting the rest of a block after any of its ranges gives the same remaining ranges.
     """
     start, previous_hash = 0, block.previous_hash
     while start < len(block.entries):
         end = start + 1
-        while end < len(block.entries) and _fits_segment(block.entries[start : end + 1]):
+        while end < len(block.entries) and _fits_range(block.entries[start : end + 1]):
             end += 1
-        segment = Segment(block.first_index + start, previous_hash, block.entries[start:end])
-        yield segment
-        start, previous_hash = end, segment.inbox_hash
+        inbox_range = InboxRange(block.first_index + start, previous_hash, block.entries[start:end])
+        yield inbox_range
+        start, previous_hash = end, inbox_range.inbox_hash
 
 
-def join_segments(segments: Iterable[Segment]) -> Iterator[Segment]:
-    """Yield the first of consecutive segments, then the first two as one, and so on while the result fits an item."""
+def join_ranges(ranges: Iterable[InboxRange]) -> Iterator[InboxRange]:
+    """Yield the first of consecutive ranges, then the first two as one, and so on while the result fits an item."""
     joined = None
-    for segment in segments:
-        joined = segment if joined is None else replace(joined, entries=joined.entries + segment.entries)
-        if not _fits_segment(joined.entries):
+    for inbox_range in ranges:
+        joined = inbox_range if joined is None else replace(joined, entries=joined.entries + inbox_range.entries)
+        if not _fits_range(joined.entries):
             return
         yield joined
 
 
-class SegmentVote(WireStruct, frozen=True):
-    """One validator's signature on a segment. The signer is the peer that sent it."""
+class RangeVote(WireStruct, frozen=True):
+    """One validator's signature on a range. The signer is the peer that sent it."""
 
     epoch: Epoch
     end_index: U64
@@ -246,7 +246,7 @@ class InboxBody(WireStruct, frozen=True):
     previous_hash: Digest
     entries: Annotated[
         tuple[Annotated[bytes, Meta(min_length=1, max_length=MAX_ENTRY_BYTES)], ...],
-        Meta(min_length=1, max_length=MAX_SEGMENT_ENTRIES),
+        Meta(min_length=1, max_length=MAX_RANGE_ENTRIES),
     ]
     signers: Annotated[tuple[PublicKey, ...], Meta(min_length=1, max_length=MAX_COMMITTEE_SIZE)]
     """In order of validator index. Listing keys lets the stateless checks, which know no committee, verify them."""
@@ -254,20 +254,20 @@ class InboxBody(WireStruct, frozen=True):
     def validate(self) -> None:
         if self.first_index + len(self.entries) > U64_MAX:
             raise DecodeError("first_index", "must leave room for the entries below 2**64")
-        if not _fits_segment(self.entries):
-            limits = f"{MAX_SEGMENT_BYTES} bytes and {MAX_SEGMENT_FORCED_ITEMS} forced items"
+        if not _fits_range(self.entries):
+            limits = f"{MAX_RANGE_BYTES} bytes and {MAX_RANGE_FORCED_ITEMS} forced items"
             raise DecodeError("entries", f"must have at most {limits}")
 
 
 class InboxItem(WireStruct, frozen=True, tag=INBOX_KIND, tag_field="kind"):
-    """The wire form of a segment with the signatures of a quorum."""
+    """The wire form of a range with the signatures of a quorum."""
 
     body: InboxBody
     signatures: QuorumSignatures
 
 
-def encode_inbox_item(segment: Segment, epoch: Epoch, votes: Iterable[tuple[PublicKey, Signature]]) -> bytes:
-    """Return the INBOX item for a segment. `votes` must be in order of validator index."""
+def encode_inbox_item(inbox_range: InboxRange, epoch: Epoch, votes: Iterable[tuple[PublicKey, Signature]]) -> bytes:
+    """Return the INBOX item for a range. `votes` must be in order of validator index."""
     signers, signatures = zip(*votes, strict=True)
-    body = InboxBody(epoch, segment.first_index, segment.previous_hash, segment.entries, signers)
+    body = InboxBody(epoch, inbox_range.first_index, inbox_range.previous_hash, inbox_range.entries, signers)
     return encode(InboxItem(body, signatures))

@@ -57,7 +57,7 @@ class Reason(str, enum.Enum):
     OUTBOX_FULL = "OUTBOX_FULL"
     """A rollup has reached its limit on undelivered cross-rollup messages (A19)."""
     STATE_FULL = "STATE_FULL"
-    """The state has no room for a new channel or for the delivery of a message (A28)."""
+    """The state has no room for a new nonce key or for the delivery of a message (A28)."""
     STALE = "STALE"
     """An executor certificate concerns an unknown or decided bundle, or is not newer than the last one.
 
@@ -85,7 +85,7 @@ class Reason(str, enum.Enum):
     DUPLICATE = "DUPLICATE"
     """The log already contains the certificate, the offender is already slashed, or the mempool has the bundle."""
     QUEUE_FULL = "QUEUE_FULL"
-    """The node has no capacity left, overall or for this channel or sequence number. The client should retry (O6)."""
+    """The node has no capacity left, overall or for this nonce key or sequence number. The client should retry (O6)."""
 
 
 @dataclass(frozen=True, slots=True)

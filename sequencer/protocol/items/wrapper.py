@@ -246,7 +246,7 @@ def _check_bound(bundle: Bundle, wrapper: Wrapper, rules: ItemRules) -> Rejectio
         detail = "must have the payer as their signer, the time window of validUntil, and the gas that they need"
         return Rejection(Reason.MALFORMED, "item.body.legs", detail)
     transactions = [leg.transaction for leg in wrapper.legs]
-    binding = compute_binding(rules.chain_id, valid_until, compute_extra(parts), transactions)
+    binding = compute_binding(rules.network_id, valid_until, compute_extra(parts), transactions)
     if found := check_nonce_order(transactions) or check_markers(transactions, binding):
         return Rejection(Reason.BAD_BINDING, f"item.body.legs[{wrapper.legs[found[0]].position}].entries", found[1])
     return None

@@ -169,7 +169,7 @@ class LightClient:
                 message = f"expected the end of epoch {self.next_epoch}, got {change.epoch}"
                 raise VerificationError(message, check="epoch_change.epoch")
             try:
-                change.verify(self.genesis.chain_id, self.genesis.l1, self.get_committee(change.epoch), self.verifier)
+                change.verify(self.genesis.network_id, self.genesis.l1, self.get_committee(change.epoch), self.verifier)
             except PeerError as error:
                 raise VerificationError(str(error), check=error.check) from None
             if known is not None:
@@ -237,11 +237,11 @@ def _check_trusted(change: EpochChange, trust: TrustedEpoch, genesis: Genesis) -
     commitment = change.commitment
     if (change.epoch, commitment.digest) != trust or not commitment.is_closing:
         raise VerificationError(f"trust: the end of epoch {change.epoch} is not {trust}", check="trust.digest")
-    if commitment.chain_id != genesis.chain_id:  # A genesis from a node could name any committee for epochs 0 and 1.
-        message = (
-            f"trust: belongs to chain id {commitment.chain_id.hex()}, but the genesis has {genesis.chain_id.hex()}"
-        )
-        raise VerificationError(message, check="trust.chain_id")
+    if (
+        commitment.network_id != genesis.network_id
+    ):  # A genesis from a node could name any committee for epochs 0 and 1.
+        message = f"trust: belongs to the network {commitment.network_id.hex()}, not to {genesis.network_id.hex()}"
+        raise VerificationError(message, check="trust.network_id")
     if change.get_next_committee().digest != commitment.next_validators_hash:
         message = f"end of epoch {change.epoch}: the validators do not match next_validators_hash"
         raise VerificationError(message, check="epoch_change.next_validators")

@@ -41,7 +41,7 @@ def verify_committees(
     commitment = verify_chain(chain, genesis, light.verifier, light)
     light.accept(chain.certificate, commitment.time_ms, now_ms)
     epoch = commitment.epoch
-    following = make_committee(genesis.chain_id, epoch + 1, next_validators)
+    following = make_committee(genesis.network_id, epoch + 1, next_validators)
     if following.digest != commitment.next_validators_hash:
         raise VerificationError("next_validators: do not match next_validators_hash", check="committees.next")
     if light.archive.end > following.epoch or chain.certificate.epoch != epoch:

@@ -42,7 +42,7 @@ def verify_data(proof: DataProof, rollup: RollupId, commitment: Commitment) -> t
         if isinstance(bundle, AbortedBundle):
             receipts += [_encode_receipt(bundle.id, index, Status.ABORT) for index in bundle.leg_indices]
             continue
-        bundle_id = bundle.compute_id(commitment.chain_id)
+        bundle_id = bundle.compute_id(commitment.network_id)
         for index, leg in enumerate(bundle.legs):
             if isinstance(leg, Leg):
                 receipts.append(_encode_receipt(bundle_id, index, Status.COMMIT))

@@ -73,7 +73,7 @@ class CommitteeFollower:
         if self._contradicts_trust(change):
             raise PeerError(f"the end of epoch {change.epoch} contradicts the setting sync.trust", check="trust.digest")
         # mutant: epoch_change_unverified
-        change.verify(self._genesis.chain_id, self._genesis.l1, self.committee, self._verifier)
+        change.verify(self._genesis.network_id, self._genesis.l1, self.committee, self._verifier)
         self._add(change)
 
     def get_committee(self, epoch: Epoch) -> Committee:

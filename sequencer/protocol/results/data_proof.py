@@ -25,7 +25,7 @@ class CommittedBundle(WireStruct, frozen=True, tag=1, tag_field="status"):
     """The fields of a `Bundle`, with the legs on other rollups replaced by their digests."""
 
     payer: Address
-    channel: U64
+    nonce_key: U64
     sequence: U64
     valid_from: Height
     valid_until: Height
@@ -39,13 +39,13 @@ class CommittedBundle(WireStruct, frozen=True, tag=1, tag_field="status"):
         """Return the part of a bundle that concerns `rollup`."""
         legs = tuple([leg if leg.rollup == rollup else leg.digest for leg in bundle.legs])
         window = (bundle.valid_from, bundle.valid_until, bundle.decide_within)
-        return cls(bundle.payer, bundle.channel, bundle.sequence, *window, bundle.deps, legs, bundle.no_wait)
+        return cls(bundle.payer, bundle.nonce_key, bundle.sequence, *window, bundle.deps, legs, bundle.no_wait)
 
-    def compute_id(self, chain_id: Digest) -> Digest:
+    def compute_id(self, network_id: Digest) -> Digest:
         """Return the id of the whole bundle (A1)."""
         digests = [leg.digest if isinstance(leg, Leg) else leg for leg in self.legs]
-        terms = (self.payer, self.channel, self.sequence, self.valid_from, self.valid_until, self.decide_within)
-        return hash_tagged(Tag.BUNDLE, chain_id, encode((*terms, self.deps, digests, self.no_wait)))
+        terms = (self.payer, self.nonce_key, self.sequence, self.valid_from, self.valid_until, self.decide_within)
+        return hash_tagged(Tag.BUNDLE, network_id, encode((*terms, self.deps, digests, self.no_wait)))
 
 
 class AbortedBundle(WireStruct, frozen=True, tag=2, tag_field="status"):

@@ -41,9 +41,9 @@ class ValidityRecord(WireStruct, frozen=True):
 
     @classmethod
     def from_genesis(
-        cls, chain_id: Digest, rollup: RollupId, entries: Iterable[tuple[str, StateValue]]
+        cls, network_id: Digest, rollup: RollupId, entries: Iterable[tuple[str, StateValue]]
     ) -> ValidityRecord:
-        domain, state = make_domain(chain_id, rollup), ProvenState.from_genesis(entries)
+        domain, state = make_domain(network_id, rollup), ProvenState.from_genesis(entries)
         return cls(domain, state.compute_digest(domain), state, 0, state.step_chain, 0)
 
 

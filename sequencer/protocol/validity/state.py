@@ -13,9 +13,9 @@ from sequencer.protocol.validity.step import AccountKey, hash_balance_key
 from sequencer.protocol.validity.tree import BalanceTree
 
 
-def make_domain(chain_id: Digest, rollup: RollupId) -> Digest:
+def make_domain(network_id: Digest, rollup: RollupId) -> Digest:
     """Return the digest that keeps a proof from counting for another network or rollup."""
-    words = (int.from_bytes(chain_id[start : start + 4], "little") for start in range(0, len(chain_id), 4))
+    words = (int.from_bytes(network_id[start : start + 4], "little") for start in range(0, len(network_id), 4))
     return hash_elements(pack(*words, rollup))
 
 

@@ -3,7 +3,7 @@
 `AttestationExchange` drives the attester, which signs four kinds of attestation:
 
 * A verdict (YES or NO) on each undecided bundle, as predicted by `Speculation`.
-* The rollup's roots at checkpoints, which make its state and outgoing messages provable.
+* The rollup's roots at signed heights, which make its state and outgoing messages provable.
 * A heartbeat while the rollup is suspended for missing a deadline, which lifts the suspension.
 * An assertion on each segment of an optimistic rollup, as chosen by the `Watcher`.
 
@@ -205,7 +205,7 @@ class Attester:
             return
         certified = self._engine.get_certified_height(rollup)
         are_roots_due = certified < self._activity_height or certified + MAX_ROOTS_AGE_HEIGHTS <= height
-        if executed.is_checkpoint and roots is not None and are_roots_due:
+        if executed.is_signed_height and roots is not None and are_roots_due:
             self._due[AttestationKind.ROOT] = RootAttestation(
                 rollup, height, roots.resolved_height, roots.state_root, roots.receipt_root, roots.outbox_root
             )
@@ -279,7 +279,7 @@ class Attester:
                     yield signed.vote
 
     def _sign(self, attestation: Attestation) -> ExecutorVote:
-        message = compute_attestation_signing_bytes(self._genesis.chain_id, attestation)
+        message = compute_attestation_signing_bytes(self._genesis.network_id, attestation)
         return ExecutorVote(attestation, self._identity.index, self._identity.signer.sign(message))
 
 

@@ -15,7 +15,7 @@ from sequencer.protocol.crypto.signatures import Signer
 from sequencer.protocol.host.effects import PublishItems
 from sequencer.protocol.items.attestation import Assertion
 from sequencer.protocol.items.bundle import Bundle
-from sequencer.protocol.items.fees import CHANNEL_BYTES
+from sequencer.protocol.items.fees import NONCE_KEY_BYTES
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.secured_bundle import MAX_PART_BYTES, MAX_UPLOAD_BYTES
 from sequencer.protocol.parameters import MAX_ITEM_BYTES, Parameters
@@ -31,14 +31,14 @@ RESERVED_CHALLENGES = 8
 """A watcher pays for assertions only while it keeps the fees of this many challenges. Anybody can make assertions due
 by sending escapes, and faulty executors can make a challenge stale by challenging themselves first.
 """
-CHANNEL = 0
-"""A full system state still lets an account open this channel (A28)."""
+NONCE_KEY = 0
+"""A full system state still lets an account open this nonce key (A28)."""
 
 
 def compute_max_upload_fee(parameters: Parameters) -> int:
     """Return an upper bound on the fees of all parts of one upload, without its deposit."""
     part_fee = parameters.fee_base + parameters.fee_per_operation + parameters.fee_per_byte * MAX_ITEM_BYTES
-    return -(-MAX_UPLOAD_BYTES // MAX_PART_BYTES) * part_fee + parameters.fee_per_state_byte * CHANNEL_BYTES
+    return -(-MAX_UPLOAD_BYTES // MAX_PART_BYTES) * part_fee + parameters.fee_per_state_byte * NONCE_KEY_BYTES
 
 
 class Watcher:
@@ -95,7 +95,7 @@ class Watcher:
 
     def _has_upload_ended(self, engine: ExecutionEngine) -> bool:
         """Forget the parts that the log has admitted, and return whether another upload can start."""
-        sequence = engine.get_sequence(self._account, CHANNEL)
+        sequence = engine.get_sequence(self._account, NONCE_KEY)
         self._parts = [each for each in self._parts if each.bundle.sequence >= sequence]
         upload = read_upload(engine.get_system_value, self._account)
         return not self._parts and (upload is None or not upload.is_complete)
@@ -121,9 +121,11 @@ class Watcher:
 
     def _upload(self, engine: ExecutionEngine, content: UploadContent) -> None:
         """Sign the parts. They never expire, because this node may be far behind the block that will order them."""
-        account, chain_id = self._account, engine.genesis.chain_id
-        legs = enumerate(make_upload_legs(content, account), engine.get_sequence(account, CHANNEL))
-        bundles = [Bundle(chain_id, account, CHANNEL, sequence, 0, U64_MAX, 0, (), (leg,)) for sequence, leg in legs]
+        account, network_id = self._account, engine.genesis.network_id
+        legs = enumerate(make_upload_legs(content, account), engine.get_sequence(account, NONCE_KEY))
+        bundles = [
+            Bundle(network_id, account, NONCE_KEY, sequence, 0, U64_MAX, 0, (), (leg,)) for sequence, leg in legs
+        ]
         self._parts = [SignedBundle(bundle, (self._signer.sign(bundle.signing_bytes),)) for bundle in bundles]
         self._next_publication = 0
 

@@ -1,9 +1,9 @@
 """Certify execution results by collecting validators' signatures on commitments (E2).
 
 Consensus orders blocks without executing them. Executing a block yields a commitment, which contains its state and
-outcome roots. The replica passes each result to the certifier, which signs it if the block is a checkpoint: a block
-with content, or the first in an interval of block time. A quorum of signatures forms a certificate. Commitments are
-hash-chained, so a certificate also covers all lower heights.
+outcome roots. The replica passes each result to the certifier, which signs it if it is at a signed height: that of a
+block with content, or the first in an interval of block time. A quorum of signatures forms a certificate. Commitments
+are hash-chained, so a certificate also covers all lower heights.
 
 If a certificate differs from the local result, execution has diverged. The node raises an alarm and stops signing.
 """
@@ -48,7 +48,7 @@ After a long outage each span still needs a certificate, because a proof can cha
 MAX_OWN_DIGESTS = 2_048
 """The number of recent local commitment digests stored for comparison with certificates."""
 MAX_LOGGED_DIGESTS = MAX_OWN_DIGESTS + 256 + 4_096
-"""The limit on signed digests: the recent ones, plus the carried-over records and one segment of the vote log."""
+"""The limit on signed digests: the recent ones, plus the carried-over records and one file of the vote log."""
 MAX_RESENT_VOTES = 8
 """The number of uncertified votes that are resent after a reconnection or restart."""
 
@@ -65,11 +65,11 @@ class CertifierOutput:
 
 
 class CommitmentCertifier:
-    """Signs checkpoints and assembles commitment certificates for one epoch."""
+    """Signs commitments and assembles commitment certificates for one epoch."""
 
     def __init__(
         self,
-        chain_id: Digest,
+        network_id: Digest,
         committee: Committee,
         parameters: Parameters,
         own_index: ValidatorIndex | None,
@@ -78,7 +78,7 @@ class CommitmentCertifier:
         certificate: CommitmentCertificate | None,
         logged: dict[Height, Digest],
     ) -> None:
-        self._chain_id = chain_id
+        self._network_id = network_id
         self._committee = committee
         self._parameters = parameters
         self._own_index = own_index
@@ -106,7 +106,7 @@ class CommitmentCertifier:
         return 0 if self.certificate is None else self.certificate.height
 
     @property
-    def checkpoint_height(self) -> Height:
+    def signed_height(self) -> Height:
         """The greatest height that has or awaits a certificate."""
         return self._uncertified[-1] if self._uncertified else self.certified_height
 
@@ -117,7 +117,7 @@ class CommitmentCertifier:
 
     @property
     def is_halted(self) -> bool:
-        """Whether so many checkpoints are uncertified that leaders must propose empty blocks (E2)."""
+        """Whether so many signed heights are uncertified that leaders must propose empty blocks (E2)."""
         return len(self._uncertified) >= self._parameters.max_uncertified_commitments
 
     def get_certifiers(self) -> tuple[tuple[ValidatorIndex, ...], Height]:
@@ -130,7 +130,7 @@ class CommitmentCertifier:
     def start_epoch(
         self, committee: Committee, own_index: ValidatorIndex | None, signer: Signer | None, start_height: Height
     ) -> None:
-        """Name the epoch that recovery has reached. Call this before `start`. Earlier checkpoints need no vote (E5)."""
+        """Name the epoch that recovery has reached. Call this before `start`. Earlier heights need no vote (E5)."""
         self._committee, self._own_index = committee, own_index
         self._signer = signer if self.alarm is None else None
         self._votes, self._tallies = [{} for _ in committee.validators], {}
@@ -163,25 +163,25 @@ class CommitmentCertifier:
             raise InvariantViolation(f"the commitment of snapshot {height} differs from the signed one (D1)")
         self._executed = height
         self._local_digests[height] = digest
-        if is_closing and height > self.certified_height:  # No later checkpoint will cover this one.
+        if is_closing and height > self.certified_height:  # No later signed height will cover this one.
             self._uncertified.append(height)
         self._compare_ahead()
 
     def start(self) -> None:
-        """Broadcast votes for the latest uncertified checkpoints. Signing again yields identical votes (R1)."""
+        """Broadcast votes for the latest uncertified signed heights. Signing again yields identical votes (R1)."""
         self._ahead = {height: stored for height, stored in self._ahead.items() if height > self._executed}
         for height in self._list_uncertified():
             self._vote(height, self._local_digests[height])
 
     def on_executed(self, executed: ExecutedBlock) -> None:
-        """Record an executed block and vote if it is a checkpoint. The caller persists the block first."""
+        """Record an executed block and vote if it is a signed height. The caller persists the block first."""
         self._record_result(executed)
         height, digest = executed.header.height, executed.commitment.digest
         self._compare_ahead()
         # Vote even if the height is already certified. A Byzantine signer may have withheld its vote from other
         # validators, who then need this one for a quorum.
         # mutant: commitment_off_schedule, late_commitment_unsigned
-        if executed.is_checkpoint and height > self._signing_floor:
+        if executed.is_signed_height and height > self._signing_floor:
             self._vote(height, digest)
 
     def on_vote(self, peer: ValidatorIndex, vote: CommitmentVote) -> bool:
@@ -212,7 +212,7 @@ class CommitmentCertifier:
         if certificate.height <= self.certified_height:
             return
         # mutant: commitment_certificate_unverified
-        certificate.verify(self._chain_id, self._committee, self._verifier)
+        certificate.verify(self._network_id, self._committee, self._verifier)
         self._accept(certificate)
 
     def on_verified(self, certificate: CommitmentCertificate) -> None:
@@ -258,7 +258,7 @@ class CommitmentCertifier:
         return [other for other in conflicts if other.digest != signed.digest]
 
     def _list_uncertified(self) -> list[Height]:
-        """Return the latest uncertified checkpoints whose digests are still stored."""
+        """Return the latest uncertified signed heights whose digests are still stored."""
         return [height for height in self._uncertified[-MAX_RESENT_VOTES:] if height in self._local_digests]
 
     def _check_equivocation(self, signed: SignedDigest) -> None:
@@ -272,9 +272,9 @@ class CommitmentCertifier:
     def _record_result(self, executed: ExecutedBlock) -> None:
         self._executed = executed.header.height
         self._local_digests[self._executed] = executed.commitment.digest
-        if executed.is_checkpoint and self._executed > self.certified_height:
+        if executed.is_signed_height and self._executed > self.certified_height:
             self._uncertified.append(self._executed)
-            # Older checkpoints can be dropped because a later certificate covers them (E2).
+            # Older signed heights can be dropped because a later certificate covers them (E2).
             del self._uncertified[: -self._parameters.max_uncertified_commitments]
         if len(self._local_digests) > MAX_OWN_DIGESTS:
             pruned, _ = self._local_digests.popitem(last=False)
@@ -298,7 +298,9 @@ class CommitmentCertifier:
 
     def _sign(self, height: Height, digest: Digest) -> CommitmentVote:
         assert self._signer is not None
-        message = compute_signing_bytes(self._chain_id, self._committee.epoch, SignatureKind.COMMITMENT, height, digest)
+        message = compute_signing_bytes(
+            self._network_id, self._committee.epoch, SignatureKind.COMMITMENT, height, digest
+        )
         return CommitmentVote(self._committee.epoch, height, digest, self._signer.sign(message))
 
     def _count(self, signer: ValidatorIndex, height: Height, digest: Digest, signature: Signature) -> None:
@@ -322,7 +324,9 @@ class CommitmentCertifier:
             del self._tallies[height, digest]
 
     def _assemble(self, height: Height, digest: Digest, tally: Tally[Signature]) -> None:
-        message = compute_signing_bytes(self._chain_id, self._committee.epoch, SignatureKind.COMMITMENT, height, digest)
+        message = compute_signing_bytes(
+            self._network_id, self._committee.epoch, SignatureKind.COMMITMENT, height, digest
+        )
         valid = []
         for signer in sorted(tally):
             key = self._committee.validators[signer].public_key

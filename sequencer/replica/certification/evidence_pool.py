@@ -180,7 +180,7 @@ class EvidencePool:
             committee = self._committees.get_committee(signed.epoch)
         except UnknownEpochError:
             return False
-        return signed.has_valid_signature(self._genesis.chain_id, committee, self._verifier)
+        return signed.has_valid_signature(self._genesis.network_id, committee, self._verifier)
 
     def _restore(self, evidence: Evidence, is_verified: bool) -> None:
         if self._find_new_key(evidence) is None or not (is_verified or self._is_wanted(evidence)):
@@ -205,7 +205,7 @@ class EvidencePool:
             self.undecodable += 1
             return []
         except VerificationError as error:
-            # Unverified votes arrive only on their signer's own channel, so the signer is at fault (C1, G4).
+            # Unverified votes arrive only on their signer's own stream, so the signer is at fault (C1, G4).
             is_peer = evidence.kind in _VOTE_KINDS and evidence.signer != self._own_index
             return [BanPeer(evidence.signer, str(error))] if is_peer else []
         return [*self._store(evidence), Broadcast(EvidenceMessage(evidence))]

@@ -1,9 +1,9 @@
 """Bring the finalized entries of the L1 inbox into the log (B4, B7).
 
-Each validator reads the L1 by itself, cuts the entries into the same segments and broadcasts its signatures on them.
-A signature covers the whole inbox up to the end of its segment, so a quorum's votes on a later segment also certify
-the ones before it. One INBOX item therefore joins as many segments as fit, and validators take turns to put it in their
-lanes. The signatures need no record in the vote log, because execution admits only one segment at each index.
+Each validator reads the L1 by itself, cuts the entries into the same ranges and broadcasts its signatures on them.
+A signature covers the whole inbox up to the end of its range, so a quorum's votes on a later range also certify
+the ones before it. One INBOX item therefore joins as many ranges as fit, and validators take turns to put it in their
+lanes. The signatures need no record in the vote log, because execution admits only one range at each index.
 """
 
 from __future__ import annotations
@@ -16,13 +16,13 @@ from sequencer.ordering.mempool.mempool import AddToLane
 from sequencer.protocol.committee import Committee
 from sequencer.protocol.crypto.signatures import Signer, Verifier
 from sequencer.protocol.host.effects import BanPeer, Broadcast, Effect, OutputQueue, Send
-from sequencer.protocol.items.inbox import Segment, SegmentVote, cut_segments, encode_inbox_item, join_segments
+from sequencer.protocol.items.inbox import InboxRange, RangeVote, cut_ranges, encode_inbox_item, join_ranges
 from sequencer.protocol.parameters import MAX_COMMITTEE_SIZE
 from sequencer.protocol.primitives import Digest, Height, Instant, TableBounds, ValidatorIndex
 from sequencer.replica.relays.ranked_inclusion import InclusionCandidate, RankedInclusion
 
-MAX_SEGMENTS = 32
-"""The number of unexecuted segments that a validator holds and signs. They have at most 1.5 MiB."""
+MAX_RANGES = 32
+"""The number of unexecuted ranges that a validator holds and signs. They have at most 1.5 MiB."""
 HEIGHTS_PER_RANK = 4
 """Blocks between successive validators' turns. An item usually needs three blocks from a lane to execution."""
 
@@ -35,36 +35,36 @@ class InboxPosition(NamedTuple):
 
 
 class InboxRelay:
-    """Holds the segments that this node has read and the votes of the current committee."""
+    """Holds the ranges that this node has read and the votes of the current committee."""
 
     def __init__(
-        self, chain_id: Digest, committee: Committee, verifier: Verifier, executed: tuple[int, Digest]
+        self, network_id: Digest, committee: Committee, verifier: Verifier, executed: tuple[int, Digest]
     ) -> None:
-        self._chain_id = chain_id
+        self._network_id = network_id
         self._verifier = verifier
         self._committee = committee
         self._own_index: ValidatorIndex | None = None
         self._inclusion = RankedInclusion(None, committee.size, None, HEIGHTS_PER_RANK)
         self._executed = InboxPosition(*executed)
-        self._segments: deque[Segment] = deque()
-        """Consecutive segments that continue the executed inbox."""
-        self._votes: dict[ValidatorIndex, dict[int, SegmentVote]] = {}
+        self._ranges: deque[InboxRange] = deque()
+        """Consecutive ranges that continue the executed inbox."""
+        self._votes: dict[ValidatorIndex, dict[int, RangeVote]] = {}
         """The latest votes of each validator, including this one, by end index."""
         self._verified: dict[int, dict[ValidatorIndex, bytes]] = {}
-        """The valid signatures on the segments, by end index."""
+        """The valid signatures on the ranges, by end index."""
         self._candidate: InclusionCandidate | None = None
         self.is_lagging = False
         """Whether the next item is certified and more entries wait behind it, so that EVM items must yield (B4)."""
         self._height: Height = 0
         self._is_changed = False
         self.halt_reason: str | None = None
-        """Why this node no longer signs segments, if it has seen a finalized L1 block change (B7)."""
+        """Why this node no longer signs ranges, if it has seen a finalized L1 block change (B7)."""
         self.effects: OutputQueue[Effect] = OutputQueue()
 
     @property
     def position(self) -> InboxPosition:
         """The prefix that this node has executed or read. The host should continue reading from here."""
-        last = self._segments[-1] if self._segments else None
+        last = self._ranges[-1] if self._ranges else None
         return self._executed if last is None else InboxPosition(last.end_index, last.inbox_hash)
 
     @property
@@ -74,12 +74,12 @@ class InboxRelay:
 
     @property
     def room(self) -> int:
-        """The number of further segments that `on_entries` would accept."""
-        return MAX_SEGMENTS - len(self._segments) if self.halt_reason is None else 0
+        """The number of further ranges that `on_entries` would accept."""
+        return MAX_RANGES - len(self._ranges) if self.halt_reason is None else 0
 
     def list_missing_signers(self) -> list[str]:
-        """Return the names of the validators whose votes the next segment lacks, or nothing if a quorum has signed."""
-        signers = self._verified.get(self._segments[0].end_index, {}) if self._segments else {}
+        """Return the names of the validators whose votes the next range lacks, or nothing if a quorum has signed."""
+        signers = self._verified.get(self._ranges[0].end_index, {}) if self._ranges else {}
         if self._candidate is not None or self._own_index is None:
             return []
         return [each.name for index, each in enumerate(self._committee.validators) if index not in signers]
@@ -87,47 +87,47 @@ class InboxRelay:
     def get_bounds(self) -> TableBounds:
         """Return the size and limit of each table (I11)."""
         return {
-            "inbox_segments": (len(self._segments), MAX_SEGMENTS),
-            "inbox_votes": (sum(map(len, self._votes.values())), MAX_SEGMENTS * MAX_COMMITTEE_SIZE),
+            "inbox_ranges": (len(self._ranges), MAX_RANGES),
+            "inbox_votes": (sum(map(len, self._votes.values())), MAX_RANGES * MAX_COMMITTEE_SIZE),
         }
 
     def rebind(self, committee: Committee, own_index: ValidatorIndex | None, add_to_lane: AddToLane | None) -> None:
-        """Switch to the lane of a snapshot or of a new epoch, whose committee must sign the segments again (R2, E5)."""
+        """Switch to the lane of a snapshot or of a new epoch, whose committee must sign the ranges again (R2, E5)."""
         if committee.epoch != self._committee.epoch:
             self._votes, self._verified, self._candidate = {}, {}, None
         self._committee, self._own_index, self._is_changed = committee, own_index, True
         self.is_lagging &= own_index is not None
         self._inclusion.rebind(own_index, committee.size, add_to_lane, committee.epoch)
 
-    def on_entries(self, block: Segment) -> None:
-        """Store the segments of a finalized L1 block that continue `position`, as far as there is room."""
-        for segment in cut_segments(block):
+    def on_entries(self, block: InboxRange) -> None:
+        """Store the ranges of a finalized L1 block that continue `position`, as far as there is room."""
+        for inbox_range in cut_ranges(block):
             count, inbox_hash = self.position
-            if not self.room or segment.first_index > count:
+            if not self.room or inbox_range.first_index > count:
                 return
-            if segment.first_index == count and segment.previous_hash == inbox_hash:
-                self._segments.append(segment)
+            if inbox_range.first_index == count and inbox_range.previous_hash == inbox_hash:
+                self._ranges.append(inbox_range)
                 self._is_changed = True
-            elif segment.end_index > count:
+            elif inbox_range.end_index > count:
                 self.halt(f"the finalized L1 inbox no longer starts with the {count} entries that were read before")
 
     def halt(self, reason: str) -> None:
-        """Stop signing and including segments until the node restarts. Ordering continues (B7)."""
+        """Stop signing and including ranges until the node restarts. Ordering continues (B7)."""
         self.halt_reason = self.halt_reason or reason
-        self._segments.clear()
+        self._ranges.clear()
         self.is_lagging = False
         self._votes, self._verified, self._candidate = {}, {}, None
 
-    def on_vote(self, peer: ValidatorIndex, vote: SegmentVote) -> bool:
-        """Store a vote of the authenticated `peer`, and return whether it concerns a segment that this node holds.
+    def on_vote(self, peer: ValidatorIndex, vote: RangeVote) -> bool:
+        """Store a vote of the authenticated `peer`, and return whether it concerns a range that this node holds.
 
-        An honest peer has executed all but the `MAX_SEGMENTS` latest segments that it signed, so older votes can go.
+        An honest peer has executed all but the `MAX_RANGES` latest ranges that it signed, so older votes can go.
         """
         if vote.end_index <= self._executed.entry_count or self.halt_reason is not None:
             return False
         votes = self._votes.setdefault(peer, {})
         votes.setdefault(vote.end_index, vote)
-        if len(votes) > MAX_SEGMENTS:
+        if len(votes) > MAX_RANGES:
             del votes[min(votes)]
         is_held = vote.end_index <= self.position.entry_count
         self._is_changed |= is_held
@@ -136,7 +136,7 @@ class InboxRelay:
     def on_executed(self, height: Height, executed: tuple[int, Digest]) -> None:
         """Discard what the log now contains, and halt if it contradicts this node's view of the L1."""
         self._height, previous, self._executed = height, self._executed, InboxPosition(*executed)
-        self._is_changed |= bool(self._segments)
+        self._is_changed |= bool(self._ranges)
         if previous == self._executed:
             return
         count, inbox_hash = executed
@@ -145,11 +145,11 @@ class InboxRelay:
         for votes in self._votes.values():
             for end_index in [each for each in votes if each <= count]:
                 del votes[end_index]
-        while self._segments and self._segments[0].first_index < count:
-            segment = self._segments.popleft()
-            if segment.end_index >= count and segment.inbox_hash != inbox_hash:
+        while self._ranges and self._ranges[0].first_index < count:
+            inbox_range = self._ranges.popleft()
+            if inbox_range.end_index >= count and inbox_range.inbox_hash != inbox_hash:
                 self.halt(f"the log contains other inbox entries below index {count} than this node's L1 endpoint")
-        self.is_lagging &= bool(self._segments)
+        self.is_lagging &= bool(self._ranges)
 
     def send_recent(self, peer: ValidatorIndex) -> None:
         """Send this validator's votes to a peer that has just connected or entered the epoch (F5, E6)."""
@@ -157,7 +157,7 @@ class InboxRelay:
             self.effects.extend(Send(peer, vote) for vote in self._votes[self._own_index].values())
 
     def poll(self, signer: Signer | None, now: Instant) -> None:
-        """Sign the new segments if there is a `signer`, and include the certified ones when they are due."""
+        """Sign the new ranges if there is a `signer`, and include the certified ones when they are due."""
         if not self._is_changed or self._own_index is None:
             return
         self._is_changed = False
@@ -166,19 +166,21 @@ class InboxRelay:
         self._assemble()
         self._inclusion.include(() if self._candidate is None else (self._candidate,), self._height, now)
 
-    def _sign(self, votes: dict[int, SegmentVote], sign: Callable[[bytes], bytes]) -> None:
+    def _sign(self, votes: dict[int, RangeVote], sign: Callable[[bytes], bytes]) -> None:
         epoch = self._committee.epoch
-        for segment in self._segments:
-            if segment.end_index not in votes:
-                signature = sign(segment.compute_signing_bytes(self._chain_id, epoch))
-                votes[segment.end_index] = SegmentVote(epoch, segment.end_index, segment.inbox_hash, signature)
-                self.effects.append(Broadcast(votes[segment.end_index]))
+        for inbox_range in self._ranges:
+            if inbox_range.end_index not in votes:
+                signature = sign(inbox_range.compute_signing_bytes(self._network_id, epoch))
+                votes[inbox_range.end_index] = RangeVote(
+                    epoch, inbox_range.end_index, inbox_range.inbox_hash, signature
+                )
+                self.effects.append(Broadcast(votes[inbox_range.end_index]))
 
     def _assemble(self) -> None:
         """Make the candidate the longest item that a quorum has signed."""
-        fitting = list(join_segments(self._segments))
-        certified = [joined for joined, last in zip(fitting, self._segments, strict=False) if self._is_certified(last)]
-        self.is_lagging = bool(certified) and (len(fitting) < len(self._segments) or not self.room)
+        fitting = list(join_ranges(self._ranges))
+        certified = [joined for joined, last in zip(fitting, self._ranges, strict=False) if self._is_certified(last)]
+        self.is_lagging = bool(certified) and (len(fitting) < len(self._ranges) or not self.room)
         if certified:
             validators, verified = self._committee.validators, self._verified[certified[-1].end_index]
             signatures = [(validators[peer].public_key, verified[peer]) for peer in sorted(verified)]
@@ -186,17 +188,17 @@ class InboxRelay:
             # Validators may know different ends, so the start of the item decides whose turn it is.
             self._candidate = InclusionCandidate(self._executed.inbox_hash, self._executed.inbox_hash, item)
 
-    def _is_certified(self, segment: Segment) -> bool:
-        """Verify the new votes for the segment, and return whether a quorum has signed it."""
-        end, validators = segment.end_index, self._committee.validators
+    def _is_certified(self, inbox_range: InboxRange) -> bool:
+        """Verify the new votes for the range, and return whether a quorum has signed it."""
+        end, validators = inbox_range.end_index, self._committee.validators
         verified = self._verified.setdefault(end, {})
         for peer, votes in self._votes.items():
-            if peer in verified or (vote := votes.get(end)) is None or vote.inbox_hash != segment.inbox_hash:
+            if peer in verified or (vote := votes.get(end)) is None or vote.inbox_hash != inbox_range.inbox_hash:
                 continue
-            message = segment.compute_signing_bytes(self._chain_id, self._committee.epoch)
+            message = inbox_range.compute_signing_bytes(self._network_id, self._committee.epoch)
             if self._verifier(validators[peer].public_key, message, vote.signature):
                 verified[peer] = vote.signature
             else:
                 del votes[end]
-                self.effects.append(BanPeer(peer, f"invalid signature on the inbox segment that ends at {end}"))
+                self.effects.append(BanPeer(peer, f"invalid signature on the inbox range that ends at {end}"))
         return self._committee.is_quorum(verified)

@@ -15,7 +15,7 @@ from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import LocalError, SequencerError
 from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES, decode_transaction, get_address
-from sequencer.protocol.items.bundle import MAX_CHANNEL
+from sequencer.protocol.items.bundle import MAX_NONCE_KEY
 from sequencer.protocol.items.inbox import FORCED_ONLY_HEIGHT, ForcedItem, compute_entry_id
 from sequencer.protocol.items.item import SignedBundle, check_forced_item, check_item, compute_item_id
 from sequencer.protocol.items.outcome import Rejection, Status
@@ -106,8 +106,8 @@ class Bridge:
         except RejectedError as error:
             if error.reason != "UNFUNDED":
                 raise
-            # On the last channel, the account's ordinary transactions do not take its sequence number meanwhile.
-            await self.force_bundle(key, builder, account, channel=MAX_CHANNEL)
+            # On the last nonce key, the account's ordinary transactions do not take its sequence number meanwhile.
+            await self.force_bundle(key, builder, account, nonce_key=MAX_NONCE_KEY)
 
     async def force(self, key: bytes, item: bytes) -> InboxRecord:
         """Queue a signed item on the L1 (B8). Raise `LocalError` before paying if the network would ignore it."""
@@ -118,19 +118,21 @@ class Bridge:
         return await self.contract.force(key, item)
 
     async def force_bundle(
-        self, key: bytes, builder: BundleBuilder, payer: Account, signers: Sequence[Account] = (), *, channel: int = 0
+        self, key: bytes, builder: BundleBuilder, payer: Account, signers: Sequence[Account] = (), *, nonce_key: int = 0
     ) -> InboxRecord:
         """Sign a bundle that never expires and that only the inbox can deliver, and force it.
 
-        The payer must send nothing else on `channel` until the bundle has run.
+        The payer must send nothing else on `nonce_key` until the bundle has run.
         """
 
         def build(sequence: int) -> SignedBundle:
-            bundle = builder.build(payer, sequence, FORCED_ONLY_HEIGHT, valid_until=FORCED_ONLY_HEIGHT, channel=channel)
+            bundle = builder.build(
+                payer, sequence, FORCED_ONLY_HEIGHT, valid_until=FORCED_ONLY_HEIGHT, nonce_key=nonce_key
+            )
             return sign_bundle(bundle, [payer, *signers])
 
         async def sign() -> bytes:
-            return build((await self.client.get_account(payer.address)).pending_sequences[channel]).item_bytes
+            return build((await self.client.get_account(payer.address)).pending_sequences[nonce_key]).item_bytes
 
         return await self.force_once(key, f"bundle/{build(0).id.hex()}", sign)
 

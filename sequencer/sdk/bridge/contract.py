@@ -257,7 +257,7 @@ class SettlementContract:
         """
         signatures = verify_approvals(genesis, committee, approvals)
         arguments = (
-            *(genesis.chain_id, compute_l1_committee_hash(genesis.committee.validators)),
+            *(genesis.network_id, compute_l1_committee_hash(genesis.committee.validators)),
             *(encode_l1_committee(committee.validators), sum(1 << index for index in signatures)),
             b"".join(signatures.values()),
         )

@@ -11,7 +11,7 @@ from itertools import groupby
 from typing import Any
 
 from sequencer.protocol.errors import SequencerError
-from sequencer.protocol.items.inbox import INBOX_EVENT_TOPIC, Segment, decode_entry, extend_inbox_hash
+from sequencer.protocol.items.inbox import INBOX_EVENT_TOPIC, InboxRange, decode_entry, extend_inbox_hash
 from sequencer.protocol.primitives import Digest
 from sequencer.sdk.abi import decode_result
 from sequencer.sdk.bridge.l1 import Failure, L1Client, L1Error, Log, classify_failure
@@ -33,10 +33,10 @@ class InboxScanner:
         """The number of blocks that the next query covers at most."""
         self._queries_until_probe = 0
 
-    async def read_page(self, index: int, previous_hash: Digest, count: int, block: int) -> list[Segment]:
-        """Return the entries of at least one whole L1 block, from `index` on, as one segment for each block.
+    async def read_page(self, index: int, previous_hash: Digest, count: int, block: int) -> list[InboxRange]:
+        """Return the entries of at least one whole L1 block, from `index` on, as one range for each block.
 
-        A caller that continues after the last segment never repeats work after a failure.
+        A caller that continues after the last range never repeats work after a failure.
 
         Args:
             previous_hash: The inbox hash before the entry at `index`.
@@ -47,10 +47,10 @@ class InboxScanner:
         """
         start = await self._read("entryBlock(uint64)(uint64)", index, block=block)
 
-        async def attempt() -> list[Segment]:
+        async def attempt() -> list[InboxRange]:
             logs = await self._get_logs(start, block)
             found = list(_group_by_block(logs, index, previous_hash))
-            # A part of a block would be cut into other segments than the whole, so it must not be returned.
+            # A part of a block would be cut into other ranges than the whole, so it must not be returned.
             end = found[-1][1].end_index if found else count
             if end < count and await self._read("entryBlock(uint64)(uint64)", end, block=block) <= found[-1][0]:
                 found.pop()
@@ -61,7 +61,7 @@ class InboxScanner:
             inbox_hash, _ = await self._read("inboxAt(uint64)(bytes32,uint64)", last.end_index, block=block)
             if inbox_hash != last.inbox_hash:
                 raise L1Error(f"{self._l1.url}: eth_getLogs contradicts the contract's inbox hash", "invalid_logs")
-            return [segment for _, segment in found]
+            return [inbox_range for _, inbox_range in found]
 
         return await self._l1.retry(attempt)
 
@@ -91,7 +91,7 @@ class InboxScanner:
         return logs
 
 
-def _group_by_block(logs: list[Log], index: int, inbox_hash: Digest) -> Iterator[tuple[int, Segment]]:
+def _group_by_block(logs: list[Log], index: int, inbox_hash: Digest) -> Iterator[tuple[int, InboxRange]]:
     """Yield the number and the entries of each block, from the entry at `index` up to the first one that is missing."""
     by_index = {int.from_bytes(log.topics[1]): log for log in logs}
     end = index
@@ -101,5 +101,5 @@ def _group_by_block(logs: list[Log], index: int, inbox_hash: Digest) -> Iterator
         entries = tuple(decode_result("()(bytes,bytes32)", log.data)[0] for log in group)
         for entry in entries:
             decode_entry(entry)
-        yield number, Segment(index, inbox_hash, entries)
+        yield number, InboxRange(index, inbox_hash, entries)
         index, inbox_hash = index + len(entries), extend_inbox_hash(inbox_hash, entries)

@@ -217,7 +217,7 @@ class EvmClient(AsyncResource):
             valid_until = await self._choose_deadline(calls)
         transactions = await self._complete(calls, limits)
         keys = [_require_key(call) for call in calls]
-        return bind_and_sign(self.client.genesis.chain_id, transactions, keys, valid_until, conditions)
+        return bind_and_sign(self.client.genesis.network_id, transactions, keys, valid_until, conditions)
 
     async def _choose_deadline(self, calls: Sequence[Call]) -> int:
         """A test control can set the clock of embedded rollups ahead, and their block 0 can be much older."""
@@ -447,7 +447,7 @@ class EvmClient(AsyncResource):
         is_bundle: bool = True,
     ) -> Outcome:
         limits, keys = self._list_encrypted_limits(calls), [_require_key(call) for call in calls]
-        network_id, sent = self.client.genesis.chain_id, list[tuple[SignedItem, EncryptedItem]]()
+        network_id, sent = self.client.genesis.network_id, list[tuple[SignedItem, EncryptedItem]]()
         valid_until = ENCRYPTED_VALID_UNTIL if valid_until is None else valid_until
         if valid_until < (await self.client.get_committees()).time_ms // 1_000:
             raise LocalError(f"valid_until: {valid_until} has passed; choose a later timestamp or omit it")

@@ -31,13 +31,13 @@ class WrapperDraft:
     legs: tuple[Leg, ...]
     deps: tuple[Digest, ...]
 
-    def build(self, sequence: int, height: Height, channel: int = 0) -> Bundle:
+    def build(self, sequence: int, height: Height, nonce_key: int = 0) -> Bundle:
         """Return the unsigned wrapper, which is valid from `height`."""
         rules = self.genesis.item_rules
         is_external = any(leg.rollup in rules.executor_sets for leg in self.legs)
         within = max(DEFAULT_DECIDE_WITHIN, rules.min_decide_within) if is_external else 0
         window = height, height + get_valid_heights(self.genesis)
-        return Bundle(rules.chain_id, self.payer, channel, sequence, *window, within, self.deps, self.legs)
+        return Bundle(rules.network_id, self.payer, nonce_key, sequence, *window, within, self.deps, self.legs)
 
 
 def draft_wrapper(
@@ -68,9 +68,9 @@ def draft_wrapper(
             legs += [_shift_references(leg, len(legs)) for leg in part.legs]
             deps += part.deps
     # The binding covers the other legs, so their access sets must be final by then.
-    declared = declare_access(Bundle(genesis.chain_id, payer, 0, 0, 0, 0, 0, (), tuple(legs)), genesis).legs
+    declared = declare_access(Bundle(genesis.network_id, payer, 0, 0, 0, 0, 0, (), tuple(legs)), genesis).legs
     extra = compute_extra([transactions.get(index, leg) for index, leg in enumerate(declared)])
-    item = bind_and_sign(genesis.chain_id, list(transactions.values()), keys, valid_until, extra=extra)
+    item = bind_and_sign(genesis.network_id, list(transactions.values()), keys, valid_until, extra=extra)
     signed = dict(zip(transactions, item.transactions, strict=True))
     bound = [signed.get(index, leg) for index, leg in enumerate(declared)]
     sent = dict(zip(transactions, messages, strict=False))

@@ -22,7 +22,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.crypto.signatures import Ed25519Signer, verify_with_libsodium
 from sequencer.protocol.errors import LocalError
-from sequencer.protocol.host.peer_messages import Channel
+from sequencer.protocol.host.peer_messages import Stream
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.client import Client
 from sequencer.sdk.transport import Endpoint
@@ -149,7 +149,7 @@ class BenchNetwork:
         text = send(f"{self.nodes[0].rpc}/metrics", "", FINAL_SECONDS, method="GET")[1].decode()
         samples = (sample for family in text_string_to_metric_families(text) for sample in family.samples)
         values = {sample.labels.get("event", sample.name): sample.value for sample in samples}
-        messages = sum(values.get(f"{channel.value}_received", 0) for channel in Channel)
+        messages = sum(values.get(f"{stream.value}_received", 0) for stream in Stream)
         blocks, syncs = values["sequencer_executed_height"], values["sequencer_store_syncs_total"]
         stolen = statistics.fmean(getattr(core, "steal", 0.0) for core in psutil.cpu_times(percpu=True))
         return Activity(time.monotonic(), blocks, messages, syncs, stolen)

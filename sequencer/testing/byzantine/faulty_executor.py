@@ -61,15 +61,15 @@ FORGERIES = {"false-attestations": falsify, "forged-exports": forge_exports}
 
 
 def falsify_votes(
-    chain_id: Digest,
+    network_id: Digest,
     identity: ExecutorIdentity,
     votes: Sequence[ExecutorVote],
     forge: Callable[[Attestation], Attestation] = falsify,
 ) -> tuple[ExecutorVote, ...]:
     """Return correctly signed votes for the attestations that `forge` substitutes."""
-    return tuple(_sign(chain_id, identity, forge(vote.attestation)) for vote in votes)
+    return tuple(_sign(network_id, identity, forge(vote.attestation)) for vote in votes)
 
 
-def _sign(chain_id: Digest, identity: ExecutorIdentity, attestation: Attestation) -> ExecutorVote:
-    signature = identity.signer.sign(compute_attestation_signing_bytes(chain_id, attestation))
+def _sign(network_id: Digest, identity: ExecutorIdentity, attestation: Attestation) -> ExecutorVote:
+    signature = identity.signer.sign(compute_attestation_signing_bytes(network_id, attestation))
     return ExecutorVote(attestation, identity.index, signature)

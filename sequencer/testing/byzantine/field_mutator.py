@@ -22,8 +22,8 @@ from sequencer.protocol.chain.vote import Vote
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.host.effects import Broadcast, Effect, PersistBatch, Send
 from sequencer.protocol.host.events import Event, MessageReceived
-from sequencer.protocol.host.peer_messages import PeerMessage, decode_message, encode_message, get_channel
-from sequencer.protocol.items.inbox import SegmentVote
+from sequencer.protocol.host.peer_messages import PeerMessage, decode_message, encode_message, get_stream
+from sequencer.protocol.items.inbox import RangeVote
 from sequencer.protocol.primitives import Tip, ValidatorIndex
 from sequencer.protocol.signing import SignatureKind, compute_signing_bytes
 from sequencer.testing.byzantine.behaviour import MessageT, RewritingLeader, get_own_proposal, make_child_header
@@ -153,8 +153,8 @@ class FieldMutator(RewritingLeader):
                 signed = message.epoch, SignatureKind(message.kind), message.view, message.digest
             case CommitmentVote():
                 signed = message.epoch, SignatureKind.COMMITMENT, message.height, message.digest
-            case SegmentVote():
-                signed = message.epoch, SignatureKind.INBOX_SEGMENT, message.end_index, message.inbox_hash
+            case RangeVote():
+                signed = message.epoch, SignatureKind.INBOX_RANGE, message.end_index, message.inbox_hash
             case SignedDigest():
                 signed = message.epoch, message.kind, message.number, message.digest
             case _:
@@ -162,12 +162,12 @@ class FieldMutator(RewritingLeader):
         if self.signer is None or len(signed[3]) != 32:
             return message
         return replace(
-            message, signature=self.signer.sign(compute_signing_bytes(self.node.config.genesis.chain_id, *signed))
+            message, signature=self.signer.sign(compute_signing_bytes(self.node.config.genesis.network_id, *signed))
         )
 
 
 def _is_decodable(message: PeerMessage) -> bool:
     try:
-        return decode_message(encode_message(message), get_channel(message)) == message
+        return decode_message(encode_message(message), get_stream(message)) == message
     except DecodeError:
         return False

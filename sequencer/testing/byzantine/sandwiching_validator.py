@@ -187,11 +187,13 @@ class SandwichingValidator(Behaviour):
         deps: tuple[Digest, ...] = (),
     ) -> SignedBundle:
         assert self.signer is not None
-        account, chain_id = self.signer.public_key, self.node.config.genesis.chain_id
+        account, network_id = self.signer.public_key, self.node.config.genesis.network_id
         sequence = max(self._next_sequence, self._replica.get_pending_sequence(account, 0))
         self._next_sequence = sequence + 1
         leg = Leg(rollup, account, conditions, (Operation("swap", arguments),), None)
-        bundle = Bundle(chain_id, account, 0, sequence, 0, self._replica.engine.height + VALID_HEIGHTS, 0, deps, (leg,))
+        bundle = Bundle(
+            network_id, account, 0, sequence, 0, self._replica.engine.height + VALID_HEIGHTS, 0, deps, (leg,)
+        )
         return SignedBundle(bundle, (self.signer.sign(bundle.signing_bytes),))
 
 

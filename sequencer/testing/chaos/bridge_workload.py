@@ -21,7 +21,7 @@ from sequencer.api.keys import read_key
 from sequencer.protocol.chain.genesis import Genesis, Rollup, RollupKind
 from sequencer.protocol.errors import SequencerError
 from sequencer.protocol.ethereum.transaction import get_address
-from sequencer.protocol.items.bundle import MAX_CHANNEL
+from sequencer.protocol.items.bundle import MAX_NONCE_KEY
 from sequencer.sdk.bridge import Bridge, L1Client, SettlementContract
 from sequencer.sdk.builder import Account, BundleBuilder
 from sequencer.sdk.client import Client
@@ -98,7 +98,7 @@ class BridgeWorkload:
             record = await bridge.force(self._key, signed.item_bytes)
         else:
             builder = BundleBuilder(self._genesis).add_withdrawal(rollup.name, self._account, self.payee, _draw_gwei())
-            record = await bridge.force_bundle(self._key, builder, self._account, channel=MAX_CHANNEL)
+            record = await bridge.force_bundle(self._key, builder, self._account, nonce_key=MAX_NONCE_KEY)
         await bridge.wait_for_entry(record)
 
 

@@ -53,7 +53,7 @@ def find_equivocations(records: Iterable[SignedRecord]) -> list[tuple[str, Recor
 
 
 class VoteAudit:
-    """Accumulates records across restarts. Read the vote logs regularly, because nodes delete old segments."""
+    """Accumulates records across restarts. Read the vote logs regularly, because nodes delete old files."""
 
     def __init__(self, genesis: Genesis) -> None:
         self._light = LightClient(genesis, verify_ed25519, is_expiring=False)
@@ -63,9 +63,9 @@ class VoteAudit:
 
     def read_vote_log(self, validator: str, home: Path) -> None:
         try:
-            self._read_segments(validator, home)
-        except StoreError:  # The running node replaced a segment during the read.
-            self._read_segments(validator, home)
+            self._read_files(validator, home)
+        except StoreError:  # The running node replaced a file during the read.
+            self._read_files(validator, home)
 
     def read_wire_log(self, home: Path) -> None:
         changes = EpochChangeStore(home / EPOCH_DIRECTORY, Disk(Durability.OS))
@@ -90,7 +90,7 @@ class VoteAudit:
         """Return the received records that their validator did not sign."""
         return [record for record, signature in self.received.items() if not self._verify(record, signature)]
 
-    def _read_segments(self, validator: str, home: Path) -> None:
+    def _read_files(self, validator: str, home: Path) -> None:
         for path in sorted((home / "votes").glob("*.log")):
             for record in read_records(path)[1]:
                 self.logged.add(SignedRecord(validator, record.kind, record.number, record.digest, record.epoch))
@@ -98,7 +98,7 @@ class VoteAudit:
     def _verify(self, record: SignedRecord, signature: bytes) -> bool:
         genesis, epoch, committee = self._light.genesis, record.epoch, self._light.get_committee(record.epoch)
         kind = SignatureKind.BATCH_HEADER if record.kind is RecordKind.OWN_BATCH else SignatureKind(record.kind)
-        message = compute_signing_bytes(genesis.chain_id, epoch, kind, record.number, record.digest)
+        message = compute_signing_bytes(genesis.network_id, epoch, kind, record.number, record.digest)
         return verify_ed25519(
             committee.validators[committee.get_index(record.validator)].public_key, message, signature
         )

@@ -96,12 +96,14 @@ class Workload:
         self._add_recipients(self.genesis.committee)
         self._refresh_at = 0.0
         self._signer = Signer(self.genesis, call(url, "seq_status")["height"])
-        self._channels: deque[Payer] = deque()
+        self._nonce_keys: deque[Payer] = deque()
         for entry in ready["accounts"]:
             if entry["name"].startswith("load"):
                 payer = Account(read_key(Path(entry["key_file"])))
                 sequences = call(url, "seq_getAccount", address=entry["address"])["pending_sequences"]
-                self._channels += [Payer(payer, channel, int(sequence)) for channel, sequence in enumerate(sequences)]
+                self._nonce_keys += [
+                    Payer(payer, nonce_key, int(sequence)) for nonce_key, sequence in enumerate(sequences)
+                ]
         self._senders = deque(map(EthereumSender, LOAD_KEYS))
         self.evm_senders = [to_hex(sender.address) for sender in self._senders]
         executors = {node["rollup"]: node["rpc"] for node in ready["executors"]}
@@ -125,7 +127,7 @@ class Workload:
         self._refresh_recipients(url)
         with self._lock:
             group, number = next(self._turns)
-            if not self._channels or (self.groups[group][0].chain_id and not self._senders):
+            if not self._nonce_keys or (self.groups[group][0].chain_id and not self._senders):
                 return
             backlog = sum(each.group == group for each in self._pending.values())
             if takes_one_payment(last := self.groups[group][-1]):
@@ -164,7 +166,7 @@ class Workload:
             with suppress(CallError):
                 found = call(url, "seq_getNextCommittee")
                 validators = decode(bytes.fromhex(found["validators"][2:]), Validators, "validators")
-                self._add_recipients(make_committee(self.genesis.chain_id, found["epoch"], validators))
+                self._add_recipients(make_committee(self.genesis.network_id, found["epoch"], validators))
 
     def _add_recipients(self, committee: Committee) -> None:
         with self._lock:
@@ -185,7 +187,7 @@ class Workload:
         is_evm = all(rollup.is_embedded_evm for rollup in rollups)
         is_wrapper, must_abort = bool(chains) and not is_evm, turn == ABORT_PERIOD - 1
         encrypt = number % ENCRYPTION_PERIOD == 1 and bool(self._recipients) and not is_wrapper
-        payer, sender = self._channels.popleft(), self._senders.popleft() if chains else None
+        payer, sender = self._nonce_keys.popleft(), self._senders.popleft() if chains else None
         mark = self._take_balance_bit() if is_wrapper else Mark.draw()
         key, drafts = self._make_marked_legs(rollups, payer.account.address, mark, turn, is_wrapper)
         if must_abort:  # The last leg fails, so that the earlier ones have effects to undo.
@@ -193,7 +195,7 @@ class Workload:
         signed = self._signer.sign(drafts, payer, sender, is_encrypted=encrypt)
 
         def release(decision: Decision) -> None:
-            self._channels.append(payer if is_evm and not encrypt else payer.advance())
+            self._nonce_keys.append(payer if is_evm and not encrypt else payer.advance())
             if sender is not None:
                 if not encrypt or decision.is_committed or decision.reason.startswith("NO:"):
                     sender.record(signed, decision.is_committed)

@@ -1,6 +1,6 @@
 """Generate the keys and genesis of a new network, for `sequencer devnet` and `sequencer init`.
 
-Keys are random unless a seed is given. A seed also fixes the genesis time, so it reproduces the chain id.
+Keys are random unless a seed is given. A seed also fixes the genesis time, so it reproduces the network id.
 """
 
 from __future__ import annotations

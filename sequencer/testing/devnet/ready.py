@@ -36,7 +36,7 @@ def make_ready(
         "rpc": children[0].rpc,
         "control": control,
         "dashboard": f"{control}/dashboard",
-        "chain_id": "0x" + genesis.chain_id.hex(),
+        "network_id": "0x" + genesis.network_id.hex(),
         "profile": "development" if genesis.is_development else "public",
         "is_exposed": not all(home.config.rpc.listen.is_loopback for home in homes),
         "genesis": str(directory / GENESIS_FILE),

@@ -68,7 +68,7 @@ def assign_seats(homes: Sequence[Home], commands: dict[str, list[str]]) -> None:
             "command": commands[name],
             "home": str(home.path),
             "genesis": str(home.path.parent / GENESIS_FILE),
-            "chain_id": to_hex(home.genesis.chain_id),
+            "network_id": to_hex(home.genesis.network_id),
             "keys": {role: to_hex(key) for role, key in secrets.items() if key},
             "validators": validators,
             "rpc": f"http://127.0.0.1:{home.config.rpc.listen.port}",

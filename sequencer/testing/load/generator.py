@@ -116,7 +116,7 @@ class LoadGenerator:
             tx = self._pool.pop(min(max_weight, count - report.sent))
             self.tracker.on_sent(tx, report, due_at)
             try:
-                sender.send_raw_nowait(tx.item_bytes, tx.id, tx.payer, tx.channel, tx.sequence, tx)
+                sender.send_raw_nowait(tx.item_bytes, tx.id, tx.payer, tx.nonce_key, tx.sequence, tx)
             except anyio.WouldBlock:
                 self._on_rejected(tx, CLIENT_QUEUE_FULL)
 

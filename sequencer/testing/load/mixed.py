@@ -17,7 +17,7 @@ from sequencer.api.errors import ErrorCode
 from sequencer.protocol.chain.genesis import Genesis, LegFormat, Rollup
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.transaction import Transaction
-from sequencer.protocol.items.bundle import MAX_CHANNEL
+from sequencer.protocol.items.bundle import MAX_NONCE_KEY
 from sequencer.protocol.items.item import ClientItem
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Digest, Height
@@ -58,7 +58,7 @@ class TxKind(enum.Enum):
 class _Route(enum.Enum):
     """Items that stay in order although each is sent before the last is decided, and their indices in `LOAD_KEYS`.
 
-    EVM items follow the nonce of their first leg. Wrappers follow their payer's channel, so a sender keeps one payer.
+    EVM items follow the nonce of their first leg. Wrappers follow their payer's nonce key, so a sender keeps one payer.
     A leg on an embedded EVM rollup uses its nonce only when its wrapper commits (A48), so a wrapper that is decided at
     once must not share a sender with one that waits for executors.
     """
@@ -96,7 +96,7 @@ class MixedTraffic:
         height: Height,
         bundle_share: float,
     ) -> None:
-        """Take the devnet accounts and each payer's next sequence number per channel, both keyed by name."""
+        """Take the devnet accounts and each payer's next sequence number per nonce key, both keyed by name."""
         if not 0 <= bundle_share <= 1:
             raise LocalError(f"--bundles: expected a fraction between 0 and 1, got {bundle_share:g}")
         if not sequences or HOT_ACCOUNT not in accounts:
@@ -106,8 +106,8 @@ class MixedTraffic:
         self._plain_rollups = [each for each in self._legs.rollups if not takes_one_payment(each)] or self._legs.rollups
         self._hot = accounts[HOT_ACCOUNT]
         self._payers = [
-            Payer(accounts[name], channel, sequences[name][channel])
-            for channel in range(MAX_CHANNEL + 1)
+            Payer(accounts[name], nonce_key, sequences[name][nonce_key])
+            for nonce_key in range(MAX_NONCE_KEY + 1)
             for name in sorted(sequences)
         ]
         self.senders = [EthereumSender(key) for key in LOAD_KEYS]
@@ -224,15 +224,15 @@ async def run_mixed_load(
 
 
 async def require_one_network(urls: Sequence[str], genesis: Genesis) -> None:
-    """Raise `LocalError` if a reachable endpoint has a different chain id."""
+    """Raise `LocalError` if a reachable endpoint has a different network id."""
     for url in urls:
         try:
             async with Client((url,)) as client:
                 status = await client.get_status()
         except UnreachableError:
             continue
-        if status.chain_id != genesis.chain_id:
-            raise LocalError(f"{url} belongs to a different network (chain id 0x{status.chain_id.hex()})")
+        if status.network_id != genesis.network_id:
+            raise LocalError(f"{url} belongs to a different network (network id 0x{status.network_id.hex()})")
 
 
 async def make_traffic(client: Client, bundle_share: float, urls: Sequence[str]) -> MixedTraffic:

@@ -20,11 +20,11 @@ class LoadTx(Struct, frozen=True, gc=False):
     """A signed transaction, reduced to the fields needed to send it and check its outcome."""
 
     number: int
-    """The position in signing order, in which each channel's sequence numbers ascend."""
+    """The position in signing order, in which each nonce key's sequence numbers ascend."""
     item_bytes: bytes
     id: Digest
     payer: Address
-    channel: int
+    nonce_key: int
     sequence: int
     weight: int
     """The amount that the transaction adds to rates and counts: 1, or the number of its data entries."""
@@ -32,8 +32,8 @@ class LoadTx(Struct, frozen=True, gc=False):
 
     @classmethod
     def from_signed(cls, number: int, signed: ClientItem, weight: int = 1, expected: Status = Status.COMMIT) -> LoadTx:
-        (payer, channel), sequence = signed.nonces[0]
-        return cls(number, signed.item_bytes, signed.id, payer, channel, sequence, weight, expected)
+        (payer, nonce_key), sequence = signed.nonces[0]
+        return cls(number, signed.item_bytes, signed.id, payer, nonce_key, sequence, weight, expected)
 
 
 class Traffic(Protocol):
@@ -46,7 +46,7 @@ class Traffic(Protocol):
 class TxPool:
     """Supplies transactions in signing order, and signs more when it is empty.
 
-    A rejected transaction leaves its sequence number unused, which would block all later ones of its channel. It is
+    A rejected transaction leaves its sequence number unused, which would block all later ones of its nonce key. It is
     therefore put back and fills the next slot of the schedule, so nothing has to be signed twice.
     """
 

@@ -125,7 +125,7 @@ class Clients(Observer):
                 return
 
     def _get_next_sequence(self, bundle: Bundle) -> int:
-        return self._reference.sequences.get((bundle.payer, bundle.channel), 0)
+        return self._reference.sequences.get((bundle.payer, bundle.nonce_key), 0)
 
     def _submit_next(self) -> None:
         if self._scheduler.now_us > STOP_US or self.submissions == self.max_submissions:

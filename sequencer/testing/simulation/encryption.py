@@ -189,12 +189,12 @@ class EncryptingClients(Observer):
             self._submit(node, encrypted.item_bytes)
 
     def _overspend(self) -> None:
-        """Send each node three bundles of the poor account on a channel of its own: too early, expired and timely."""
+        """Send each node three bundles of the poor account on a nonce key of its own: too early, expired and timely."""
         genesis, payer = self._workload.genesis, self._poor.public_key
         leg = Leg(genesis.rollups[0].id, payer, (), (Operation("set", ("kv/poor", 1)),), None)
-        for channel, node in enumerate(self._nodes):
+        for nonce_key, node in enumerate(self._nodes):
             for window in ((FOREVER, FOREVER), (0, 0), (0, FOREVER)):
-                bundle = Bundle(genesis.chain_id, payer, channel, 0, *window, 0, (), (leg,))
+                bundle = Bundle(genesis.network_id, payer, nonce_key, 0, *window, 0, (), (leg,))
                 self._submit(node, self._sign_as_poor(self._encrypt(self._sign_as_poor(bundle))).item_bytes)
 
     def _sign_as_poor(self, bundle: Bundle) -> SignedBundle:

@@ -82,7 +82,7 @@ class FaultFreeNetwork:
         payer = self._payers[index]
         transfer = Operation("transfer", ("USD", payer.public_key, 1))
         leg = Leg(1, payer.public_key, (), (transfer,), None)
-        bundle = Bundle(self._genesis.chain_id, payer.public_key, 0, sequence, 0, FOREVER, 0, (), (leg,))
+        bundle = Bundle(self._genesis.network_id, payer.public_key, 0, sequence, 0, FOREVER, 0, (), (leg,))
         signed = SignedBundle(bundle, (payer.sign(bundle.signing_bytes),))
         self.submitted_us[signed.id] = index, self._scheduler.now_us
         self.nodes[index].submit(sequence + 1, (signed.item_bytes,))

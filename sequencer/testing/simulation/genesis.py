@@ -48,7 +48,7 @@ _ECONOMIC_PARAMETERS = (
 def make_genesis(
     seed: int, options: SimulationOptions, scheme: SimulatedScheme, allocation: GenesisAllocation
 ) -> Genesis:
-    """Return the genesis for a seed. Each seed has its own chain id and therefore its own leader schedule."""
+    """Return the genesis for a seed. Each seed has its own network id and therefore its own leader schedule."""
     keys = [scheme.make_signer(f"val{index}").public_key for index in range(options.count_nodes(seed))]
     validators = []
     for index, power in enumerate(options.get_genesis_powers(seed)):

@@ -1,7 +1,7 @@
 """A simulated L1 with the settlement contract's inbox, its users, a checkpoint relayer and each node's reader (B3-B8).
 
 The chain reorganizes its unfinalized blocks. Readers of faulty validators take the latest block for final, so they sign
-segments that may later vanish. Until the faults end, the whole L1 or single endpoints can be unreachable.
+ranges that may later vanish. Until the faults end, the whole L1 or single endpoints can be unreachable.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from sequencer.protocol.items.inbox import (
     Deposit,
     Entry,
     ForcedItem,
-    Segment,
+    InboxRange,
     decode_entry,
     extend_inbox_hash,
 )
@@ -85,7 +85,7 @@ class SimulatedL1(Observer):
         self._user = scheme.make_signer("l1 user")
         """An account without a fee balance, so every mempool refuses its bundles."""
         self._recipients = (self._user.public_key, *allocation.accounts[:1])
-        self._blocks: list[Segment] = []
+        self._blocks: list[InboxRange] = []
         self._finalized = 0
         """The number of finalized blocks."""
         self._changes: dict[Epoch, EpochChange] = {}
@@ -125,16 +125,16 @@ class SimulatedL1(Observer):
         if now_us < LAST_ENTRY_US and self._rng.random() < 0.15:
             self.fired["l1_reorganization"] += any(block.entries for block in self._blocks[self._finalized :])
             del self._blocks[self._finalized :]
-        last = self._blocks[-1] if self._blocks else Segment(0, ZERO_DIGEST, ())
+        last = self._blocks[-1] if self._blocks else InboxRange(0, ZERO_DIGEST, ())
         entries = self._draw_entries() if now_us < LAST_ENTRY_US else []
-        self._blocks.append(Segment(last.end_index, last.inbox_hash, tuple(entry.to_bytes() for entry in entries)))
+        self._blocks.append(InboxRange(last.end_index, last.inbox_hash, tuple(entry.to_bytes() for entry in entries)))
         self._finalized = max(self._finalized, len(self._blocks) - FINALITY_DEPTH)
 
     def _draw_entries(self) -> list[Entry]:
         """Return the entries of the next block. What a reorganization has removed is derived again from the chain."""
         rng, earlier = self._rng, [decode_entry(entry) for block in self._blocks for entry in block.entries]
         chains = self._history.genesis.item_rules.evm_rollups
-        # The first entries fit one segment, so all EVM users have their ether before any of them sends a transaction.
+        # The first entries fit one range, so all EVM users have their ether before any of them sends a transaction.
         users = [get_address(key).rjust(32, b"\0") for key in (*FUNDED_KEYS, FORCING_KEY) if chains and not earlier]
         entries: list[Entry] = [
             Deposit(_SENDER, rollup, user, BALANCE // WEI_PER_GWEI) for rollup in chains.values() for user in users
@@ -168,7 +168,7 @@ class SimulatedL1(Observer):
         arrival = (Operation("mint", (ETHER, user, amount)), Operation("withdraw", (_SENDER, amount // 2)))
         legs = (Leg(1, user, (), (Operation("burn", (ETHER, amount)),), None), Leg(2, user, (), arrival, None))
         window = (FORCED_ONLY_HEIGHT, FORCED_ONLY_HEIGHT)
-        bundle = Bundle(self._history.genesis.chain_id, user, 0, sequence, *window, 0, (), legs)
+        bundle = Bundle(self._history.genesis.network_id, user, 0, sequence, *window, 0, (), legs)
         return SignedBundle(bundle, (self._user.sign(bundle.signing_bytes),)).item_bytes
 
     def _make_forced_transaction(self, chain_id: int, nonce: int) -> bytes:

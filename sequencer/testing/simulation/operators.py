@@ -127,7 +127,7 @@ class Operators:
         node.config = replace(node.config, keys=(*node.config.keys, keys))
         node.handle(KeysAdded(keys))
         account, hosts = self._scheme.make_signer(f"val{owner}").public_key, make_hosts(self._scheme, index)
-        registration = make_registration(self._history.genesis.chain_id, account, f"val{owner}", keys, hosts)
+        registration = make_registration(self._history.genesis.network_id, account, f"val{owner}", keys, hosts)
         self.sign(owner, "set_keys", encode(registration))
 
     def sign(self, owner: int, name: str, *arguments: Argument) -> None:
@@ -135,7 +135,9 @@ class Operators:
         signer = self._scheme.make_signer(f"val{owner}")
         account = signer.public_key
         leg = Leg(SYSTEM_NAMESPACE, account, (), (Operation(name, arguments),), None)
-        bundle = Bundle(self._history.genesis.chain_id, account, 0, self._sequences[account], 0, FOREVER, 0, (), (leg,))
+        bundle = Bundle(
+            self._history.genesis.network_id, account, 0, self._sequences[account], 0, FOREVER, 0, (), (leg,)
+        )
         self._sequences[account] += 1
         self._submit(SignedBundle(bundle, (signer.sign(bundle.signing_bytes),)))
 

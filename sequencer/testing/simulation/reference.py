@@ -23,7 +23,7 @@ from sequencer.protocol.items.attestation import ExecutorCertificate
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.evm_bundle import EvmBundle
 from sequencer.protocol.items.inbox import ListedEntry
-from sequencer.protocol.items.item import CertifiedSegment, CheckedItem, SignedBundle
+from sequencer.protocol.items.item import CertifiedRange, CheckedItem, SignedBundle
 from sequencer.protocol.items.outcome import ItemResult, Rejection, Status
 from sequencer.protocol.items.steps import Step, StepResult
 from sequencer.protocol.primitives import Digest, RollupId
@@ -87,13 +87,13 @@ def _translate_item(checked: CheckedItem) -> item.CheckedItem:
         return accusation
     if isinstance(checked, ListedEntry):
         return inbox.ListedEntry(checked.index, checked.entry.to_bytes(), checked.rollup is not None)
-    if isinstance(checked, CertifiedSegment):
-        segment = checked.segment
+    if isinstance(checked, CertifiedRange):
+        inbox_range = checked.inbox_range
         body = inbox.InboxBody(
-            checked.epoch, segment.first_index, segment.previous_hash, segment.entries, checked.signers
+            checked.epoch, inbox_range.first_index, inbox_range.previous_hash, inbox_range.entries, checked.signers
         )
         entries: list[Any] = [(data, _translate_item(entry)) for data, entry in checked.items]
-        return item.CertifiedSegment(body, tuple(entries))
+        return item.CertifiedRange(body, tuple(entries))
     if isinstance(checked, EvmBundle):
         transactions = tuple(decode_transaction(each.raw) for each in checked.transactions)
         return item.EvmBundle(translate(checked.terms, EvmTerms), transactions, checked.rollups)

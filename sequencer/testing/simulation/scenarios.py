@@ -142,13 +142,13 @@ def run_scenario(scenario: DirectedScenario, mutate: Mutate | None = None) -> Sc
 PASSED = ScenarioResult(True, ())
 
 
-def make_item(harness: ScenarioHarness, sequence: int, channel: int = 0) -> bytes:
+def make_item(harness: ScenarioHarness, sequence: int, nonce_key: int = 0) -> bytes:
     """Return a signed transaction from the first account that sets one key."""
     workload = harness.simulation.clients.workload
     payer = workload.accounts[0]
     leg = Leg(3, payer, (), (Operation("set", (f"kv/directed{sequence}", 1)),), None)
-    chain_id = harness.simulation.genesis.chain_id
-    bundle = Bundle(chain_id, payer, channel, sequence, 0, 2**40, 0, (), (leg,))
+    network_id = harness.simulation.genesis.network_id
+    bundle = Bundle(network_id, payer, nonce_key, sequence, 0, 2**40, 0, (), (leg,))
     signed: SignedBundle = workload.sign_bundle(bundle)
     return signed.item_bytes
 
@@ -220,7 +220,7 @@ def gap_below_tip(harness: ScenarioHarness) -> bool:
     harness.advance(1)
     harness.intercept(intercept)
     # With its view timeout already running, the victim announces the lane before it searches the lane for work.
-    harness.submit(victim, make_item(harness, 0, channel=1))
+    harness.submit(victim, make_item(harness, 0, nonce_key=1))
     for sequence in range(2):
         harness.submit(owner, make_item(harness, sequence))
         harness.advance(0.3)
@@ -260,7 +260,7 @@ def late_notarization(harness: ScenarioHarness) -> bool:
         harness.nodes[0].store.append_vote(PersistVote(record))
     harness.nodes[0].store.sync()
     harness.nodes[0].boot()
-    message = compute_signing_bytes(harness.simulation.genesis.chain_id, 0, SignatureKind.NOTARIZE, 3, digest)
+    message = compute_signing_bytes(harness.simulation.genesis.network_id, 0, SignatureKind.NOTARIZE, 3, digest)
     signers = [peer.config.keys[0].signer for peer in harness.nodes[1:]]
     signatures = tuple(signer.sign(message) for signer in signers if signer is not None)
     harness.nodes[0].on_message(1, Certificate(VoteKind.NOTARIZE, 0, 3, digest, encode_signers((1, 2, 3)), signatures))
@@ -297,7 +297,7 @@ def restart_with_own_batch(harness: ScenarioHarness) -> bool:
     harness.advance(0.5)
     harness.crash(0)
     harness.restart(0)
-    harness.submit(0, make_item(harness, 0, channel=1))
+    harness.submit(0, make_item(harness, 0, nonce_key=1))
     harness.advance(20)
     return all(harness.get_position(node, 0) == 2 for node in range(4))
 
@@ -368,7 +368,7 @@ def malformed_evidence(harness: ScenarioHarness) -> bool:
     signer = harness.nodes[byzantine].config.keys[0].signer
     assert signer is not None
     finalize, nullify = (
-        signer.sign(compute_signing_bytes(harness.simulation.genesis.chain_id, 0, kind, view, digest))
+        signer.sign(compute_signing_bytes(harness.simulation.genesis.network_id, 0, kind, view, digest))
         for kind in (SignatureKind.FINALIZE, SignatureKind.NULLIFY)
     )
     harness.advance(0.1)
@@ -402,7 +402,7 @@ def skipped_view(harness: ScenarioHarness) -> bool:
         signer = harness.nodes[byzantine].config.keys[0].signer
         assert signer is not None
         message = compute_signing_bytes(
-            harness.simulation.genesis.chain_id, 0, SignatureKind.PROPOSAL, forged_header.view, forged_header.digest
+            harness.simulation.genesis.network_id, 0, SignatureKind.PROPOSAL, forged_header.view, forged_header.digest
         )
         forged = Proposal(forged_header, proposal.justification, signer.sign(message))
         harness.simulation.observers.on_sent(harness.nodes[byzantine], None, forged)
@@ -533,7 +533,7 @@ def restart_below_the_window(harness: ScenarioHarness) -> bool:
 
     harness.intercept(intercept)
     harness.advance(1)
-    harness.submit(withheld, make_item(harness, 0, channel=1))
+    harness.submit(withheld, make_item(harness, 0, nonce_key=1))
     for sequence in range(40):
         harness.submit(busy, make_item(harness, sequence))
         harness.advance(0.1)
@@ -602,9 +602,9 @@ def make_batch(harness: ScenarioHarness, lane: int, position: int, parent: Diges
     """Return a batch signed by the lane's owner. Different labels give conflicting batches."""
     config = harness.nodes[lane].config
     assert config.keys[0].signer is not None
-    payload = encode_payload((make_item(harness, 0, channel=label),))
+    payload = encode_payload((make_item(harness, 0, nonce_key=label),))
     header = BatchHeader(0, lane, position, parent, compute_payload_hash(payload), len(payload), 1)
-    signature = config.keys[0].signer.sign(header.compute_signing_bytes(config.genesis.chain_id))
+    signature = config.keys[0].signer.sign(header.compute_signing_bytes(config.genesis.network_id))
     return Batch(header, signature, payload)
 
 

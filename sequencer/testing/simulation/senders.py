@@ -23,7 +23,7 @@ Draw: TypeAlias = Callable[[Address], list[Draft]]
 
 
 class Senders:
-    """Accounts that use one channel. Those in `eager` take two turns per second."""
+    """Accounts that use one nonce key. Those in `eager` take two turns per second."""
 
     def __init__(
         self,
@@ -31,12 +31,12 @@ class Senders:
         rng: random.Random,
         reference: ReferenceInterpreter,
         nodes: Sequence[SimulatedNode],
-        channel: int,
+        nonce_key: int,
         eager: Container[Address] = (),
         stop_us: float = STOP_US,
     ) -> None:
         self._scheduler, self._rng, self._reference, self._nodes = scheduler, rng, reference, nodes
-        self._genesis, self._channel, self._eager, self._stop_us = reference.network, channel, eager, stop_us
+        self._genesis, self._nonce_key, self._eager, self._stop_us = reference.network, nonce_key, eager, stop_us
 
     def add(self, signer: Signer, draw: Draw) -> None:
         """Schedule an account's first turn."""
@@ -44,12 +44,12 @@ class Senders:
 
     def _take_turn(self, signer: Signer, draw: Draw, sent: list[SignedBundle]) -> None:
         rng, payer = self._rng, signer.public_key
-        sequence = self._reference.sequences.get((payer, self._channel), 0)
+        sequence = self._reference.sequences.get((payer, self._nonce_key), 0)
         sent = [each for each in sent if each.bundle.sequence >= sequence]
         drafts = () if sent or self._scheduler.now_us > self._stop_us else draw(payer)
         for number, (legs, needs_verdict) in enumerate(drafts, sequence):
             within = (self._genesis.item_rules.min_decide_within + rng.choice((0, 3))) * needs_verdict
-            bundle = Bundle(self._genesis.chain_id, payer, self._channel, number, 0, FOREVER, within, (), legs)
+            bundle = Bundle(self._genesis.network_id, payer, self._nonce_key, number, 0, FOREVER, within, (), legs)
             sent.append(SignedBundle(bundle, (signer.sign(bundle.signing_bytes),)))
         if sent:
             rng.choice(self._nodes).submit(self._scheduler.now_us, tuple(each.item_bytes for each in sent))

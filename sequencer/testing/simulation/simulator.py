@@ -30,7 +30,7 @@ from sequencer.testing.simulation.checkers.agreement import CertificateChecker, 
 from sequencer.testing.simulation.checkers.amplification import AmplificationChecker
 from sequencer.testing.simulation.checkers.assets import AssetChecker
 from sequencer.testing.simulation.checkers.bounds import BoundsChecker
-from sequencer.testing.simulation.checkers.commitments import CheckpointSigningChecker, CommitmentChecker
+from sequencer.testing.simulation.checkers.commitments import CommitmentChecker, SignedHeightChecker
 from sequencer.testing.simulation.checkers.encryption import DecryptionChecker, SecrecyChecker
 from sequencer.testing.simulation.checkers.epoch_history import EpochHistory
 from sequencer.testing.simulation.checkers.epoch_router import EpochRouter
@@ -398,7 +398,7 @@ class Simulation:
         self._end_checks.append(certificates.check_end)
         yield from make_monitors(epoch, size)
         yield from (certificates, DoubleSignChecker(epoch, size), VotingRulesChecker(epoch), AvailabilityChecker(epoch))
-        yield from (HaveChecker(epoch, size), CheckpointSigningChecker(epoch))
+        yield from (HaveChecker(epoch, size), SignedHeightChecker(epoch))
         if self.roles.byzantine:
             equivocations, bans = EquivocationChecker(epoch, self.evidence, self.behaviours), BanChecker(epoch)
             self._end_checks += (equivocations.check_end, bans.check_end)

@@ -63,11 +63,11 @@ DEFAULT_MIX = Mix()
 
 def make_marker_key(bundle: Bundle) -> str:
     """Return the key that every leg of a workload's bundle sets to 1."""
-    return _make_marker_key(bundle.payer, bundle.channel, bundle.sequence)
+    return _make_marker_key(bundle.payer, bundle.nonce_key, bundle.sequence)
 
 
-def _make_marker_key(payer: Address, channel: int, sequence: int) -> str:
-    return f"kv/mark/{payer.hex()[:16]}.{channel}.{sequence}"
+def _make_marker_key(payer: Address, nonce_key: int, sequence: int) -> str:
+    return f"kv/mark/{payer.hex()[:16]}.{nonce_key}.{sequence}"
 
 
 @dataclass(slots=True)
@@ -81,7 +81,7 @@ class Workload:
     random: Random
     mix: Mix = DEFAULT_MIX
     sequences: dict[tuple[Address, int], int] = field(default_factory=dict)
-    """The next sequence number per payer and channel, assuming that all valid items are admitted."""
+    """The next sequence number per payer and nonce key, assuming that all valid items are admitted."""
     uses_secured: bool = False
     """Whether legs go to secured rollups too, which refuse some of them (W3)."""
     _recent: list[tuple[Digest, bytes]] = field(default_factory=list)
@@ -106,18 +106,18 @@ class Workload:
             payment = Operation(PAY, (self.random.choice(self._funded), self.random.choice((0, 1, 5_000))))
             leg = Leg(SYSTEM_NAMESPACE, bundle.payer, (), (payment,), None)
             bundle = replace(bundle, legs=(leg,), deps=(), decide_within=0)
-        self.sequences[bundle.payer, bundle.channel] = bundle.sequence + 1
+        self.sequences[bundle.payer, bundle.nonce_key] = bundle.sequence + 1
         return self._remember(self.sign_bundle(bundle))
 
     def make_bundle(self, height: Height) -> Bundle:
         """Return an admissible bundle with the next sequence of a random payer; it may abort."""
-        payer, channel = self.random.choice(self._funded), self.random.randrange(2)
-        sequence = self.sequences.get((payer, channel), 0)
+        payer, nonce_key = self.random.choice(self._funded), self.random.randrange(2)
+        sequence = self.sequences.get((payer, nonce_key), 0)
         count = self.random.randint(2, 4) if self._chance(self.mix.bundles) else 1
-        marker = _make_marker_key(payer, channel, sequence)
+        marker = _make_marker_key(payer, nonce_key, sequence)
         legs = tuple(self._make_leg(index, payer, marker, height) for index in range(count))
         return Bundle(
-            self.genesis.chain_id, payer, channel, sequence, 0, height + FOREVER, 0, self._choose_deps(), legs
+            self.genesis.network_id, payer, nonce_key, sequence, 0, height + FOREVER, 0, self._choose_deps(), legs
         )
 
     def sign_bundle(self, bundle: Bundle) -> SignedBundle:
@@ -145,7 +145,7 @@ class Workload:
             replace(bundle, sequence=bundle.sequence + self.random.randint(1, 3)),
             replace(bundle, valid_until=max(0, height - self.random.randint(1, 50))),
             replace(bundle, valid_from=height + 1_000),
-            replace(bundle, chain_id=self.random.randbytes(32)),
+            replace(bundle, network_id=self.random.randbytes(32)),
             replace(bundle, decide_within=1),
         ]
         if bundle.sequence > 0:

@@ -15,7 +15,7 @@ MAX_SHOWN_BYTES = 32
 """Longer values are truncated in explanations, which are held in memory."""
 
 
-def make_nonce_key(account: Address) -> str:
+def make_account_nonce_key(account: Address) -> str:
     """Return the key of an account's nonce in a rollup's state."""
     return f"nonce/{account.hex()}"
 
@@ -56,7 +56,7 @@ def _consume_nonce(context: LegContext, account: Address, nonce: int) -> None:
     """Check and increment a nonce. Only its owner may do so, or anyone could invalidate the owner's bundles."""
     if account != context.signer:
         raise Revert("NOT_SIGNER", f"the leg's signer {context.signer.hex()}", account.hex())
-    key = make_nonce_key(account)
+    key = make_account_nonce_key(account)
     actual = context.get_amount(key)
     if actual != nonce:
         context.fail("WRONG_NONCE", str(nonce), str(actual))

@@ -25,7 +25,7 @@ from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.ethereum.trie import compute_list_root
 from sequencer.protocol.items.bundle import Bundle
-from sequencer.protocol.items.inbox import MAX_FORCED_GAS, MAX_SEGMENT_FORCED_ITEMS
+from sequencer.protocol.items.inbox import MAX_FORCED_GAS, MAX_RANGE_FORCED_ITEMS
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import StateTree
@@ -47,12 +47,12 @@ def seal_genesis(state: StateTree, rollup: Rollup, genesis: Genesis) -> StateTre
 
     That is block 0, whose extra data makes its hash unique to the rollup, or the child of an inherited head (U4).
     """
-    forced_gas = 0 if genesis.l1 is None else MAX_SEGMENT_FORCED_ITEMS * MAX_FORCED_GAS
+    forced_gas = 0 if genesis.l1 is None else MAX_RANGE_FORCED_ITEMS * MAX_FORCED_GAS
     header = Header(
         state_root=state.root,
         gas_limit=rollup.apply_gas_rate(genesis.parameters).evm_block_gas_limit + forced_gas,
         timestamp=genesis.time_ms // 1_000,
-        extra_data=genesis.chain_id[:24] + rollup.chain_id.to_bytes(8),
+        extra_data=genesis.network_id[:24] + rollup.chain_id.to_bytes(8),
     )
     if genesis.has_controls(rollup):  # Tools such as Ape give each transaction the block's gas limit.
         _, base_fee = read_chain_settings(state, True).base_fee or (0, header.base_fee_per_gas)

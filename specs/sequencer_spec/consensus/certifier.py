@@ -2,21 +2,21 @@
 
 from __future__ import annotations
 
-from sequencer_spec.consensus.checkpoints import is_catching_up
 from sequencer_spec.consensus.host import EPOCH, Host
+from sequencer_spec.consensus.signed_heights import is_catching_up
 from sequencer_spec.encoding import require
 from sequencer_spec.signatures import SignatureKind
 from sequencer_spec.types.commitment import CommitmentCertificate, CommitmentVote
 
 
 class Certifier:
-    """Signs checkpoints and assembles their certificates. Handlers raise `InvalidError` to ban the sender."""
+    """Signs commitments and assembles their certificates. Handlers raise `InvalidError` to ban the sender."""
 
     def __init__(self, host: Host) -> None:
         self.host = host
         self.results: dict[int, bytes] = {}
         """The digest of the validator's own commitment at each executed height."""
-        self.checkpoints: list[int] = []
+        self.signed_heights: list[int] = []
         self.votes: dict[tuple[int, bytes], dict[int, bytes]] = {}
         self.certified: dict[int, bytes] = {}
 
@@ -28,17 +28,17 @@ class Certifier:
 
     @property
     def is_halted(self) -> bool:
-        """Whether so many checkpoints lack a certificate that leaders propose no new batches."""
-        uncertified = sum(height > self.certified_height for height in self.checkpoints)
+        """Whether so many signed heights lack a certificate that leaders propose no new batches."""
+        uncertified = sum(height > self.certified_height for height in self.signed_heights)
         return uncertified >= self.host.genesis.parameters.max_uncertified_commitments
 
-    def on_executed(self, height: int, digest: bytes, is_checkpoint: bool) -> None:
-        """Sign the commitment of a checkpoint, even if it is already certified."""
+    def on_executed(self, height: int, digest: bytes, is_signed_height: bool) -> None:
+        """Sign the commitment of a signed height, even if it is already certified."""
         self.results[height] = digest
         self.compare(height)
-        if not is_checkpoint:
+        if not is_signed_height:
             return
-        self.checkpoints.append(height)
+        self.signed_heights.append(height)
         max_lag = self.host.genesis.parameters.max_delivery_lag
         if self.host.can_sign and not is_catching_up(height, self.certified_height, max_lag):
             vote = CommitmentVote(EPOCH, height, digest, self.host.sign(SignatureKind.COMMITMENT, height, digest))
@@ -57,7 +57,7 @@ class Certifier:
     def on_certificate(self, certificate: CommitmentCertificate) -> None:
         """Adopt a newer certificate, unless it contradicts the validator's own result."""
         if certificate.height > self.certified_height:
-            certificate.verify(self.host.genesis.chain_id, self.host.genesis.committee)
+            certificate.verify(self.host.genesis.network_id, self.host.genesis.committee)
             self.certified[certificate.height] = certificate.digest
             self.compare(certificate.height)
             if not self.host.disk.has_alarm:

@@ -60,7 +60,7 @@ def verify_exports(genesis: Genesis, exports: Sequence[Export], trust: tuple[Epo
     ends_with_commitment = len(changes) > 0 and changes[-1].commitment == commitment
     require(len(changes) == commitment.epoch or ends_with_commitment, "wrong last change")
     require((certificate.height, certificate.digest) == (commitment.height, commitment.digest), "another certificate")
-    certificate.verify(genesis.chain_id, committees[commitment.epoch])
+    certificate.verify(genesis.network_id, committees[commitment.epoch])
     require(export.header.digest == commitment.block_digest, "wrong header")
     snapshot = verify_snapshot(export.snapshot, commitment)
     states = snapshot.states
@@ -77,7 +77,7 @@ def follow_changes(
     """Return the committees by epoch. The changes must include the trusted one."""
     committees = [genesis.committee]
     for change in changes:
-        committees.append(change.verify(genesis.chain_id, genesis.l1, committees[-1]))
+        committees.append(change.verify(genesis.network_id, genesis.l1, committees[-1]))
     ends = [(change.commitment.epoch, change.commitment.digest) for change in changes]
     require(trust is None or trust in ends, "no trusted epoch")
     return committees

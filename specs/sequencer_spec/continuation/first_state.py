@@ -52,8 +52,8 @@ def load_system_state(state: ChainState, system: State) -> None:
         match key.split("/"):
             case ["deposit", account]:
                 state.fee_balances[bytes.fromhex(account)] = int(value)
-            case ["sequence", account, channel]:
-                state.sequences[bytes.fromhex(account), int(channel)] = int(value)
+            case ["sequence", account, nonce_key]:
+                state.sequences[bytes.fromhex(account), int(nonce_key)] = int(value)
             case ["reserve", rollup, asset]:
                 state.reserves.held[int(rollup), asset] = int(value)
             case ["exit", _]:

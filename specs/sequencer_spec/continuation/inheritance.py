@@ -94,7 +94,7 @@ def name_predecessor(export: VerifiedExport) -> Predecessor:
     """Return what the genesis of a continuation says about the export (U3)."""
     commitment, state_hash = export.commitment, hash_states(encode_states(derive_states(export)))
     supplies = tuple(sorted((+compute_supplies(export.genesis, 0)).items()))
-    return Predecessor(commitment.chain_id, commitment.height, commitment.digest, state_hash, supplies)
+    return Predecessor(commitment.network_id, commitment.height, commitment.digest, state_hash, supplies)
 
 
 def verify_genesis(genesis: Genesis, export: VerifiedExport) -> None:

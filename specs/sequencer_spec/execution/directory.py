@@ -71,7 +71,7 @@ class Directory:
         require(len(known) < 256 and rollup_id <= U32_MAX, "DIRECTORY_FULL")
         require(all(each.name != request.name for each in known), "NAME_TAKEN")
         require(sum(self._genesis.state_quotas.values()) + quotas <= MAX_STATE_BYTES, "QUOTA_FULL")
-        digest = hash_tagged(Tag.ROLLUP_CHAIN_ID, self._genesis.chain_id + rollup_id.to_bytes(4) + payer)
+        digest = hash_tagged(Tag.ROLLUP_CHAIN_ID, self._genesis.network_id + rollup_id.to_bytes(4) + payer)
         chain_id = 2**32 + int.from_bytes(digest) % (2**52 - 2**32 - 20) if request.is_ethereum else 0
         require(not chain_id or all(each.chain_id != chain_id for each in known), "CHAIN_ID_TAKEN")
         balances[payer] = balances.get(payer, 0) - deposit
@@ -124,7 +124,7 @@ class Directory:
         self.next_keys = {}
         self.entries["directory"] = hash_tagged(Tag.DIRECTORY, encode(self.in_force))
         amended = replace(self._genesis, rollups=tuple(map(self._add_state, self.in_force)))
-        vars(amended)["chain_id"] = self._genesis.chain_id  # The network keeps its identity.
+        vars(amended)["network_id"] = self._genesis.network_id  # The network keeps its identity.
         return amended
 
     def _add_state(self, entry: DirectoryEntry) -> Rollup:

@@ -27,7 +27,7 @@ class Epochs:
         self.current: Epoch = 0
         """The epoch of the block that is being applied. After a closing block, it is the following one."""
         self.committees: dict[Epoch, Committee] = {
-            epoch: make_committee(genesis.chain_id, epoch, genesis.committee.validators) for epoch in (0, 1)
+            epoch: make_committee(genesis.network_id, epoch, genesis.committee.validators) for epoch in (0, 1)
         }
         self.starts = {0: EpochStart(0, genesis.time_ms)}
 
@@ -49,6 +49,6 @@ class Epochs:
         """Enter the next epoch and fix the committee of the one after it."""
         self.current += 1
         self.starts[self.current] = start
-        self.committees[self.current + 1] = make_committee(self._genesis.chain_id, self.current + 1, elected)
+        self.committees[self.current + 1] = make_committee(self._genesis.network_id, self.current + 1, elected)
         self.starts.pop(self.current - 2, None)
         self.committees.pop(self.current - 3, None)

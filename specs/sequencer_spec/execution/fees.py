@@ -12,7 +12,7 @@ from sequencer_spec.types.bundle import Bundle, Leg, OutputReference
 from sequencer_spec.types.genesis import Genesis
 from sequencer_spec.types.primitives import Address, Height, RollupId
 
-CHANNEL_BYTES = 108
+NONCE_KEY_BYTES = 108
 DELIVERY_BYTES = 223
 FEE_BALANCE_BYTES = 104
 
@@ -31,7 +31,7 @@ class FeeAccounts:
     def entries(self) -> State:
         """The keys of the system state that track accounts, where zero stands for an absent key."""
         entries: State = {f"deposit/{payer.hex()}": amount for payer, amount in self.fee_balances.items()}
-        entries |= {f"sequence/{payer.hex()}/{channel}": n for (payer, channel), n in self.sequences.items()}
+        entries |= {f"sequence/{payer.hex()}/{nonce_key}": n for (payer, nonce_key), n in self.sequences.items()}
         return entries | {"held": self.held, "burned": self.burned}
 
     def compute_max_fee(self, bundle: Bundle) -> int:
@@ -56,7 +56,7 @@ class FeeAccounts:
 
     def check_admission(self, bundle: Bundle, height: Height, held_fee: int, is_decrypted: bool = False) -> str:
         """Return the reason why the bundle is inadmissible, or an empty string (A3, H8)."""
-        expected = self.sequences.get((bundle.payer, bundle.channel), 0)
+        expected = self.sequences.get((bundle.payer, bundle.nonce_key), 0)
         if bundle.sequence != expected and not is_decrypted:
             return "SEQUENCE_USED" if bundle.sequence < expected else "SEQUENCE_GAP"
         if not bundle.valid_from <= height <= bundle.valid_until:
@@ -69,8 +69,8 @@ class FeeAccounts:
         self.held += held_fee
         if is_decrypted:
             return 0
-        self.sequences[bundle.payer, bundle.channel] = bundle.sequence + 1
-        return 0 if bundle.sequence else CHANNEL_BYTES
+        self.sequences[bundle.payer, bundle.nonce_key] = bundle.sequence + 1
+        return 0 if bundle.sequence else NONCE_KEY_BYTES
 
     def charge(self, bundle: Bundle, held_fee: int, reason: str, heights: int, surcharge: int) -> int:
         """Burn the fee of a bundle that was pending for `heights` blocks, refund the rest and return the fee."""
@@ -103,7 +103,7 @@ def count_bytes(bundle: Bundle) -> int:
 
 def count_prepaid_bytes(bundle: Bundle) -> int:
     """Return the system state that a bundle pays for at admission (A28)."""
-    return (0 if bundle.sequence else CHANNEL_BYTES) + DELIVERY_BYTES * count_sends(bundle).total()
+    return (0 if bundle.sequence else NONCE_KEY_BYTES) + DELIVERY_BYTES * count_sends(bundle).total()
 
 
 def measure_growth(before: State, after: State) -> int:

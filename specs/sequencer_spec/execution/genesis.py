@@ -88,6 +88,6 @@ def start_rollup(state: ChainState, rollup: Rollup) -> None:
     if rollup.security is Security.OPTIMISTIC:
         state.secured[rollup.id] = SecuredRollup(rollup, compute_state_root(state.base[rollup.id]))
     elif rollup.security is Security.VALIDITY:
-        state.secured[rollup.id] = state.proven[rollup.id] = ValidityRollup(rollup, state.genesis.chain_id)
+        state.secured[rollup.id] = state.proven[rollup.id] = ValidityRollup(rollup, state.genesis.network_id)
     if rollup.is_secured:
         state.executed[rollup.id] = []

@@ -18,7 +18,7 @@ class Inbox:
         self._first_epoch = first_epoch
         self.count, self.hash, self.deposited = 0, ZERO_DIGEST, 0
         self._height = 0
-        """The height of the latest block that admitted a segment."""
+        """The height of the latest block that admitted a range."""
         self.reported: dict[str, int] = {}
 
     @property
@@ -28,7 +28,7 @@ class Inbox:
         return {**position, "ether_deposited": self.deposited, **self.reported}
 
     def admit(self, body: InboxBody, committee: Committee, height: int) -> str:
-        """Advance by a segment, or return why its item is inadmissible (B4)."""
+        """Advance by a range, or return why its item is inadmissible (B4)."""
         if height == self._height or body.epoch != committee.epoch:
             return "STALE"
         signers = [index for index, each in enumerate(committee.validators) if each.public_key in body.signers]

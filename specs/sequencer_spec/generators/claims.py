@@ -189,7 +189,7 @@ def _prove(asset: str, account: bytes, claims: list[Claim], *indices: tuple[int,
     entry = ExecutionEntry(options.get("namespace", 0), 5, compute_state_root(system), fill(1), fill(2))
     assets = [encode_asset_entry(asset, options.get("root", compute_sum_root(claims))), fill(3) + bytes(16) + b"zinc"]
     genesis = options.get("genesis", GENESIS)
-    names = (genesis.chain_id, 0, 5, fill(4), genesis.time_ms, fill(5), genesis.committee.digest)
+    names = (genesis.network_id, 0, 5, fill(4), genesis.time_ms, fill(5), genesis.committee.digest)
     commitment = Commitment(
         *names, fill(6), fill(7), fill(8), compute_root([encode(entry)]), fill(9), compute_root(assets)
     )
@@ -293,17 +293,17 @@ def _list_solvency_proofs() -> list[Case]:
         )
 
     def give(file: SolvencyProof) -> Json:
-        return {"genesis": to_wire(networks[file.chain.commitments[-1].chain_id]), "file": to_wire(file)}
+        return {"genesis": to_wire(networks[file.chain.commitments[-1].network_id]), "file": to_wire(file)}
 
     alpha, beta = (replace(each, state=()) for each in GENESIS.rollups[:2])
     pooled = (replace(alpha, state=((ALICE_USD, 60), ("kv/usd", 5))), replace(beta, state=(("pool/a-usd/usd", 40),)))
     predecessor = Predecessor(fill(1), 9, fill(2), fill(3), (("usd", 100),))
-    networks = {GENESIS.chain_id: GENESIS}
+    networks = {GENESIS.network_id: GENESIS}
     for subject, genesis in (
         ("A supply from a balance and a pool", replace(GENESIS, rollups=pooled)),
         ("A supply that a continuation inherits", replace(GENESIS, rollups=(alpha,), predecessor=predecessor)),
     ):
-        networks[genesis.chain_id] = genesis
+        networks[genesis.network_id] = genesis
         valid.append((subject, "S8.1", _prove("usd", ALICE, usd, (ALPHA, 0), genesis=genesis)))
     return samples.list_validity_cases(_verify_solvency, give, valid, invalid)
 

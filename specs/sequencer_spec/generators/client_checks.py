@@ -50,8 +50,8 @@ def _prove(
     """Return the proof of a state that has at most this key. The changes are to the commitment."""
     state = {} if value is None else {key: value}
     entry = ExecutionEntry(namespace, 5, compute_state_root(state), fill(1), fill(2))
-    committee = make_committee(genesis.chain_id, epoch, genesis.committee.validators)
-    names: dict[str, Any] = {"chain_id": genesis.chain_id, "epoch": epoch, "validators_hash": committee.digest}
+    committee = make_committee(genesis.network_id, epoch, genesis.committee.validators)
+    names: dict[str, Any] = {"network_id": genesis.network_id, "epoch": epoch, "validators_hash": committee.digest}
     commitment = replace(FIRST, exec_root=compute_root([encode(entry)]), **names | changes)
     subject = (commitment.height, commitment.digest)
     signatures = samples.sign_quorum(SignatureKind.COMMITMENT, *subject, signers, epoch=epoch, genesis=genesis)
@@ -83,7 +83,7 @@ def _list_request_cases() -> list[Case]:
     sequence, deposit = f"sequence/{ALICE.hex()}/2", f"deposit/{ALICE.hex()}"
     answers: list[tuple[str, Json, Any]] = [
         ("state", alpha | {"key": "kv/a", "height": 5}, _prove(genesis=GENESIS)),
-        ("sequence", {"address": alice, "channel": 2, "height": 5}, _prove(0, sequence, genesis=GENESIS)),
+        ("sequence", {"address": alice, "nonce_key": 2, "height": 5}, _prove(0, sequence, genesis=GENESIS)),
         ("fee_balance", {"address": alice, "height": 5}, _prove(0, deposit, genesis=GENESIS)),
         ("outcome", {"id": to_hex(receipt.outcome.bundle_id)}, receipt),
         ("inclusion", {"id": to_hex(inclusion.item_id)}, inclusion),
@@ -95,7 +95,7 @@ def _list_request_cases() -> list[Case]:
         ("solvency", {"address": alice, "asset": "usd", "epoch": 0}, claims.prove_sample()),
     ]
     others = {"rollup": "beta", "key": "kv/b", "height": 4, "id": to_hex(fill(0xEE))}
-    others |= {"address": to_hex(BOB), "channel": 3, "asset": "eth", "epoch": 1}
+    others |= {"address": to_hex(BOB), "nonce_key": 3, "asset": "eth", "epoch": 1}
 
     def give(kind: str, request: Json, file: object) -> Json:
         genesis = claims.GENESIS if isinstance(file, proofs.SolvencyProof) else GENESIS

@@ -33,7 +33,7 @@ from sequencer_spec.types.directory import ExecutorKey, RollupRequest
 from sequencer_spec.types.encryption import ValidatorShares
 from sequencer_spec.types.epoch_change import EpochChange, L1Certificate
 from sequencer_spec.types.genesis import Genesis, Plugin, Predecessor, RollupKind, Security
-from sequencer_spec.types.inbox import InboxBody, SegmentVote
+from sequencer_spec.types.inbox import InboxBody, RangeVote
 from sequencer_spec.types.l1 import BridgeState, L1Config, L1Vote
 from sequencer_spec.types.outcome import OutcomeLeaf, Status
 from sequencer_spec.types.parameters import Parameters
@@ -110,7 +110,7 @@ def _derive_object_rows() -> tuple[Rows, Rows]:
         ("An offence", "K3", ConsensusOffence(fill(1), 1, 0, 7, *signed)),
         ("A nullify and a finalize vote", "K3", ConsensusOffence(fill(1), 3, 0, 7, (fill(0), SIGNATURE), signed[1])),
         ("An L1 offence", "K3", L1Offence(bytes(20), 0, (bytes(320), bytes(65)), (b"\1" * 320, bytes(65)))),
-        ("A segment", "B4", InboxBody(0, 0, fill(1), (b"\4",), (fill(1),))),
+        ("A range", "B4", InboxBody(0, 0, fill(1), (b"\4",), (fill(1),))),
     ]
     constraints = Constraints()
     for subject, section, sample in examples:
@@ -189,7 +189,7 @@ def _list_object_cases() -> list[Case]:
         ("A YES with a reason", attestations, verdict(reason=no["reason"])),
         ("A NO whose reason has no path", attestations, verdict(verdict=Verdict.NO, reason="TOO_LOW")),
         ("A NO with outputs", attestations, verdict(**no, outputs=((0, "a", 1),))),
-        ("A segment with 17 forced items", "B4", ("InboxBody", InboxBody(0, 0, fill(1), (b"\2",) * 17, (fill(1),)))),
+        ("A range with 17 forced items", "B4", ("InboxBody", InboxBody(0, 0, fill(1), (b"\2",) * 17, (fill(1),)))),
         ("An assertion with 257 results", "objects#assertion", assertion(*[Void(fill(3))] * 257)),
     ]
     within, outside = _derive_object_rows()
@@ -228,7 +228,7 @@ def _list_payload_cases() -> list[Case]:
 def _describe_genesis(given: Json) -> Json:
     genesis = samples.read_genesis(given)
     return {
-        "chain_id": to_hex(genesis.chain_id),
+        "network_id": to_hex(genesis.network_id),
         "validators_hash": to_hex(genesis.committee.digest),
         "block_digest": to_hex(genesis.header.digest),
         "min_decide_within": genesis.min_decide_within,
@@ -297,7 +297,7 @@ def _list_genesis_cases() -> list[Case]:
         (
             "A committee whose longest run of faulty leaders spans two cycles of the schedule",
             "A21",
-            # These priorities never tie, so the schedule does not depend on the chain id.
+            # These priorities never tie, so the schedule does not depend on the network id.
             replace(GENESIS, validators=samples.list_validators(156, 196, 197, 1, 179)),
         ),
     ]
@@ -383,7 +383,7 @@ def _list_genesis_cases() -> list[Case]:
 
 @samples.report_validity
 def _decode_message(given: Json) -> Json:
-    return {"message": type(messages.decode_message(from_hex(given["bytes"]), given["channel"])).__name__}
+    return {"message": type(messages.decode_message(from_hex(given["bytes"]), given["stream"])).__name__}
 
 
 def _list_message_cases() -> list[Case]:
@@ -392,7 +392,7 @@ def _list_message_cases() -> list[Case]:
     nullify = Vote(VoteKind.NULLIFY, 0, 3, fill(0), SIGNATURE, True, certificate)
     have = messages.Have(((1, 1, BATCH.digest),), (0, 1, 0, 0), (0, 2))
     equivocation = Equivocation(1, 0, 2, 7, (fill(1), SIGNATURE), (fill(2), SIGNATURE))
-    hello = messages.Hello(7, GENESIS.chain_id, 0, 3, 1, 2, HEADER.digest, (certificate,), (nullify,), have)
+    hello = messages.Hello(7, GENESIS.network_id, 0, 3, 1, 2, HEADER.digest, (certificate,), (nullify,), have)
     l1_certificate = L1Certificate(BridgeState(fill(1), 2, 3, fill(4)), b"\1", (bytes(65),))
     change = EpochChange(COMMITMENT, CHAIN.certificate, GENESIS.committee.validators, l1_certificate)
     bodies = [
@@ -414,20 +414,20 @@ def _list_message_cases() -> list[Case]:
         messages.GetEpochChanges(3),
         messages.EpochChanges((change,)),
         L1Vote(0, bytes(65)),
-        SegmentVote(0, 7, HEADER.digest, SIGNATURE),
+        RangeVote(0, 7, HEADER.digest, SIGNATURE),
         messages.DecryptionShares(0, 5, bytes(97)),
     ]
-    routes = {cls: (channel, number) for channel, table in messages.MESSAGES.items() for number, cls in table.items()}
+    routes = {cls: (stream, number) for stream, table in messages.MESSAGES.items() for number, cls in table.items()}
 
     def send(body: object) -> tuple[str, object]:
-        channel, number = routes[type(body)]
-        return channel, (number, body)
+        stream, number = routes[type(body)]
+        return stream, (number, body)
 
     def sync(*shares: ValidatorShares) -> tuple[str, object]:
         return send(messages.SyncResponse((FinalizedBlock(HEADER, None, (), shares),), None, 1, 9, None))
 
     rule = "messages#peer-messages.1"
-    valid = [(f"The message {type(body).__name__} on its channel", rule, send(body)) for body in bodies]
+    valid = [(f"The message {type(body).__name__} on its stream", rule, send(body)) for body in bodies]
     only_shares = messages.SyncResponse((), None, 1, 9, None, messages.BlockShares(9, (ValidatorShares(1, bytes(97)),)))
     valid.append(("A sync response with only the shares of a block", "H10", send(only_shares)))
     valid.append(("A block with shares of validator 127", "H10", sync(ValidatorShares(127, bytes(97)))))
@@ -435,8 +435,8 @@ def _list_message_cases() -> list[Case]:
         "A block with shares of validator 128": sync(ValidatorShares(128, bytes(97))),
         "A block with the shares of 129 validators": sync(*[ValidatorShares(0, b"")] * 129),
         "The unknown number 19": ("data", (19, ())),
-        "A vote on the data channel": ("data", (4, vote)),
-        "A batch on the votes channel": ("votes", (10, BATCH)),
+        "A vote on the data stream": ("data", (4, vote)),
+        "A batch on the votes stream": ("votes", (10, BATCH)),
         "A number that is not in its shortest form": ("votes", b"\x92\xcc\x04" + encode(vote)),
         "A message with a trailing byte": ("votes", encode((4, vote)) + b"\0"),
         "A request of more than 256 bytes": ("data", (15, (4, bytes(256)))),
@@ -463,7 +463,7 @@ def _list_message_cases() -> list[Case]:
     invalid.append(("A proposal with 65 certificates", "V2.2", send(Proposal(HEADER, (certificate,) * 65, SIGNATURE))))
 
     def give(sent: tuple[str, object]) -> Json:
-        return {"channel": sent[0], "bytes": to_wire(sent[1])}
+        return {"stream": sent[0], "bytes": to_wire(sent[1])}
 
     constraints = Constraints(lambda body: _decode_message(give(send(body)))["valid"])
     for body in sorted(bodies, key=lambda each: len(encode(each))):
@@ -501,14 +501,14 @@ HANDLERS = [
     Handler(
         "genesis",
         """Decode and validate a genesis (objects.md, "Genesis"). Input: {genesis (encoded)}. Output: {valid: false}, or
-        {valid: true, chain_id, validators_hash, block_digest (of the genesis block), min_decide_within (A21)}.""",
+        {valid: true, network_id, validators_hash, block_digest (of the genesis block), min_decide_within (A21)}.""",
         _describe_genesis,
         _list_genesis_cases,
     ),
     Handler(
         "peer_message",
         """Decode a peer message without verifying its signatures (messages.md).
-        Input: {channel (votes or data), bytes}.
+        Input: {stream (votes or data), bytes}.
         Output: {valid: false} for a protocol violation, or {valid: true, message (its name in the table)}.""",
         _decode_message,
         _list_message_cases,

@@ -60,7 +60,7 @@ class Network:
             _make_validator(7),
         )
         self.committees = [
-            make_committee(self.genesis.chain_id, epoch, each)
+            make_committee(self.genesis.network_id, epoch, each)
             for epoch, each in enumerate((first, first, later, later))
         ]
 
@@ -68,8 +68,8 @@ class Network:
         self, epoch: int = 0, signers: Sequence[int] = (0, 1, 3), keys: Committee | None = None, **changes: Any
     ) -> EpochChange:
         """Return the end of an epoch, signed with the keys of its own committee unless `keys` names another."""
-        committee, following, chain_id = self.committees[epoch], self.committees[epoch + 1], self.genesis.chain_id
-        fields = (chain_id, epoch, 10 * (epoch + 1), fill(1), self.genesis.time_ms + 1, fill(2), committee.digest)
+        committee, following, network_id = self.committees[epoch], self.committees[epoch + 1], self.genesis.network_id
+        fields = (network_id, epoch, 10 * (epoch + 1), fill(1), self.genesis.time_ms + 1, fill(2), committee.digest)
         roots = (fill(3), fill(4), fill(5), fill(6))
         commitment = replace(Commitment(*fields, *roots, following.digest, fill(7)), **changes)
         certificate = self.certify(commitment, epoch, signers, keys or committee)
@@ -80,7 +80,7 @@ class Network:
         self, commitment: Commitment, epoch: int, signers: Sequence[int], keys: Committee
     ) -> CommitmentCertificate:
         subject = (commitment.height, commitment.digest)
-        message = compute_signing_bytes(self.genesis.chain_id, epoch, SignatureKind.COMMITMENT, *subject)
+        message = compute_signing_bytes(self.genesis.network_id, epoch, SignatureKind.COMMITMENT, *subject)
         signatures = tuple(sign(get_seed(keys.validators[each].name), message) for each in signers)
         return CommitmentCertificate(epoch, *subject, encode_signers(signers), signatures)
 
@@ -105,7 +105,7 @@ def _follow(given: Json) -> Json:
     genesis = samples.read_genesis(given)
     committee = genesis.committee
     for change in given["changes"]:
-        committee = decode(from_hex(change), EpochChange).verify(genesis.chain_id, genesis.l1, committee)
+        committee = decode(from_hex(change), EpochChange).verify(genesis.network_id, genesis.l1, committee)
     return {"epoch": committee.epoch, "validators_hash": to_hex(committee.digest), "seed": to_hex(committee.seed)}
 
 
@@ -191,7 +191,7 @@ def _sign_commitment(draft: Draft) -> Json:
     n = Network(None, powers=draft.powers)
     change = n.end(0, ())
     subject = (change.commitment.height, change.commitment.digest)
-    signatures = draft.sign(n.genesis.chain_id, 0, SignatureKind.COMMITMENT, *subject)
+    signatures = draft.sign(n.genesis.network_id, 0, SignatureKind.COMMITMENT, *subject)
     return n.give(replace(change, certificate=CommitmentCertificate(0, *subject, draft.bitmap, signatures)))
 
 
@@ -222,7 +222,7 @@ def _list_derived_changes() -> list[Case]:
     for epoch, position in name_positions(3).items():
         good = changes[epoch]
         for text, rule, change in (
-            ("belongs to another network", "4", n.end(epoch, chain_id=fill(9))),
+            ("belongs to another network", "4", n.end(epoch, network_id=fill(9))),
             ("does not close its epoch", "5", n.end(epoch, claims_root=ZERO_DIGEST)),
             ("lacks a quorum", "6", n.sign_for_l1(n.end(epoch, (0, 1)))),
             ("names other next validators", "7", n.end(epoch, next_validators_hash=fill(9))),
@@ -234,7 +234,7 @@ def _list_derived_changes() -> list[Case]:
 
     def elect(*validators: Validator) -> Json:
         """Return a history that properly elects these validators for epoch 2, the first after the genesis's."""
-        following = make_committee(single.genesis.chain_id, 2, validators)
+        following = make_committee(single.genesis.network_id, 2, validators)
         change = single.end(1, (0,), next_validators_hash=following.digest)
         return single.give(single.end(0, (0,)), replace(change, next_validators=validators))
 

@@ -117,7 +117,7 @@ def _make_case(name: str, rules: str, statuses: str, blocks: dict[int, list[Any]
 
     def sign(terms: EvmTerms, legs: list[Transaction]) -> str:
         signed = (
-            samples.bind(terms, *legs, chain_id=genesis.chain_id)
+            samples.bind(terms, *legs, network_id=genesis.network_id)
             if terms.valid_until
             else map(samples.sign_as_sender, legs)
         )
@@ -147,13 +147,13 @@ def _make_inbox_case() -> Case:
     legs = [make_transaction(), tipped, marked, make_transaction(nonce=3, gas=500_001)]
     items = [encode((7, EvmTerms(0), [samples.sign_as_sender(leg).raw])) for leg in legs]
     terms = EvmTerms(START + 60)
-    items.append(encode((7, terms, [leg.raw for leg in samples.bind(terms, aborting, chain_id=genesis.chain_id)])))
+    items.append(encode((7, terms, [leg.raw for leg in samples.bind(terms, aborting, network_id=genesis.network_id)])))
     first = InboxBody(0, 0, bytes(32), (deposit(samples.EVM, ALICE, 10**9),), ())
     second = InboxBody(0, 1, first.inbox_hash, tuple(map(force, items[1:])), ())
     blocks = [
-        [certify(genesis.chain_id, first, ["v0"])],
+        [certify(genesis.network_id, first, ["v0"])],
         items[:3],
-        [items[1], certify(genesis.chain_id, second, ["v0"])],
+        [items[1], certify(genesis.network_id, second, ["v0"])],
     ]
     listed = [
         {"time_ms": str(genesis.time_ms + time), "items": list(map(to_hex, block))}
@@ -177,7 +177,7 @@ def _list_encrypted_cases() -> list[Case]:
 
     def bind(*legs: Transaction) -> bytes:
         terms = EvmTerms(START + 60)
-        return encode((7, terms, [leg.raw for leg in samples.bind(terms, *legs, chain_id=genesis.chain_id)]))
+        return encode((7, terms, [leg.raw for leg in samples.bind(terms, *legs, network_id=genesis.network_id)]))
 
     def encrypt(item: bytes, sequence: int, gas: int = 50_000) -> Bundle:
         outer = encrypted_bundles.make_outer(genesis, gas, sequence=sequence)

@@ -1,4 +1,4 @@
-"""Vectors for the hash chain and the segments of the L1 inbox (B3, B4)."""
+"""Vectors for the hash chain and the ranges of the L1 inbox (B3, B4)."""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
@@ -8,7 +8,7 @@ from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
 from sequencer_spec.generators.samples import fill, get_key, get_seed
 from sequencer_spec.signatures import sign
 from sequencer_spec.types.genesis import Genesis
-from sequencer_spec.types.inbox import InboxBody, InboxItem, cut_segments
+from sequencer_spec.types.inbox import InboxBody, InboxItem, cut_ranges
 from sequencer_spec.types.l1 import L1Config
 from sequencer_spec.types.primitives import Digest
 
@@ -37,46 +37,48 @@ def add_l1(genesis: Genesis) -> Genesis:
     return replace(genesis, validators=tuple(validators), l1=L1Config(1, b"\xc0" * 20))
 
 
-def certify(chain_id: Digest, body: InboxBody, names: Sequence[str]) -> bytes:
+def certify(network_id: Digest, body: InboxBody, names: Sequence[str]) -> bytes:
     """Return the INBOX item that the named keys have signed."""
     body = replace(body, signers=tuple(map(get_key, names)))
-    return encode(InboxItem(body, tuple(sign(get_seed(name), body.compute_signing_bytes(chain_id)) for name in names)))
+    return encode(
+        InboxItem(body, tuple(sign(get_seed(name), body.compute_signing_bytes(network_id)) for name in names))
+    )
 
 
 def _run(given: Json) -> Json:
     entries = [
         from_hex(each["bytes"]).ljust(each["length"], b"\0") for each in given["entries"] for _ in range(each["count"])
     ]
-    index, inbox_hash, segments = int(given["first_index"]), from_hex(given["previous_hash"]), []
-    for segment in cut_segments(entries):
-        body = InboxBody(int(given["epoch"]), index, inbox_hash, tuple(segment), ())
-        index, inbox_hash = index + len(segment), body.inbox_hash
-        message = to_hex(body.compute_signing_bytes(from_hex(given["chain_id"])))
-        segments.append({"count": len(segment), "inbox_hash": to_hex(inbox_hash), "signing_bytes": message})
-    return {"segments": segments}
+    index, inbox_hash, ranges = int(given["first_index"]), from_hex(given["previous_hash"]), []
+    for inbox_range in cut_ranges(entries):
+        body = InboxBody(int(given["epoch"]), index, inbox_hash, tuple(inbox_range), ())
+        index, inbox_hash = index + len(inbox_range), body.inbox_hash
+        message = to_hex(body.compute_signing_bytes(from_hex(given["network_id"])))
+        ranges.append({"count": len(inbox_range), "inbox_hash": to_hex(inbox_hash), "signing_bytes": message})
+    return {"ranges": ranges}
 
 
 def _list_cases() -> Iterator[Case]:
     paid, small, large = (deposit(1, fill(2), 5), 65), (force(b"x"), 22), (force(b"x"), 4_117)
     for name, runs in (
         ("One entry of each kind", [(paid, 1), (small, 1), ((checkpoint(0, 9), 17), 1), ((FREEZE, 1), 1)]),
-        ("A segment has at most 64 entries", [(paid, 129)]),
-        ("A segment has at most 16 forced items", [(small, 16), (paid, 2), (small, 1)]),
-        ("A segment may have 49,152 bytes", [(large, 11), ((force(b"x"), 3_865), 1), (paid, 1)]),
-        ("A segment may not have 49,153 bytes", [(large, 11), ((force(b"x"), 3_866), 1), (paid, 1)]),
+        ("A range has at most 64 entries", [(paid, 129)]),
+        ("A range has at most 16 forced items", [(small, 16), (paid, 2), (small, 1)]),
+        ("A range may have 49,152 bytes", [(large, 11), ((force(b"x"), 3_865), 1), (paid, 1)]),
+        ("A range may not have 49,153 bytes", [(large, 11), ((force(b"x"), 3_866), 1), (paid, 1)]),
     ):
         entries = [{"bytes": to_hex(entry), "length": length, "count": count} for (entry, length), count in runs]
-        start = {"chain_id": to_hex(fill(1)), "epoch": "2", "first_index": "7", "previous_hash": to_hex(fill(3))}
+        start = {"network_id": to_hex(fill(1)), "epoch": "2", "first_index": "7", "previous_hash": to_hex(fill(3))}
         yield Case(name, "B3.1 B4.2 B4.3", start | {"entries": entries}, False)
 
 
 HANDLERS = [
     Handler(
-        "inbox_segments",
-        """Cut the inbox entries of one L1 block into segments (B3, B4).
-        Input: {chain_id, epoch (decimal), first_index (decimal), previous_hash, entries}. Each element of entries
+        "inbox_ranges",
+        """Cut the inbox entries of one L1 block into ranges (B3, B4).
+        Input: {network_id, epoch (decimal), first_index (decimal), previous_hash, entries}. Each element of entries
         stands for `count` copies of `bytes`, padded with zeros on the right to `length`.
-        Output: {segments: [{count, inbox_hash (after the segment), signing_bytes}]}.""",
+        Output: {ranges: [{count, inbox_hash (after the inbox_range), signing_bytes}]}.""",
         _run,
         _list_cases,
     )

@@ -139,11 +139,11 @@ def _list_item_cases() -> list[Case]:
                 (
                     "A bundle without legs on another network",
                     ORDER,
-                    (1, replace(good.bundle, legs=(), chain_id=fill(1)), good.signatures),
+                    (1, replace(good.bundle, legs=(), network_id=fill(1)), good.signatures),
                 ),
                 ("A bundle with 17 legs", "objects#bundle", _sign(*[make_leg()] * 17)),
                 ("A bundle with 17 deps", "objects#bundle", _sign(deps=(fill(1),) * 17)),
-                ("A bundle on channel 16", "objects#bundle", _sign(channel=16)),
+                ("A bundle on nonce key 16", "objects#bundle", _sign(nonce_key=16)),
                 ("A sequence number of 2^64 - 1", "objects#bundle", _sign(sequence=U64_MAX)),
                 ("A timeout of 257", ORDER, _sign(outer, decide_within=257)),
                 ("A bundle without signatures", ORDER, replace(good, signatures=())),
@@ -171,7 +171,7 @@ def _list_item_cases() -> list[Case]:
                 ),
             ],
             "WRONG_CHAIN": [
-                ("Another network's bundle with a bad window", ORDER, _sign(chain_id=fill(1), valid_from=101))
+                ("Another network's bundle with a bad window", ORDER, _sign(network_id=fill(1), valid_from=101))
             ],
             "BAD_WINDOW": [("An empty window on an unknown rollup", ORDER, _sign(make_leg(9), valid_from=101))],
             "UNKNOWN_ROLLUP": [
@@ -470,7 +470,7 @@ def _list_evm_cases() -> list[Case]:
                 ),
                 ("A bundle with an added condition", "A30.1", _wrap(first, second, terms=conditional)),
                 ("A bundle whose condition was removed", "A30.1", _wrap(*bind(conditional, one, two))),
-                ("A bundle of another network", "A30.1", _wrap(*bind(TERMS, one, two, chain_id=fill(1)))),
+                ("A bundle of another network", "A30.1", _wrap(*bind(TERMS, one, two, network_id=fill(1)))),
                 ("A leg that its sender signed again with other calldata", "A30.1", resign(data=b"\1")),
                 ("A leg that its sender signed again with more gas", "A30.1", resign(gas=50_001)),
                 ("A leg that another account signed", "A30.1", resign(sender=make_transaction("carol").sender)),

@@ -41,7 +41,7 @@ class History(Network):
         self.changes = [self.end(each, time_ms=time_ms + (each + 1) * (EPOCH_MS + 1_000)) for each in range(3)]
 
     def commit(self, epoch: int, height: int, **changes: Any) -> Commitment:
-        names = {"chain_id": self.genesis.chain_id, "validators_hash": self.committees[epoch].digest}
+        names = {"network_id": self.genesis.network_id, "validators_hash": self.committees[epoch].digest}
         return replace(FIRST, epoch=epoch, height=height, **names | changes)
 
     def ask(
@@ -68,7 +68,7 @@ def _list_cases() -> list[Case]:
     genesis_expiry, expiry = START_MS + EPOCH_MS + PERIOD_MS, third.commitment.time_ms + EPOCH_MS + PERIOD_MS
     late_start = h.end(2, time_ms=START_MS + 2 * PERIOD_MS)
     other_members = replace(third, next_validators=first.next_validators)
-    foreign, unclosed = h.commit(2, 30, chain_id=fill(9)), h.end(2, claims_root=fill(0))
+    foreign, unclosed = h.commit(2, 30, network_id=fill(9)), h.end(2, claims_root=fill(0))
     naturalized = h.commit(3, 31, parent=foreign.digest)
     valid = [
         ("A receipt of epoch 1 without any change", "E8.2", h.ask([], old)),

@@ -89,7 +89,7 @@ OUTBOX = [encode(replace(MESSAGE, operation=index)) for index in range(3)]
 
 
 def _make_commitment(**changes: Any) -> Commitment:
-    names = (GENESIS.chain_id, 0, 5, fill(0x22), GENESIS.time_ms + 5_000, fill(0x21), GENESIS.committee.digest)
+    names = (GENESIS.network_id, 0, 5, fill(0x22), GENESIS.time_ms + 5_000, fill(0x21), GENESIS.committee.digest)
     return replace(Commitment(*names, EMPTY_ROOT, EMPTY_ROOT, EMPTY_ROOT, fill(0x88)), **changes)
 
 
@@ -135,7 +135,7 @@ def list_chain_rows(good: Any, genesis: Genesis = GENESIS, *, is_complete: bool 
         )
         for text, height in (("skips", first.height + i + 2), ("repeats", first.height + i)) if is_complete else ():
             invalid.append((f"A chain whose {position} link {text} a height", f"{rule}.3", build(i + 1, height=height)))
-    others = {"chain_id": fill(1), "validators_hash": fill(1), "epoch": 1} if is_complete else {}
+    others = {"network_id": fill(1), "validators_hash": fill(1), "epoch": 1} if is_complete else {}
     for i, position in name_positions(4).items():
         for field, value in others.items():
             subject = f"A chain whose {position} commitment has another {field}"
@@ -217,10 +217,10 @@ def _list_receipts() -> tuple[Rows, Rows]:
 
     def sign(draft: Draft, epoch: int = 0) -> Json:
         genesis = draft.set_committee(samples.SMALL_GENESIS)
-        committee = make_committee(genesis.chain_id, epoch, genesis.committee.validators)
-        commitment = replace(FIRST, chain_id=genesis.chain_id, epoch=epoch, validators_hash=committee.digest)
+        committee = make_committee(genesis.network_id, epoch, genesis.committee.validators)
+        commitment = replace(FIRST, network_id=genesis.network_id, epoch=epoch, validators_hash=committee.digest)
         subject = (commitment.height, commitment.digest)
-        signatures = draft.sign(genesis.chain_id, epoch, SignatureKind.COMMITMENT, *subject)
+        signatures = draft.sign(genesis.network_id, epoch, SignatureKind.COMMITMENT, *subject)
         certificate = CommitmentCertificate(epoch, *subject, draft.bitmap, signatures)
         return _give(replace(system, chain=CertifiedChain((commitment,), certificate)), genesis)
 
@@ -453,7 +453,7 @@ def _list_effects() -> tuple[Rows, Rows]:
     good = prove(source, remote)
     outer = replace(GENESIS, rollups=(*GENESIS.rollups[:-1], replace(GENESIS.rollups[-1], vm="evm")))
     entries = put(good.entries, [-1], good.entries[-1]._replace(receipt_root=fill(3)))
-    beside = _make_commitment(chain_id=outer.chain_id, exec_root=_compute_root(entries))
+    beside = _make_commitment(network_id=outer.network_id, exec_root=_compute_root(entries))
     beside_outer = _give(replace(good, chain=_certify([beside], genesis=outer), entries=entries), outer)
     return [
         ("A transaction that changed another chain", "28 29 30 31", prove(seal(TRANSACTIONS[0].raw, 2), remote)),

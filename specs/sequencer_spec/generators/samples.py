@@ -100,7 +100,7 @@ def make_leg(rollup: int = ALPHA, *operations: Operation, **changes: Any) -> Leg
 
 def make_bundle(*legs: Leg, **changes: Any) -> Bundle:
     """Return a bundle that Alice pays for."""
-    return replace(Bundle(GENESIS.chain_id, ALICE, 0, 0, 1, 100, 0, (), legs or (make_leg(),)), **changes)
+    return replace(Bundle(GENESIS.network_id, ALICE, 0, 0, 1, 100, 0, (), legs or (make_leg(),)), **changes)
 
 
 def sign_bundle(bundle: Bundle) -> SignedBundle:
@@ -112,7 +112,7 @@ def sign_digest(
     signer: int, kind: int, number: int, digest: bytes, epoch: int = 0, genesis: Genesis = GENESIS
 ) -> bytes:
     """Return a validator's protocol signature."""
-    return sign(get_seed(f"v{signer}"), compute_signing_bytes(genesis.chain_id, epoch, kind, number, digest))
+    return sign(get_seed(f"v{signer}"), compute_signing_bytes(genesis.network_id, epoch, kind, number, digest))
 
 
 def sign_quorum(
@@ -124,7 +124,7 @@ def sign_quorum(
 
 def certify(attestation: Attestation, signers: tuple[int, ...] = (0, 2)) -> ExecutorCertificate:
     """Return a certificate by executors of the rollup gamma."""
-    message = compute_attestation_signing_bytes(GENESIS.chain_id, attestation)
+    message = compute_attestation_signing_bytes(GENESIS.network_id, attestation)
     seeds = [get_seed("gamma-" + chr(ord("a") + signer)) for signer in signers]
     return ExecutorCertificate(attestation, signers, tuple(sign(seed, message) for seed in seeds))
 
@@ -153,9 +153,9 @@ def sign_as_sender(transaction: Transaction) -> Transaction:
     return sign_transaction(transaction, seeds[transaction.sender])
 
 
-def bind(terms: EvmTerms, *legs: Transaction, chain_id: bytes = GENESIS.chain_id) -> list[Transaction]:
+def bind(terms: EvmTerms, *legs: Transaction, network_id: bytes = GENESIS.network_id) -> list[Transaction]:
     """Add the marker to each leg and sign it (A30)."""
-    marker = (MARKER_ADDRESS, (compute_binding(chain_id, terms, legs),))
+    marker = (MARKER_ADDRESS, (compute_binding(network_id, terms, legs),))
     return [sign_as_sender(replace(leg, access_list=(*leg.access_list, marker))) for leg in legs]
 
 

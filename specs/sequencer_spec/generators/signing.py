@@ -63,7 +63,7 @@ def _list_bundle_cases() -> list[Case]:
         ),
         "The id covers data entries": make_bundle(make_leg(4, operations=(), entries=(b"a", b"bc"))),
         "The id covers deps, no_wait and the largest numbers": make_bundle(
-            channel=15, sequence=U64_MAX - 1, valid_until=U64_MAX, deps=(fill(2), fill(1)), no_wait=True
+            nonce_key=15, sequence=U64_MAX - 1, valid_until=U64_MAX, deps=(fill(2), fill(1)), no_wait=True
         ),
         "Sixteen legs use the 16-bit array header": make_bundle(*[make_leg()] * 16),
     }
@@ -91,7 +91,7 @@ def _compute_binding(given: Json) -> Json:
         for leg in given["legs"]
     ]
     terms = EvmTerms(int(given["valid_until"]), conditions)
-    return {"binding": to_hex(compute_binding(from_hex(given["chain_id"]), terms, legs))}
+    return {"binding": to_hex(compute_binding(from_hex(given["network_id"]), terms, legs))}
 
 
 def _list_binding_cases() -> list[Case]:
@@ -106,7 +106,7 @@ def _list_binding_cases() -> list[Case]:
         "slot": to_hex(fill(2)),
     }
     base = {
-        "chain_id": to_hex(GENESIS.chain_id),
+        "network_id": to_hex(GENESIS.network_id),
         "valid_until": "1800000000",
         "conditions": [],
         "legs": [first, second],
@@ -117,7 +117,7 @@ def _list_binding_cases() -> list[Case]:
         "A bundle of one leg has a binding": {"legs": [first]},
         "A contract creation has an empty recipient": {"legs": [{**first, "to": "0x", "data": "0x6000"}, second]},
         "The deadline changes the binding": {"valid_until": str(U64_MAX)},
-        "The network changes the binding": {"chain_id": to_hex(fill(1))},
+        "The network changes the binding": {"network_id": to_hex(fill(1))},
         "Conditions are hashed into extra": {"conditions": [storage, {**storage, "chain_id": 902, "kind": 6}]},
     }
     return [Case(name, "A30", {**base, **change}) for name, change in changes.items()]
@@ -127,12 +127,12 @@ def _make_certificate_handler(name: str, layout: Any, kind: SignatureKind, rule:
     @samples.report_validity
     def run(given: Json) -> Json:
         genesis, certificate = samples.read_genesis(given), decode(from_hex(given["certificate"]), layout)
-        certificate.verify(genesis.chain_id, genesis.committee)
+        certificate.verify(genesis.network_id, genesis.committee)
         return {"signers": list(certificate.signers)}
 
     def build(draft: Draft, epoch: int = 0, signed_kind: int = kind) -> Json:
         genesis, prefix = draft.set_committee(samples.SMALL_GENESIS), (kind,) if layout is Certificate else ()
-        signatures = draft.sign(genesis.chain_id, epoch, signed_kind, 7, fill(2))
+        signatures = draft.sign(genesis.network_id, epoch, signed_kind, 7, fill(2))
         certificate = layout(*prefix, epoch, 7, fill(2), draft.bitmap, signatures)
         return {"genesis": to_wire(genesis), "certificate": to_wire(certificate)}
 
@@ -154,14 +154,14 @@ def _make_certificate_handler(name: str, layout: Any, kind: SignatureKind, rule:
 
 def _compute_signing_bytes(given: Json) -> Json:
     fields = (int(given["epoch"]), given["kind"], int(given["number"]), from_hex(given["digest"]))
-    message = compute_signing_bytes(from_hex(given["chain_id"]), *fields)
+    message = compute_signing_bytes(from_hex(given["network_id"]), *fields)
     return {"signing_bytes": to_hex(message), "signature": to_hex(sign(from_hex(given["seed"]), message))}
 
 
 def _list_signing_cases() -> list[Case]:
     base = {
         "seed": to_hex(fill(0x66)),
-        "chain_id": to_hex(fill(0x11)),
+        "network_id": to_hex(fill(0x11)),
         "number": str(2**56 + 7),
         "digest": to_hex(fill(2)),
     }
@@ -249,7 +249,7 @@ HANDLERS = [
     Handler(
         "evm_binding",
         """Compute the binding of a bundle of Ethereum transactions (A30).
-        Input: {chain_id (the sequencer's), valid_until (decimal), conditions: [{chain_id, kind, value, address, slot}],
+        Input: {network_id, valid_until (decimal), conditions: [{chain_id, kind, value, address, slot}],
         legs: [{chain_id, from, to (0x for a creation), data, and the decimal nonce, gas and value}]}.
         Output: {binding}.""",
         _compute_binding,
@@ -260,7 +260,7 @@ HANDLERS = [
     Handler(
         "protocol_signing",
         """Compute the 85 signing bytes of a validator or executor and sign them (objects.md, "Signatures").
-        Input: {seed, chain_id, epoch (decimal), kind, number (decimal), digest}.
+        Input: {seed, network_id, epoch (decimal), kind, number (decimal), digest}.
         Output: {signing_bytes, signature}.""",
         _compute_signing_bytes,
         _list_signing_cases,

@@ -11,7 +11,7 @@ STATE = {ALICE: "100", BOB: "7"}
 
 def _run_steps(given: Json) -> Json:
     amounts = {key: int(value) for key, value in given["state"].items()}
-    state = ValidityState.from_genesis(from_hex(given["chain_id"]), given["rollup"], amounts)
+    state = ValidityState.from_genesis(from_hex(given["network_id"]), given["rollup"], amounts)
     first = state.compute_digest()
     for number, step in enumerate(given["steps"]):
         payer, recipient = (make_account_key(step[role]) if step[role] else NOBODY for role in ("payer", "recipient"))
@@ -31,7 +31,7 @@ def _make_case(
     name: str, rules: str, *steps: tuple[str | None, str | None, int], is_negative: bool = False, **changes: Json
 ) -> Case:
     listed = [{"payer": payer, "recipient": recipient, "amount": str(amount)} for payer, recipient, amount in steps]
-    given = {"chain_id": to_hex(fill(255)), "rollup": 4, "state": STATE, "steps": listed}
+    given = {"network_id": to_hex(fill(255)), "rollup": 4, "state": STATE, "steps": listed}
     return Case(name, rules, given | changes, is_negative)
 
 
@@ -41,7 +41,7 @@ def _list_cases() -> list[Case]:
         _make_case("The genesis orders its leaves by key", "Z2.2 Z2.3", state={**STATE, CAROL: "1", DAVE: "2"}),
         _make_case("Keys other than balances have no leaf", "Z2.3", state={**STATE, "kv/a": "1"}),
         _make_case("Another rollup has another digest", "Z4.2", rollup=5),
-        _make_case("Another network has another digest", "Z4.2", chain_id=to_hex(fill(254))),
+        _make_case("Another network has another digest", "Z4.2", network_id=to_hex(fill(254))),
         _make_case("A transfer of a whole balance keeps the payer's leaf", "Z2.4 Z3.1 Z4.1", (ALICE, BOB, 100)),
         _make_case("A transfer to oneself changes only the chain", "Z3.1 Z4.1", (ALICE, ALICE, 100)),
         _make_case("A debit has no recipient", "Z3.1 Z4.1", (ALICE, None, 1)),
@@ -64,8 +64,8 @@ HANDLERS = [
     Handler(
         "validity_statement",
         """Run the steps of a validity rollup, and compute the digests that a fold of them states (validity.md).
-        Input: {chain_id, rollup, state (decimal amounts by key), steps}. A step is {payer, recipient, amount}, where an
-        account is the state key of its balance, or null.
+        Input: {network_id, rollup, state (decimal amounts by key), steps}. A step is {payer, recipient, amount}, where
+        an account is the state key of its balance, or null.
         Output: {first, last (the digests of the two states), root, size, step_chain, void_chain, void_steps}.""",
         _run_steps,
         _list_cases,

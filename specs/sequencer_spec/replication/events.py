@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import Any
 
 from sequencer_spec import peer_messages as messages
-from sequencer_spec.consensus.checkpoints import is_checkpoint
+from sequencer_spec.consensus.signed_heights import is_signed_height
 from sequencer_spec.encoding import InvalidError, require
 from sequencer_spec.evidence import compute_evidence_id
 from sequencer_spec.peer_messages import PROTOCOL_VERSION
@@ -16,7 +16,7 @@ from sequencer_spec.signatures import SignatureKind, compute_signing_bytes, sign
 from sequencer_spec.types.block import BlockHeader, make_base_header
 from sequencer_spec.types.commitment import CommitmentCertificate, CommitmentVote
 from sequencer_spec.types.encryption import ValidatorShares
-from sequencer_spec.types.inbox import SegmentVote
+from sequencer_spec.types.inbox import RangeVote
 from sequencer_spec.types.l1 import L1Vote
 
 
@@ -33,7 +33,7 @@ def greet(node: Node, peer: int) -> None:
         return
     consensus = (0, 0, 0, node.genesis.header.digest, (), (), messages.Have((), (), ()))
     node.send(
-        peer, messages.Hello(PROTOCOL_VERSION, node.genesis.chain_id, epoch.number, *consensus, len(node.changes))
+        peer, messages.Hello(PROTOCOL_VERSION, node.genesis.network_id, epoch.number, *consensus, len(node.changes))
     )
     node.send(peer, *epoch.released[-shares.RESENT_BLOCKS :], *inbox.list_own_votes(node))
     certified_height = node.certificate.height if node.certificate else 0
@@ -46,7 +46,9 @@ def greet(node: Node, peer: int) -> None:
 
 def on_hello(node: Node, peer: int, hello: messages.Hello) -> None:
     """Check a HELLO, and greet a member again when it arrives in the node's epoch (messages.md, E6)."""
-    require((hello.version, hello.chain_id) == (PROTOCOL_VERSION, node.genesis.chain_id), "another version or network")
+    require(
+        (hello.version, hello.network_id) == (PROTOCOL_VERSION, node.genesis.network_id), "another version or network"
+    )
     earlier = node.peers[peer]
     node.peers[peer] = max(hello.epoch, earlier or 0)
     node.claims[peer] = max(hello.newest_epoch, node.claims.get(peer, 0))
@@ -102,7 +104,7 @@ def _dispatch(node: Node, peer: int, message: Any) -> None:
             node.epoch.l1_votes.setdefault(peer, message.signature)
         case messages.DecryptionShares():
             shares.add_shares(node, peer, message.height, [ValidatorShares(peer, message.shares)])
-        case SegmentVote():
+        case RangeVote():
             inbox.on_vote(node, peer, message)
 
 
@@ -125,11 +127,11 @@ def execute_next_block(node: Node) -> bool:
 
 
 def sign_commitment(node: Node, parent: BlockHeader) -> None:
-    """Broadcast a vote on the head's commitment if it is a checkpoint (E2)."""
+    """Broadcast a vote on the head's commitment if it is a signed height (E2)."""
     head, digest, interval_ms = node.head, node.commitment.digest, node.genesis.parameters.commitment_interval_ms
-    if node.may_sign and is_checkpoint(head, parent, bool(node.ledger.outcomes[-1]), interval_ms):
+    if node.may_sign and is_signed_height(head, parent, bool(node.ledger.outcomes[-1]), interval_ms):
         message = compute_signing_bytes(
-            node.genesis.chain_id, head.epoch, SignatureKind.COMMITMENT, head.height, digest
+            node.genesis.network_id, head.epoch, SignatureKind.COMMITMENT, head.height, digest
         )
         vote = CommitmentVote(head.epoch, head.height, digest, sign(node.settings.secret_key, message))
         node.epoch.commitment_votes.append(vote)
@@ -145,7 +147,7 @@ def advance(node: Node) -> None:
     if epochs.enter_next_epoch(node) and not node.epoch.had_ended:
         for peer in node.peers:
             greet(node, peer)
-    inbox.sign_segments(node)
+    inbox.sign_ranges(node)
     inbox.verify_votes(node)
     send_requests(node)
 

@@ -1,4 +1,4 @@
-"""Sign the segments that a member reads from the L1 (B4, B7)."""
+"""Sign the ranges that a member reads from the L1 (B4, B7)."""
 
 from __future__ import annotations
 
@@ -7,84 +7,84 @@ from dataclasses import replace
 
 from sequencer_spec.replication.node import Node
 from sequencer_spec.signatures import sign, verify
-from sequencer_spec.types.inbox import InboxBody, SegmentVote, cut_segments, is_segment
+from sequencer_spec.types.inbox import InboxBody, RangeVote, cut_ranges, is_range
 from sequencer_spec.types.primitives import Digest
 
-MAX_SEGMENTS = 32
+MAX_RANGES = 32
 
 
 def read_entries(node: Node, first_index: int, previous_hash: Digest, entries: Sequence[bytes]) -> None:
-    """Hold the segments of a finalized L1 block as far as there is room, or stop if the L1 has changed (B4, B7)."""
-    count, inbox_hash = _get_end(node.segments[-1]) if node.segments else node.ledger.inbox
+    """Hold the ranges of a finalized L1 block as far as there is room, or stop if the L1 has changed (B4, B7)."""
+    count, inbox_hash = _get_end(node.ranges[-1]) if node.ranges else node.ledger.inbox
     if first_index != count:
         return
     if previous_hash != inbox_hash:
         stop_bridge(node)
-    for segment in cut_segments(entries):
-        if not node.is_bridge_stopped and len(node.segments) < MAX_SEGMENTS:
-            node.segments.append(InboxBody(0, count, inbox_hash, tuple(segment), ()))
-            count, inbox_hash = _get_end(node.segments[-1])
+    for inbox_range in cut_ranges(entries):
+        if not node.is_bridge_stopped and len(node.ranges) < MAX_RANGES:
+            node.ranges.append(InboxBody(0, count, inbox_hash, tuple(inbox_range), ()))
+            count, inbox_hash = _get_end(node.ranges[-1])
 
 
 def drop_executed(node: Node) -> None:
-    """Forget the segments that the log contains, or stop if it contains other entries (B7)."""
+    """Forget the ranges that the log contains, or stop if it contains other entries (B7)."""
     count, inbox_hash = node.ledger.inbox
-    while node.segments and node.segments[0].first_index < count:
-        end_index, own_hash = _get_end(node.segments.pop(0))
+    while node.ranges and node.ranges[0].first_index < count:
+        end_index, own_hash = _get_end(node.ranges.pop(0))
         if end_index >= count and own_hash != inbox_hash:
             stop_bridge(node)
 
 
 def stop_bridge(node: Node) -> None:
-    """Sign no segment until the next restart (B7)."""
-    node.is_bridge_stopped, node.segments = True, []
+    """Sign no range until the next restart (B7)."""
+    node.is_bridge_stopped, node.ranges = True, []
 
 
-def sign_segments(node: Node) -> None:
-    """Broadcast a vote on each segment that the member has not signed in this epoch (B4)."""
+def sign_ranges(node: Node) -> None:
+    """Broadcast a vote on each range that the member has not signed in this epoch (B4)."""
     if not node.may_sign or node.settings.index is None:
         return
-    votes = node.epoch.segment_votes.setdefault(node.settings.index, {})
-    for segment in node.segments:
-        end_index, inbox_hash = _get_end(segment)
+    votes = node.epoch.range_votes.setdefault(node.settings.index, {})
+    for inbox_range in node.ranges:
+        end_index, inbox_hash = _get_end(inbox_range)
         if end_index not in votes:
-            signature = sign(node.settings.secret_key, _compute_signing_bytes(node, segment))
-            votes[end_index] = SegmentVote(node.epoch.number, end_index, inbox_hash, signature)
+            signature = sign(node.settings.secret_key, _compute_signing_bytes(node, inbox_range))
+            votes[end_index] = RangeVote(node.epoch.number, end_index, inbox_hash, signature)
             node.broadcast(votes[end_index])
 
 
-def list_own_votes(node: Node) -> list[SegmentVote]:
-    """Return the member's votes on unexecuted segments (B4)."""
-    votes = node.epoch.segment_votes.get(node.settings.index, {}) if node.settings.index is not None else {}
-    return [votes[end] for end, _ in map(_get_end, node.segments) if end in votes]
+def list_own_votes(node: Node) -> list[RangeVote]:
+    """Return the member's votes on unexecuted ranges (B4)."""
+    votes = node.epoch.range_votes.get(node.settings.index, {}) if node.settings.index is not None else {}
+    return [votes[end] for end, _ in map(_get_end, node.ranges) if end in votes]
 
 
-def on_vote(node: Node, peer: int, vote: SegmentVote) -> None:
+def on_vote(node: Node, peer: int, vote: RangeVote) -> None:
     """Keep a peer's highest votes (B4)."""
-    votes = node.epoch.segment_votes.setdefault(peer, {})
+    votes = node.epoch.range_votes.setdefault(peer, {})
     votes.setdefault(vote.end_index, vote)
-    if len(votes) > MAX_SEGMENTS:
+    if len(votes) > MAX_RANGES:
         del votes[min(votes)]
 
 
 def verify_votes(node: Node) -> None:
-    """Ban the peers whose votes on the segments of the next item have the right hash and a wrong signature (B4)."""
+    """Ban the peers whose votes on the ranges of the next item have the right hash and a wrong signature (B4)."""
     entries: list[bytes] = []
-    for segment in node.segments:
-        if not is_segment(entries := [*entries, *segment.entries]):
+    for inbox_range in node.ranges:
+        if not is_range(entries := [*entries, *inbox_range.entries]):
             return
-        end_index, inbox_hash = _get_end(segment)
-        message = _compute_signing_bytes(node, segment)
-        for peer, votes in node.epoch.segment_votes.items():
+        end_index, inbox_hash = _get_end(inbox_range)
+        message = _compute_signing_bytes(node, inbox_range)
+        for peer, votes in node.epoch.range_votes.items():
             vote, key = votes.get(end_index), node.committee.validators[peer].public_key
             if vote and vote.inbox_hash == inbox_hash and not verify(key, message, vote.signature):
                 del votes[end_index]
                 node.ban(peer)
 
 
-def _get_end(segment: InboxBody) -> tuple[int, Digest]:
-    return segment.first_index + len(segment.entries), segment.inbox_hash
+def _get_end(inbox_range: InboxBody) -> tuple[int, Digest]:
+    return inbox_range.first_index + len(inbox_range.entries), inbox_range.inbox_hash
 
 
-def _compute_signing_bytes(node: Node, segment: InboxBody) -> bytes:
-    return replace(segment, epoch=node.epoch.number).compute_signing_bytes(node.genesis.chain_id)
+def _compute_signing_bytes(node: Node, inbox_range: InboxBody) -> bytes:
+    return replace(inbox_range, epoch=node.epoch.number).compute_signing_bytes(node.genesis.network_id)

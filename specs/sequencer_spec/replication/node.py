@@ -15,7 +15,7 @@ from sequencer_spec.types.committee import Committee
 from sequencer_spec.types.encryption import ValidatorShares
 from sequencer_spec.types.epoch_change import EpochChange
 from sequencer_spec.types.genesis import Genesis
-from sequencer_spec.types.inbox import InboxBody, SegmentVote
+from sequencer_spec.types.inbox import InboxBody, RangeVote
 from sequencer_spec.types.primitives import Digest, Epoch, Height
 
 
@@ -84,7 +84,7 @@ class EpochState:
     shares: dict[Height, list[tuple[int, ValidatorShares]]] = field(default_factory=dict)
     """The shares that have arrived, each with the peer that sent it."""
     released: list[DecryptionShares] = field(default_factory=list)
-    segment_votes: dict[int, dict[int, SegmentVote]] = field(default_factory=dict)
+    range_votes: dict[int, dict[int, RangeVote]] = field(default_factory=dict)
     """By validator and end index."""
 
 
@@ -116,7 +116,7 @@ class Node:
         self.claims: dict[int, Epoch] = {}
         """The newest epoch that each peer has named."""
         self.block_sync, self.state_sync, self.epoch_sync = BlockSync(), StateSync(), Rotation()
-        self.segments: list[InboxBody] = []
+        self.ranges: list[InboxBody] = []
         """Those that the node has read from the L1 and not executed."""
         self.is_bridge_stopped = False
 

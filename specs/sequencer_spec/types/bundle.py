@@ -29,7 +29,7 @@ MAX_REFERENCES_PER_LEG = 32
 
 Counter: TypeAlias = Annotated[int, Range(0, U64_MAX - 1)]
 """A sequence number or nonce, whose successor must also fit in a u64."""
-Channel: TypeAlias = Annotated[int, Range(0, 15)]
+NonceKey: TypeAlias = Annotated[int, Range(0, 15)]
 DecideWithin: TypeAlias = Annotated[int, Range(0, MAX_DECIDE_WITHIN)]
 Deps: TypeAlias = Annotated[tuple[Digest, ...], Range(0, 16)]
 
@@ -157,9 +157,9 @@ class Leg:
 class Bundle:
     """An atomic transaction (A1)."""
 
-    chain_id: Digest
+    network_id: Digest
     payer: Address
-    channel: Channel
+    nonce_key: NonceKey
     sequence: Counter
     valid_from: Height
     valid_until: Height
@@ -170,9 +170,9 @@ class Bundle:
 
     @cached_property
     def id(self) -> Digest:
-        terms = (self.payer, self.channel, self.sequence, self.valid_from, self.valid_until, self.decide_within)
+        terms = (self.payer, self.nonce_key, self.sequence, self.valid_from, self.valid_until, self.decide_within)
         legs = [leg.digest for leg in self.legs]
-        return hash_tagged(Tag.BUNDLE, self.chain_id, encode((*terms, self.deps, legs, self.no_wait)))
+        return hash_tagged(Tag.BUNDLE, self.network_id, encode((*terms, self.deps, legs, self.no_wait)))
 
     @property
     def signing_bytes(self) -> bytes:

@@ -16,7 +16,7 @@ from sequencer_spec.types.primitives import Digest, Epoch, Height, LegIndex, Rol
 class Commitment:
     """The result of executing the chain up to `height`."""
 
-    chain_id: Digest
+    network_id: Digest
     epoch: Epoch
     height: Height
     block_digest: Digest
@@ -67,9 +67,9 @@ class CommitmentCertificate:
     def signers(self) -> tuple[int, ...]:
         return decode_signers(self.signer_bitmap)
 
-    def verify(self, chain_id: Digest, committee: Committee) -> None:
+    def verify(self, network_id: Digest, committee: Committee) -> None:
         """Raise `InvalidError` unless a quorum of the committee signed the commitment."""
-        message = compute_signing_bytes(chain_id, self.epoch, SignatureKind.COMMITMENT, self.height, self.digest)
+        message = compute_signing_bytes(network_id, self.epoch, SignatureKind.COMMITMENT, self.height, self.digest)
         committee.verify_quorum(self.epoch, self.signers, self.signatures, message)
 
 

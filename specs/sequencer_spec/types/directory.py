@@ -54,14 +54,14 @@ class ExecutorKey:
     def validate(self) -> None:
         require(is_valid_public_key(self.public_key), "the key must have prime order")
 
-    def verify(self, chain_id: Digest, account: Address) -> None:
-        message = compute_possession_bytes(chain_id, account, self.public_key)
+    def verify(self, network_id: Digest, account: Address) -> None:
+        message = compute_possession_bytes(network_id, account, self.public_key)
         require(verify(self.public_key, message, self.proof), "invalid proof of possession")
 
 
-def compute_possession_bytes(chain_id: Digest, account: Address, key: PublicKey) -> bytes:
+def compute_possession_bytes(network_id: Digest, account: Address, key: PublicKey) -> bytes:
     """Return the message of an executor's proof of possession."""
-    return b"SSQK" + chain_id + account + b"\x07" + key
+    return b"SSQK" + network_id + account + b"\x07" + key
 
 
 @dataclass(frozen=True)

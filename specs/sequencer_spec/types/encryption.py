@@ -72,16 +72,18 @@ def get_declared_gas(encrypted: Bundle) -> int:
 def compute_label(encrypted: Bundle) -> Digest:
     """Return the label of the bundle's ciphertexts (H4)."""
     slot, window = (
-        (encrypted.payer, encrypted.channel, encrypted.sequence),
+        (encrypted.payer, encrypted.nonce_key, encrypted.sequence),
         (encrypted.valid_from, encrypted.valid_until),
     )
-    return hash_tagged(Tag.ENCRYPTION_LABEL, encrypted.chain_id, encode((*slot, *window, get_declared_gas(encrypted))))
+    return hash_tagged(
+        Tag.ENCRYPTION_LABEL, encrypted.network_id, encode((*slot, *window, get_declared_gas(encrypted)))
+    )
 
 
 def compute_plaintext_marker(encrypted: Bundle) -> Digest:
     """Return the storage key that binds an Ethereum transaction to the encrypted bundle (H5)."""
-    slot = (encrypted.payer, encrypted.channel, encrypted.sequence)
-    return hash_tagged(Tag.PLAINTEXT_MARKER, encrypted.chain_id, encode(slot))
+    slot = (encrypted.payer, encrypted.nonce_key, encrypted.sequence)
+    return hash_tagged(Tag.PLAINTEXT_MARKER, encrypted.network_id, encode(slot))
 
 
 def pad(item: bytes) -> bytes:

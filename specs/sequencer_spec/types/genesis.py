@@ -143,7 +143,7 @@ class Rollup:
 class Predecessor:
     """The block of another network whose state a continuation inherits (U3)."""
 
-    chain_id: Digest
+    network_id: Digest
     height: U64
     commitment: Digest
     state_hash: Digest
@@ -201,13 +201,13 @@ class Genesis:
             require(_are_distinct(addresses), "L1 addresses must be distinct")
 
     @cached_property
-    def chain_id(self) -> Digest:
+    def network_id(self) -> Digest:
         return hash_tagged(Tag.GENESIS, encode(self))
 
     @cached_property
     def committee(self) -> Committee:
         """The validators of epoch 0."""
-        return make_committee(self.chain_id, 0, [each.to_validator(i) for i, each in enumerate(self.validators)])
+        return make_committee(self.network_id, 0, [each.to_validator(i) for i, each in enumerate(self.validators)])
 
     @cached_property
     def secured_rollups(self) -> frozenset[RollupId]:
@@ -222,7 +222,7 @@ class Genesis:
     def header(self) -> BlockHeader:
         """The genesis block."""
         cut = (Tip(0, ZERO_DIGEST),) * len(self.validators)
-        return BlockHeader(0, 0, 0, 0, hash_tagged(Tag.GENESIS_BLOCK, self.chain_id), self.time_ms, 0, cut)
+        return BlockHeader(0, 0, 0, 0, hash_tagged(Tag.GENESIS_BLOCK, self.network_id), self.time_ms, 0, cut)
 
     @property
     def min_decide_within(self) -> int:

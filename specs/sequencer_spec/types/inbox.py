@@ -1,4 +1,4 @@
-"""The L1 inbox and its segments (settlement.md, B3 and B4)."""
+"""The L1 inbox and its ranges (settlement.md, B3 and B4)."""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
@@ -32,16 +32,16 @@ def extend_hash(inbox_hash: Digest, entries: Sequence[bytes]) -> Digest:
     return inbox_hash
 
 
-def is_segment(entries: Sequence[bytes]) -> bool:
-    """Return whether the entries respect the limits of a segment."""
+def is_range(entries: Sequence[bytes]) -> bool:
+    """Return whether the entries respect the limits of a range."""
     forced = [entry for entry in entries if entry[0] == FORCED_ITEM]
     return len(entries) <= 64 and len(b"".join(entries)) <= 49_152 and len(forced) <= MAX_FORCED_ITEMS
 
 
-def cut_segments(entries: Sequence[bytes]) -> Iterator[Sequence[bytes]]:
-    """Yield the segments of the entries of one L1 block, each as long as possible."""
+def cut_ranges(entries: Sequence[bytes]) -> Iterator[Sequence[bytes]]:
+    """Yield the ranges of the entries of one L1 block, each as long as possible."""
     while entries:
-        length = max(length for length in range(1, len(entries) + 1) if is_segment(entries[:length]))
+        length = max(length for length in range(1, len(entries) + 1) if is_range(entries[:length]))
         yield entries[:length]
         entries = entries[length:]
 
@@ -72,8 +72,8 @@ class ListedEntry:
 
 
 @dataclass(frozen=True)
-class SegmentVote:
-    """A validator's signature on a segment."""
+class RangeVote:
+    """A validator's signature on a range."""
 
     epoch: Epoch
     end_index: U64
@@ -83,7 +83,7 @@ class SegmentVote:
 
 @dataclass(frozen=True)
 class InboxBody:
-    """A segment and the keys of its signers."""
+    """A range and the keys of its signers."""
 
     epoch: Epoch
     first_index: U64
@@ -92,21 +92,21 @@ class InboxBody:
     signers: Annotated[tuple[PublicKey, ...], Range(1, 128)]
 
     def validate(self) -> None:
-        require(is_segment(self.entries), "the entries fit a segment")
+        require(is_range(self.entries), "the entries fit a range")
         require(self.first_index + len(self.entries) <= U64_MAX, "the inbox count is a u64")
 
     @property
     def inbox_hash(self) -> Digest:
         return extend_hash(self.previous_hash, self.entries)
 
-    def compute_signing_bytes(self, chain_id: Digest) -> bytes:
+    def compute_signing_bytes(self, network_id: Digest) -> bytes:
         end_index = self.first_index + len(self.entries)
-        return compute_signing_bytes(chain_id, self.epoch, SignatureKind.INBOX_SEGMENT, end_index, self.inbox_hash)
+        return compute_signing_bytes(network_id, self.epoch, SignatureKind.INBOX_RANGE, end_index, self.inbox_hash)
 
 
 @dataclass(frozen=True)
 class InboxItem:
-    """A segment with its signatures."""
+    """A range with its signatures."""
 
     KIND: ClassVar = 8
     body: InboxBody

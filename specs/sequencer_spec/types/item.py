@@ -50,14 +50,14 @@ CheckedEntry: TypeAlias = SignedBundle | EvmBundle | ListedEntry | Rejection
 
 
 @dataclass(frozen=True)
-class CertifiedSegment:
+class CertifiedRange:
     """An INBOX item with valid signatures, and the items that follow it if it is admitted (B4)."""
 
     body: InboxBody
     items: tuple[tuple[bytes, CheckedEntry], ...]
 
 
-CheckedItem: TypeAlias = CheckedEntry | ExecutorCertificate | MessageDelivery | Accusation | CertifiedSegment
+CheckedItem: TypeAlias = CheckedEntry | ExecutorCertificate | MessageDelivery | Accusation | CertifiedRange
 """The result of the stateless checks."""
 
 
@@ -74,7 +74,7 @@ def get_item_kind(checked: CheckedItem) -> int:
             return DELIVER_KIND
         case Accusation():
             return ACCUSATION_KIND
-        case CertifiedSegment():
+        case CertifiedRange():
             return InboxItem.KIND
         case ListedEntry():
             return DELIVER_KIND if checked.has_leg else SYSTEM_ITEM_KIND

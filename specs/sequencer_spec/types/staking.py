@@ -29,9 +29,9 @@ def compute_peer_id(public_key: PublicKey) -> str:
     return "1" + digits
 
 
-def list_possession_bytes(chain_id: Digest, account: Address, keys: tuple[bytes, ...]) -> list[bytes]:
+def list_possession_bytes(network_id: Digest, account: Address, keys: tuple[bytes, ...]) -> list[bytes]:
     """Return the message of each key's proof of possession. The keys have the order of `Registration`."""
-    return [b"SSQK" + chain_id + account + role.to_bytes(1) + key for role, key in enumerate(keys, 1)]
+    return [b"SSQK" + network_id + account + role.to_bytes(1) + key for role, key in enumerate(keys, 1)]
 
 
 @dataclass(frozen=True)
@@ -52,9 +52,9 @@ class Registration:
     def validate(self) -> None:
         require(len(set(self.hosts)) == 3, "the host keys must be distinct")
 
-    def verify(self, chain_id: Digest, account: Address) -> None:
+    def verify(self, network_id: Digest, account: Address) -> None:
         keys = (self.public_key, self.l1_address, self.encryption_key, *self.hosts)
-        consensus, l1, encryption, *hosts = list_possession_bytes(chain_id, account, keys)
+        consensus, l1, encryption, *hosts = list_possession_bytes(network_id, account, keys)
         require(verify(self.public_key, consensus, self.consensus_proof), "invalid proof of the consensus key")
         require(recover_l1_signer(keccak(l1), self.l1_proof) == self.l1_address, "invalid proof of the L1 key")
         recover_l1_signer(keccak(encryption), self.encryption_proof)  # This checks the form of the signature.
@@ -82,9 +82,9 @@ class ConsensusOffence:
         else:
             require(self.first[0] < self.second[0], "the first digest must be less than the second")
 
-    def verify(self, chain_id: Digest) -> None:
+    def verify(self, network_id: Digest) -> None:
         for kind, (digest, signature) in zip(EQUIVOCATIONS[self.rule], (self.first, self.second), strict=True):
-            message = compute_signing_bytes(chain_id, self.epoch, kind, self.number, digest)
+            message = compute_signing_bytes(network_id, self.epoch, kind, self.number, digest)
             require(verify(self.key, message, signature), "invalid signature")
 
 
@@ -107,7 +107,7 @@ class L1Offence:
         checkpoints = (self.first[0], self.second[0])
         return all([int.from_bytes(each[at : at + 32]) for at in (0, 32, 64)] == words for each in checkpoints)
 
-    def verify(self, chain_id: Digest) -> None:
+    def verify(self, network_id: Digest) -> None:
         for checkpoint, signature in (self.first, self.second):
             require(recover_l1_signer(keccak(checkpoint), signature) == self.key, "invalid signature")
 

@@ -128,7 +128,7 @@ async def test_twenty_kills_of_the_agent_cause_no_double_move(devnet: DevnetProc
                 assert launch(launcher, point, sent) == -signal.SIGKILL, point
                 assert launch(launcher, "never 1", sent) == 0, point
                 assert len(sent) == 1, point
-                assert (await client.get_account(OWNER.address)).pending_sequences[POLICY.channel] == moves, point
+                assert (await client.get_account(OWNER.address)).pending_sequences[POLICY.nonce_key] == moves, point
                 gold = await client.get_state_proof(
                     "state", rollup="alpha", key=make_balance_key("gold", OWNER.address)
                 )

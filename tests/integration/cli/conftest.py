@@ -45,7 +45,7 @@ class InstantNode(InMemoryBackend):
     def certify(self, height: int, signers: Sequence[int] = (0, 1, 3)) -> None:
         commitment = self.records[height - 1].block.commitment
         message = compute_signing_bytes(
-            self.genesis.chain_id, commitment.epoch, SignatureKind.COMMITMENT, commitment.height, commitment.digest
+            self.genesis.network_id, commitment.epoch, SignatureKind.COMMITMENT, commitment.height, commitment.digest
         )
         keys = [self.network.keys[index].key_sets[0].consensus for index in signers]
         signatures = tuple(Ed25519Signer(key).sign(message) for key in keys)

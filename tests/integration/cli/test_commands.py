@@ -99,7 +99,7 @@ async def test_bad_name_or_number_is_refused_with_its_path_before_sending(
 async def test_status_json_has_stable_fields(shell: Shell) -> None:
     command = await shell.run_json("status")
     assert command.status == 0
-    fields = {"height", "commitment", "certified_height", "view", "peers", "chain_id", "role", "durability", "gossip"}
+    fields = {"height", "commitment", "certified_height", "view", "peers", "network_id", "role", "durability", "gossip"}
     assert fields <= command.result.keys()
     assert command.result["gossip"].keys() == {"published", "received", "included"}
 
@@ -418,4 +418,4 @@ async def test_load_rejects_endpoints_of_different_networks(shell: Shell, nurser
     command = await shell.run("load", "--rate", "20", "--seconds", "1", *endpoints)
     assert command.status == 2
     assert f"127.0.0.1:{port}" in command.err
-    assert other.genesis.chain_id.hex() in command.err
+    assert other.genesis.network_id.hex() in command.err

@@ -78,7 +78,7 @@ def make_evidence(home: Home, view: int) -> bytes:
     """Return two conflicting votes of the first validator's genesis key."""
     signer, kind, votes = home.keys.key_sets[0].to_private_keys().signer, SignatureKind.NOTARIZE, []
     for digest in (b"a" * 32, b"b" * 32):
-        signature = signer.sign(compute_signing_bytes(home.genesis.chain_id, 0, kind, view, digest))
+        signature = signer.sign(compute_signing_bytes(home.genesis.network_id, 0, kind, view, digest))
         votes.append(SignedDigest(kind, 0, 0, view, digest, signature))
     evidence = find_equivocation(*votes)
     assert evidence is not None

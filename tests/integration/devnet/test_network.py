@@ -38,7 +38,7 @@ def test_ready_file_has_stable_fields(devnet: DevnetProcess) -> None:
         "rpc",
         "control",
         "dashboard",
-        "chain_id",
+        "network_id",
         "profile",
         "is_exposed",
         "genesis",
@@ -106,7 +106,7 @@ async def test_transaction_sent_to_every_validator_executes_once(devnet: DevnetP
                 await anext(blocks)  # The validator rejects the payer until it has executed the funding.
             receipts.append(await client.send_and_wait(signed, 60))
             # Each lane is ordered in sequence, so this payment follows any copy that the validator batched.
-            await client.pay(payer, recipient.address, 1, channel=1 + urls.index(url))
+            await client.pay(payer, recipient.address, 1, nonce_key=1 + urls.index(url))
 
     async with Client(urls[0]) as client:
         genesis = await client.fetch_genesis()

@@ -79,7 +79,7 @@ def test_home_is_resumed_with_the_same_chain_and_ports(tmp_path: Path) -> None:
         height = first.run_json("status")["height"]
         first.stop(signal.SIGINT)
     with start_devnet(tmp_path, *home) as second:
-        assert second.ready["chain_id"] == first.ready["chain_id"]
+        assert second.ready["network_id"] == first.ready["network_id"]
         ports = [[validator["p2p"] for validator in run.ready["validators"]] for run in (first, second)]
         assert ports[0] == ports[1]
         assert second.run_json("status")["height"] >= height

@@ -16,7 +16,7 @@ import pytest
 
 from sequencer.api.genesis_file import read_genesis
 from sequencer.api.keys import read_key
-from sequencer.protocol.items.bundle import MAX_CHANNEL
+from sequencer.protocol.items.bundle import MAX_NONCE_KEY
 from sequencer.protocol.items.outcome import Status
 from sequencer.sdk import Account, BundleBuilder, DecryptionError, SyncClient, operation, sign_bundle
 from sequencer.testing.devnet.api import Devnet, wait_until
@@ -61,26 +61,26 @@ class Load:
             return [item_id for name, item_id in self.accepted if node in (name, None)]
 
     def _send_all(self) -> None:
-        for turn, channel in enumerate(cycle(range(MAX_CHANNEL + 1))):
+        for turn, nonce_key in enumerate(cycle(range(MAX_NONCE_KEY + 1))):
             if self._stop.wait(SEND_INTERVAL_SECONDS):
                 return
             with self._sending, suppress(OSError, RuntimeError):  # The node is busy, or has rejected a duplicate.
                 targets = self.targets
-                self._send(targets[turn % len(targets)], channel)
+                self._send(targets[turn % len(targets)], nonce_key)
 
-    def _send(self, node: str, channel: int) -> None:
-        """Send the next transaction of one channel per account. If it is still pending, the node gets no new one."""
+    def _send(self, node: str, nonce_key: int) -> None:
+        """Send the next transaction of one nonce key per account. If it is still pending, the node gets no new one."""
         addresses = [{"address": f"0x{account.address.hex()}"} for account in self._accounts]
         items = []
         for account, state in zip(
             self._accounts, self._devnet.call_many(node, "seq_getAccount", addresses), strict=True
         ):
-            sequence = int(state["sequences"][channel])
-            if (account.address, channel, sequence) not in self._used:
-                self._used.add((account.address, channel, sequence))
+            sequence = int(state["sequences"][nonce_key])
+            if (account.address, nonce_key, sequence) not in self._used:
+                self._used.add((account.address, nonce_key, sequence))
                 builder = BundleBuilder(self._genesis)
                 builder.add_leg("alpha", account, [operation("transfer", "gold", bytes(32), 1)])
-                bundle = builder.build(account, sequence, 0, channel=channel, valid_until=100_000)
+                bundle = builder.build(account, sequence, 0, nonce_key=nonce_key, valid_until=100_000)
                 items.append({"transaction": {"item": f"0x{sign_bundle(bundle, [account]).item_bytes.hex()}"}})
         for result in self._devnet.call_many(node, "seq_sendTransaction", items) if items else ():
             self.counts[result["status"]] += 1

@@ -87,7 +87,7 @@ def list_specified_methods() -> set[str]:
 async def test_every_specified_method_exists(node: EthNode) -> None:
     for method in list_specified_methods():
         assert (await node.ask(method)).get("error", {}).get("code") in (None, -32602), method
-    assert await node.call("seq_networkId", path="/") == "0x" + node.cluster.genesis.chain_id.hex()
+    assert await node.call("seq_networkId", path="/") == "0x" + node.cluster.genesis.network_id.hex()
 
 
 async def test_odd_parameters_cause_no_internal_error(node: EthNode) -> None:

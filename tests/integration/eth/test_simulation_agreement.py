@@ -64,7 +64,7 @@ async def test_simulation_of_each_bundle_has_the_same_answer_on_every_kind_of_ro
                     break
         await evm.transact(Call("a", RECIPIENT, key=KEY), seconds=120)
         cases, answers = (
-            list_cases(cluster.genesis.chain_id, evm.get_rollup("a").chain_id, can_impersonate=kind == "evm"),
+            list_cases(cluster.genesis.network_id, evm.get_rollup("a").chain_id, can_impersonate=kind == "evm"),
             [],
         )
         for bundle, expected in cases:

@@ -48,7 +48,7 @@ async def run(client: Client, command: str) -> int:
 
 async def test_new_key_can_send_after_the_faucet(client: Client, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["account", "new", "erin", "--json"]) == 0
-    send = "account send --from erin --to bob --amount 5 --channel 3 --sequence 0"
+    send = "account send --from erin --to bob --amount 5 --nonce-key 3 --sequence 0"
     commands = (
         send,
         "account faucet erin",
@@ -98,7 +98,7 @@ async def test_faucet_pays_competing_clients_once_each(
         async with cluster.nodes["val0"].client as own:
             await request_funds(own, ERIN.address, fee_amount=5, asset_amount=0)
 
-    monkeypatch.setattr("sequencer.sdk.faucet.MAX_CHANNEL", 0)
+    monkeypatch.setattr("sequencer.sdk.faucet.MAX_NONCE_KEY", 0)
     async with trio.open_nursery() as nursery:
         for _ in range(4):
             nursery.start_soon(request)

@@ -111,8 +111,8 @@ async def test_D1_validator_without_a_vote_log_becomes_an_observer(nursery: trio
     await cluster.start()
     await cluster.wait_for_height(3)
     await cluster.kill("val2")
-    for segment in (cluster.get_home("val2") / "votes").iterdir():
-        segment.unlink()
+    for file in (cluster.get_home("val2") / "votes").iterdir():
+        file.unlink()
 
     await cluster.start("val2")
 

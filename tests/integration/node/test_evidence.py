@@ -40,7 +40,7 @@ async def connect_byzantine(cluster: NodeCluster, nursery: trio.Nursery) -> Netw
 def sign_vote(cluster: NodeCluster, kind: VoteKind, epoch: int, view: int, digest: bytes) -> bytes:
     """Return an encoded vote signed by val3."""
     key = read_home(cluster.get_home(BYZANTINE)).keys.key_sets[0].consensus
-    message = compute_signing_bytes(cluster.genesis.chain_id, epoch, SignatureKind(kind), view, digest)
+    message = compute_signing_bytes(cluster.genesis.network_id, epoch, SignatureKind(kind), view, digest)
     return encode_message(Vote(kind, epoch, view, digest, Ed25519Signer(key).sign(message)))
 
 

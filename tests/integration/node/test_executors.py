@@ -45,7 +45,7 @@ async def start(directory: Path, nursery: trio.Nursery, **options: object) -> No
     return cluster
 
 
-async def send(cluster: NodeCluster, key: str, *, is_true: bool = True, channel: int = 0) -> VerifiedReceipt:
+async def send(cluster: NodeCluster, key: str, *, is_true: bool = True, nonce_key: int = 0) -> VerifiedReceipt:
     """Set `key` on both rollups in one bundle and return the receipt.
 
     `is_true=False` adds a failing condition on gamma.
@@ -59,7 +59,7 @@ async def send(cluster: NodeCluster, key: str, *, is_true: bool = True, channel:
         builder.add_leg("alpha", alice, [operation("set", key, 1)], (), access)
         builder.add_leg("gamma", alice, [operation("set", key, 1)], conditions, access)
         bundle = builder.build(
-            alice, account.sequences[channel], account.height, channel=channel, decide_within=DECIDE_WITHIN
+            alice, account.sequences[nonce_key], account.height, nonce_key=nonce_key, decide_within=DECIDE_WITHIN
         )
         return await client.send_and_wait(sign_bundle(bundle, [alice]), seconds=30)
 
@@ -112,7 +112,7 @@ async def test_executors_restarted_during_a_pending_bundle_commit_it(nursery: tr
 
 
 async def send_and_record(cluster: NodeCluster, outcomes: list[Status]) -> None:
-    outcomes.append((await send(cluster, "kv/1", channel=1)).status)
+    outcomes.append((await send(cluster, "kv/1", nonce_key=1)).status)
 
 
 async def has_pending_bundle(cluster: NodeCluster, name: str) -> bool:
@@ -263,7 +263,7 @@ async def pay_on_client(cluster: NodeCluster, nonce: int, *executors: str) -> No
     async with cluster.nodes["val0"].client as client:
         account = await client.get_account(alice.address)
         window = account.height, account.height + 1_000
-        bundle = Bundle(genesis.chain_id, alice.address, 0, account.sequences[0], *window, 0, (), legs)
+        bundle = Bundle(genesis.network_id, alice.address, 0, account.sequences[0], *window, 0, (), legs)
         await client.send(sign_bundle(bundle, [alice]))
         with trio.fail_after(120):
             for name in executors:

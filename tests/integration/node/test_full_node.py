@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 import trio
 
-from p2p.protocols import ChannelName
+from p2p.protocols import StreamName
 from sequencer.node.node import make_libp2p_network
-from sequencer.protocol.host.peer_messages import Channel, SyncResponse, decode_message, encode_message
+from sequencer.protocol.host.peer_messages import Stream, SyncResponse, decode_message, encode_message
 from sequencer.protocol.items.outcome import Status
 from sequencer.replica.sync import servers
 from tests.support.node_cluster import NAMES, NodeCluster
@@ -26,14 +26,14 @@ class BlockForger:
         network = cluster.hub.get(name)
         self._send, network.send = network.send, self.send  # type: ignore[method-assign]  # intercepts responses
 
-    def send(self, name: str, channel: ChannelName, payload: bytes) -> bool:
-        message = decode_message(payload, Channel.DATA) if channel == "open" else None
+    def send(self, name: str, stream: StreamName, payload: bytes) -> bool:
+        message = decode_message(payload, Stream.DATA) if stream == "open" else None
         if isinstance(message, SyncResponse) and message.blocks:
             self.forged_count += 1
             last = message.blocks[-1]
             forged = replace(last, header=replace(last.header, time_ms=last.header.time_ms + 1))
             payload = encode_message(replace(message, blocks=(*message.blocks[:-1], forged)))
-        return self._send(name, channel, payload)
+        return self._send(name, stream, payload)
 
 
 async def test_transfer_sent_to_a_full_node_is_finalized(nursery: trio.Nursery, tmp_path: Path) -> None:

@@ -14,7 +14,7 @@ from sequencer.api.mnemonic import derive_key
 from sequencer.node.bridge.reader import L1Reader
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.host.events import L1EntriesFinalized, L1FinalityViolated
-from sequencer.protocol.items.inbox import Deposit, Segment, decode_entry
+from sequencer.protocol.items.inbox import Deposit, InboxRange, decode_entry
 from sequencer.replica.relays.inbox_relay import InboxRelay
 from sequencer.sdk.bridge.contract import DEFAULT_FREEZE_DELAY_SECONDS, SettlementContract
 from sequencer.sdk.bridge.l1 import L1Client
@@ -49,10 +49,10 @@ class Harness:
         self.restart((0, ZERO_DIGEST))
 
     def restart(self, executed: tuple[int, bytes], **changes: Any) -> None:
-        self.inbox = InboxRelay(GENESIS.chain_id, GENESIS.committee, VERIFY, executed)
+        self.inbox = InboxRelay(GENESIS.network_id, GENESIS.committee, VERIFY, executed)
         self.view = SettlementContract(self.client, replace(self.contract.config, **changes))
         self.reader = L1Reader(self.view, self.inbox, structlog.get_logger())
-        self.blocks: list[Segment] = []
+        self.blocks: list[InboxRange] = []
 
     async def deposit(self, *amounts: int) -> None:
         """Mine one block with these deposits."""

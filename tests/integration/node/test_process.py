@@ -177,8 +177,8 @@ def test_encrypted_home_starts_only_with_its_passphrase(tmp_path: Path, monkeypa
 
 
 def test_D1_validator_without_a_vote_log_warns_on_stderr(home: Path) -> None:
-    for segment in (home / "votes").iterdir():
-        segment.unlink()
+    for file in (home / "votes").iterdir():
+        file.unlink()
     with start(home) as running:
         assert running.stdout is not None
         running.stdout.readline()

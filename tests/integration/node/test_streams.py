@@ -26,7 +26,7 @@ async def test_sender_survives_a_crash_and_a_restarted_node_streams_the_same_blo
     first = cluster.names[0]
     async with client, open_sender(client, done.append, live.append, accept_seconds=30, max_transactions=40) as sender:
         for number in range(120):
-            await sender.send(sign_bundle(builder.build(alice, number // 4, 1, channel=number % 4), [alice]))
+            await sender.send(sign_bundle(builder.build(alice, number // 4, 1, nonce_key=number % 4), [alice]))
             if number == 60:
                 await cluster.kill(first)
         await sender.drain()

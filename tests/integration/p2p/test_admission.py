@@ -18,7 +18,7 @@ from p2p.network import (
     MessageArrived,
     NetworkConfig,
 )
-from p2p.protocols import MAX_FOLLOWER_MESSAGE_BYTES, ChannelName
+from p2p.protocols import MAX_FOLLOWER_MESSAGE_BYTES, StreamName
 from tests.support.event_log import EventLog
 from tests.support.p2p_cluster import (
     SEEDS,
@@ -40,7 +40,7 @@ def create_isolated_validator() -> NetworkConfig:
     return replace(make_config(1, 2, {}), peers=())
 
 
-def create_full_node(addresses: dict[ChannelName, str]) -> NetworkConfig:
+def create_full_node(addresses: dict[StreamName, str]) -> NetworkConfig:
     """Return a node without votes and data hosts that follows node 1."""
     config = make_config(0, 2, {})
     return replace(config, name="full", votes=None, data=None, peers=(create_remote(1, addresses),))
@@ -73,11 +73,11 @@ async def test_all_hosts_accept_connections_after_startup() -> None:
             await stream.aclose()
 
 
-@pytest.mark.parametrize("channel", ["votes", "data"])
-async def test_untrusted_peer_is_rejected_by_validator_hosts(channel: ChannelName) -> None:
+@pytest.mark.parametrize("stream", ["votes", "data"])
+async def test_untrusted_peer_is_rejected_by_validator_hosts(stream: StreamName) -> None:
     async with run_node(make_config(1, 2, {})) as node:
-        await connect_until_closed(node, channel, UNTRUSTED)
-        assert node.count(f"{channel}_untrusted_rejected") == 1
+        await connect_until_closed(node, stream, UNTRUSTED)
+        assert node.count(f"{stream}_untrusted_rejected") == 1
 
 
 async def test_open_host_identity_is_rejected_by_the_votes_host() -> None:
@@ -141,7 +141,7 @@ async def test_third_strike_disconnects_and_bans_a_follower() -> None:
         assert node.count("banned_rejected") >= 1
 
 
-async def test_full_node_exchanges_messages_on_the_open_channel() -> None:
+async def test_full_node_exchanges_messages_on_the_open_stream() -> None:
     async with run_node(create_isolated_validator()) as node:
         name = get_peer(0, "open").peer_id
         async with run_node(create_full_node(node.network.get_listen_addresses())) as follower:
@@ -199,13 +199,13 @@ async def test_dial_fails_if_the_host_has_another_identity() -> None:
         assert not await host.dial(get_peer(2, "open", address), serve)
 
 
-async def connect_until_closed(node: RunningNetwork, channel: ChannelName, seed: bytes) -> None:
+async def connect_until_closed(node: RunningNetwork, stream: StreamName, seed: bytes) -> None:
     """Connect to a host with the key `seed`, and wait for the host to close the connection."""
 
     async def serve(connection: Connection) -> bool:
         await connection.wait_closed()
         return True
 
-    async with run_raw_host(seed, channel) as host:
+    async with run_raw_host(seed, stream) as host:
         with trio.fail_after(TIMEOUT_SECONDS):
-            assert await host.dial(get_peer(1, channel, node.network.get_listen_addresses()[channel]), serve)
+            assert await host.dial(get_peer(1, stream, node.network.get_listen_addresses()[stream]), serve)

@@ -14,10 +14,10 @@ from trio.testing import wait_all_tasks_blocked
 from p2p.connection import Connection
 from p2p.dialer import Dialer
 from p2p.network import PeerUp
-from p2p.protocols import ChannelName
+from p2p.protocols import StreamName
 from p2p.session import STREAM_SECONDS
 from p2p.sockets import IsolatedResolver
-from tests.support.p2p_cluster import CHANNELS, SEEDS, TIMEOUT_SECONDS, get_peer, make_config, run_node, run_raw_host
+from tests.support.p2p_cluster import SEEDS, STREAMS, TIMEOUT_SECONDS, get_peer, make_config, run_node, run_raw_host
 from tests.support.waiting import wait_until
 
 
@@ -25,7 +25,7 @@ from tests.support.waiting import wait_until
 async def test_validators_connect_if_only_one_knows_the_other_by_name(mover: int) -> None:
     async with run_node(make_config(1 - mover, 2, {})) as stayed:
         listening = stayed.network.get_listen_addresses()
-        named = {channel: listening[channel].replace("/ip4/127.0.0.1", "/dns/localhost") for channel in CHANNELS}
+        named = {stream: listening[stream].replace("/ip4/127.0.0.1", "/dns/localhost") for stream in STREAMS}
         async with run_node(make_config(mover, 2, {1 - mover: named})):
             await stayed.wait_for_event(PeerUp(f"node{mover}"))
 
@@ -35,9 +35,9 @@ async def test_unreachable_address_is_reported_once_per_host() -> None:
     async with run_node(
         replace(make_config(0, 2, {}), log_warning=lambda event, **fields: reports.append(tuple(fields.values())))
     ) as node:
-        await wait_until(lambda: len(reports) >= len(CHANNELS))
-        await node.wait_for_count("dial_failed", node.count("dial_failed") + len(CHANNELS))
-    assert [report[0] for report in reports] == ["node1"] * len(CHANNELS)
+        await wait_until(lambda: len(reports) >= len(STREAMS))
+        await node.wait_for_count("dial_failed", node.count("dial_failed") + len(STREAMS))
+    assert [report[0] for report in reports] == ["node1"] * len(STREAMS)
 
 
 async def test_hanging_lookups_leave_the_shared_threads_and_other_names_free(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -85,19 +85,19 @@ async def test_name_is_resolved_at_each_dial(monkeypatch: pytest.MonkeyPatch) ->
     assert names.count(b"localhost") == 2
 
 
-@pytest.mark.parametrize(("channel", "number"), [("votes", 0), ("open", 0), ("open", 4)])
-async def test_second_connection_of_a_peer_closes_both(channel: ChannelName, number: int) -> None:
+@pytest.mark.parametrize(("stream", "number"), [("votes", 0), ("open", 0), ("open", 4)])
+async def test_second_connection_of_a_peer_closes_both(stream: StreamName, number: int) -> None:
     """Peer 0 is a validator, and peer 4 is untrusted."""
     async with (
         run_node(replace(make_config(1, 2, {}), silence_seconds=1_000)) as node,
-        run_raw_host(SEEDS[channel][number], channel) as first,
-        run_raw_host(SEEDS[channel][number], channel) as second,
+        run_raw_host(SEEDS[stream][number], stream) as first,
+        run_raw_host(SEEDS[stream][number], stream) as second,
     ):
-        remote = get_peer(1, channel, node.network.get_listen_addresses()[channel])
+        remote = get_peer(1, stream, node.network.get_listen_addresses()[stream])
         with trio.fail_after(STREAM_SECONDS):  # From then on, the node would close a connection without streams anyway.
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(first.dial, remote, wait_closed)
-                await wait_until(lambda: node.network._hosts[channel].connections)
+                await wait_until(lambda: node.network._hosts[stream].connections)
                 nursery.start_soon(second.dial, remote, wait_closed)
         assert node.count("duplicate_connection") == 1
 

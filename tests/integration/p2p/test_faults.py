@@ -13,7 +13,7 @@ from p2p import session
 from p2p.connection import Connection
 from p2p.errors import ConnectionLost
 from p2p.network import MessageArrived, PeerDown, PeerUp
-from p2p.protocols import LIMITS, ChannelName, get_protocol_id
+from p2p.protocols import LIMITS, StreamName, get_protocol_id
 from p2p.session import LENGTH
 from p2p.yamux import MAX_STREAMS, Stream
 from tests.support.p2p_cluster import (
@@ -63,10 +63,10 @@ async def test_inbound_connection_skips_the_backoff_on_other_hosts() -> None:
             await node.wait_for_count("dial_failed", 5)  # The connected host is not dialed again.
 
 
-@pytest.mark.parametrize("channel", ["votes", "data"])
-async def test_failure_of_one_channel_reconnects_the_peer_on_both_sides(channel: ChannelName) -> None:
+@pytest.mark.parametrize("stream", ["votes", "data"])
+async def test_failure_of_one_stream_reconnects_the_peer_on_both_sides(stream: StreamName) -> None:
     async with run_cluster(2) as (first, second):
-        first.network._hosts[channel].close_peer(get_peer(1, channel).peer_id)
+        first.network._hosts[stream].close_peer(get_peer(1, stream).peer_id)
         for node, other in ((first, "node1"), (second, "node0")):
             log = await node.wait_for(lambda log: len(log) == 2)
             assert log == [PeerDown(other), PeerUp(other)]
@@ -97,7 +97,7 @@ async def test_frozen_peer_is_disconnected_despite_pending_writes_and_reconnects
         addresses = second.network.get_listen_addresses()
         proxy = FreezableProxy(addresses["data"])
         await nursery.start(proxy.run)
-        through_proxy: dict[ChannelName, str] = {**addresses, "data": proxy.address}
+        through_proxy: dict[StreamName, str] = {**addresses, "data": proxy.address}
         async with run_node(make_config(0, 2, {1: through_proxy})) as first:
             await first.wait_for_event(PeerUp("node1"))
             proxy.freeze()

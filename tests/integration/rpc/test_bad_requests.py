@@ -103,7 +103,11 @@ PARAMETERS: dict[str, tuple[str, object, str]] = {
     "bad key": ("seq_getState", {"rollup": "alpha", "key": "a b"}, "$.key"),
     "lone surrogate": ("seq_getState", {"rollup": "\ud800", "key": "a"}, "$.rollup"),
     "unknown kind of proof": ("seq_getProof", {"kind": "magic"}, "$.kind"),
-    "bad channel": ("seq_getProof", {"kind": "sequence", "address": "0x" + "00" * 32, "channel": 16}, "$.channel"),
+    "bad nonce key": (
+        "seq_getProof",
+        {"kind": "sequence", "address": "0x" + "00" * 32, "nonce_key": 16},
+        "$.nonce_key",
+    ),
     "no transactions": ("seq_sendTransactions", {"transactions": []}, "$.transactions"),
     "1,001 transactions": ("seq_sendTransactions", {"transactions": [{}] * 1_001}, "$.transactions"),
 }
@@ -152,9 +156,9 @@ MALFORMED_TRANSACTIONS: dict[str, tuple[Change, str]] = {
     "unknown rollup": (_set("legs", 0, "rollup", value="delta"), "$.legs[0].rollup"),
     "no legs": (_set("legs", value=[]), "$.legs"),
     "17 legs": (_set("legs", value=[None] * 17), "$.legs"),
-    "channel 16": (_set("channel", value=16), "$.channel"),
+    "nonce key 16": (_set("nonce_key", value=16), "$.nonce_key"),
     "short signature": (_set("signatures", 0, value="0x00"), "$.signatures[0]"),
-    "both forms": (_set("item", value="0x00"), "$.chain_id"),
+    "both forms": (_set("item", value="0x00"), "$.network_id"),
 }
 
 
@@ -196,9 +200,9 @@ REJECTED: dict[str, tuple[bytes, str, str]] = {
         "BAD_SIGNATURE",
         "$.signatures",
     ),
-    "another network": (_resign(GOOD, chain_id=bytes(32)).item_bytes, "WRONG_CHAIN", "$.chain_id"),
+    "another network": (_resign(GOOD, network_id=bytes(32)).item_bytes, "WRONG_CHAIN", "$.network_id"),
     "unknown kind": (b"\x93\x7f\x90\x90", "UNKNOWN_KIND", "$.kind"),
-    "sequence used": (make_transfer(GENESIS, 0, 2, channel=1).item_bytes, "SEQUENCE_USED", "$.sequence"),
+    "sequence used": (make_transfer(GENESIS, 0, 2, nonce_key=1).item_bytes, "SEQUENCE_USED", "$.sequence"),
     "sequence gap": (make_transfer(GENESIS, 9).item_bytes, "SEQUENCE_GAP", "$.sequence"),
     "expired": (_resign(GOOD, valid_until=0).item_bytes, "EXPIRED", "$.valid_until"),
     "not yet valid": (_resign(GOOD, valid_from=99).item_bytes, "NOT_YET_VALID", "$.valid_from"),
@@ -215,7 +219,7 @@ REJECTED: dict[str, tuple[bytes, str, str]] = {
 @pytest.mark.parametrize("kind", REJECTED)
 async def test_inadmissible_transaction_is_rejected_and_changes_no_state(server: RunningServer, kind: str) -> None:
     item, reason, path = REJECTED[kind]
-    await server.node.submit_items((make_transfer(GENESIS, 0, channel=1).item_bytes,))
+    await server.node.submit_items((make_transfer(GENESIS, 0, nonce_key=1).item_bytes,))
     before = server.node.advance().block.exec_entries
     error = await server.error("seq_sendTransaction", {"transaction": {"item": to_hex(item)}})
     data = error["data"]
@@ -246,7 +250,7 @@ async def test_single_notification_gets_http_204(server: RunningServer) -> None:
 async def test_bulk_submission_reports_each_transaction_separately(server: RunningServer) -> None:
     genesis = server.node.genesis
     bad_form = transaction_to_json(GOOD, genesis)
-    bad_form["channel"] = 99
+    bad_form["nonce_key"] = 99
     transactions: list[object] = [
         {"item": to_hex(GOOD.item_bytes)},
         {"item": "0x00"},
@@ -256,4 +260,4 @@ async def test_bulk_submission_reports_each_transaction_separately(server: Runni
     result = await server.result("seq_sendTransactions", {"transactions": transactions})
     assert isinstance(result, dict)
     assert [entry["status"] for entry in result["results"]] == ["accepted", "rejected", "rejected", "rejected"]
-    assert [entry.get("path") for entry in result["results"]] == [None, "$", "$.channel", "$.signatures[0]"]
+    assert [entry.get("path") for entry in result["results"]] == [None, "$", "$.nonce_key", "$.signatures[0]"]

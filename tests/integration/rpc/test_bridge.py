@@ -12,14 +12,14 @@ from sequencer.protocol.items.item import check_item
 from sequencer.sdk.client import Client
 from sequencer.sdk.errors import NotFinalError
 from tests.integration.rpc.conftest import serve
-from tests.support.core.inbox import L1_SENDER, add_l1, make_next_segment
+from tests.support.core.inbox import L1_SENDER, add_l1, make_next_range
 from tests.support.rpc_backend import BOB, VALIDATORS, InMemoryBackend, make_genesis, make_transfer
 
 
 def execute_entries(node: InMemoryBackend, *entries: Entry) -> None:
-    segment = make_next_segment(node.engine, *entries)
-    message = segment.compute_signing_bytes(node.genesis.chain_id, 0)
-    item = encode_inbox_item(segment, 0, [(each.public_key, each.sign(message)) for each in VALIDATORS])
+    inbox_range = make_next_range(node.engine, *entries)
+    message = inbox_range.compute_signing_bytes(node.genesis.network_id, 0)
+    item = encode_inbox_item(inbox_range, 0, [(each.public_key, each.sign(message)) for each in VALIDATORS])
     node.pending.append((item, check_item(item, node.genesis.item_rules, verify_ed25519)))
     node.advance()
 

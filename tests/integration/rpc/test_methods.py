@@ -241,7 +241,7 @@ async def test_range_starting_at_a_pruned_block_reports_the_oldest_height(server
 
 
 FEE_BALANCE_AFTER_TRANSFER = 10_000_000 - 1_001 - 236 - 10_800
-"""The fee covers one operation, 236 bytes and a new channel."""
+"""The fee covers one operation, 236 bytes and a new nonce key."""
 
 
 async def test_state_and_account_default_to_the_latest_height(server: RunningServer) -> None:
@@ -256,7 +256,7 @@ async def test_state_and_account_default_to_the_latest_height(server: RunningSer
 
 PROOFS: dict[str, dict[str, object]] = {
     "state": {"rollup": "alpha", "key": GOLD},
-    "sequence": {"address": to_hex(ALICE.public_key), "channel": 0},
+    "sequence": {"address": to_hex(ALICE.public_key), "nonce_key": 0},
     "fee_balance": {"address": to_hex(ALICE.public_key)},
     "absence": {"rollup": "beta", "key": "nothing"},
 }
@@ -375,7 +375,7 @@ async def test_verdict_proof_gives_the_certified_attestation(nursery: trio.Nurse
     node.pending.append((b"", SignedBundle(bundle, (bytes(64),))))
     node.advance()
     attestation = VerdictAttestation(3, bundle.id, Verdict.YES, "", (), compute_assumption((), ()))
-    signature = EXECUTOR.sign(compute_attestation_signing_bytes(node.genesis.chain_id, attestation))
+    signature = EXECUTOR.sign(compute_attestation_signing_bytes(node.genesis.network_id, attestation))
     certificate = ExecutorCertificate(attestation, (0,), (signature,))
     node.pending.append((certificate.item_bytes, certificate))
     node.advance()
@@ -407,7 +407,7 @@ async def test_network_methods_match_the_genesis(server: RunningServer) -> None:
     assert (validators["total_power"], validators["quorum_power"]) == (4, 3)
     assert sorted(validators["leader_schedule"][:4]) == [0, 1, 2, 3]
     assert [entry["name"] for entry in rollups] == ["alpha", "beta", "gamma"]
-    assert to_hex(hash_tagged(Tag.GENESIS, bytes.fromhex(fetched["genesis"][2:]))) == to_hex(genesis.chain_id)
+    assert to_hex(hash_tagged(Tag.GENESIS, bytes.fromhex(fetched["genesis"][2:]))) == to_hex(genesis.network_id)
     assert accounts[0]["address"] == to_hex(ALICE.public_key)
     assert await get(server, "seq_getEvidence") == []
 
@@ -495,7 +495,7 @@ async def test_metrics_count_calls_by_method(server: RunningServer) -> None:
     assert lines.count("# TYPE sequencer_rpc_call_seconds histogram") == 1
 
 
-async def test_network_name_changes_the_chain_id(server: RunningServer) -> None:
+async def test_network_name_changes_the_network_id(server: RunningServer) -> None:
     """Tests that use a foreign genesis rely on this."""
-    assert make_genesis(name="other").chain_id != server.node.genesis.chain_id
+    assert make_genesis(name="other").network_id != server.node.genesis.network_id
     assert decode_untyped(InMemoryBackend().genesis.to_bytes(), "genesis")

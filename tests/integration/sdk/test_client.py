@@ -243,8 +243,8 @@ async def test_send_many_returns_results_in_order(server: RunningServer) -> None
 async def test_genesis_of_another_chain_is_rejected(server: RunningServer) -> None:
     async with Client(server.url) as client:
         with pytest.raises(VerificationError):
-            await client.fetch_genesis(make_genesis(name="other").chain_id)
-        assert (await client.fetch_genesis(server.node.genesis.chain_id)) == server.node.genesis
+            await client.fetch_genesis(make_genesis(name="other").network_id)
+        assert (await client.fetch_genesis(server.node.genesis.network_id)) == server.node.genesis
 
 
 async def test_dev_account_seed_controls_a_funded_address(server: RunningServer) -> None:

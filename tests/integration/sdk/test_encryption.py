@@ -45,7 +45,7 @@ class KeySubstitutingNode(InMemoryBackend):
     async def get_committee(self, epoch: int | None) -> Committee:
         key, committee = derive_public_key(b"\7" * 32), await super().get_committee(epoch)
         validators = tuple(structs.replace(each, encryption_key=key) for each in committee.validators)
-        return make_committee(self.genesis.chain_id, committee.epoch, validators)
+        return make_committee(self.genesis.network_id, committee.epoch, validators)
 
 
 async def start(nursery: trio.Nursery, kind: type[InMemoryBackend] = InMemoryBackend, age_ms: int = 0) -> RunningServer:
@@ -229,7 +229,7 @@ async def test_genesis_from_a_remote_node_is_no_basis_for_encryption(nursery: tr
         genesis = await client.fetch_genesis()
         with pytest.raises(LocalError, match="a remote node must not choose the keys"):
             await client.get_committees()
-        await client.fetch_genesis(genesis.chain_id)
+        await client.fetch_genesis(genesis.network_id)
         await client.get_committees()
 
 

@@ -38,7 +38,7 @@ async def test_every_transaction_is_submitted_once_despite_overload_and_a_dead_n
     client = Client([DEAD_URL, (await serve(nursery, node)).url], node.genesis, failover_seconds=60)
     async with client, producing_blocks(node), open_sender(client, done.append, max_transactions=40) as sender:
         for number in range(100):
-            await sender.send(make_transfer(node.genesis, number // 2, channel=number % 2), number)
+            await sender.send(make_transfer(node.genesis, number // 2, nonce_key=number % 2), number)
         await sender.drain()
     assert sorted(completion.tag for completion in done) == list(range(100))
     assert {(completion.fate, completion.status) for completion in done} == {(Fate.FINAL, Status.COMMIT)}

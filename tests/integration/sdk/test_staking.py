@@ -39,7 +39,7 @@ async def test_K1_stake_is_listed_as_a_candidate_once_it_has_keys(server: Runnin
         assert len((await client.get_stakes()).stakes) == 4
         keys = PrivateKeys(make_signer("eve"), make_seed("l1"), make_seed("decryption"))
         hosts = [make_signer(role) for role in ("votes", "data", "open")]
-        await client.set_keys(ALICE, make_registration(genesis.chain_id, ALICE.address, "eve", keys, hosts))
+        await client.set_keys(ALICE, make_registration(genesis.network_id, ALICE.address, "eve", keys, hosts))
         listed = await client.get_stakes()
     assert (before.name, before.bonded, before.unbonding, before.release_epoch) == (None, 2 * UNIT, UNIT, 5)
     assert [(each.name, each.power) for each in listed.stakes[:1]] == [("eve", 0)]

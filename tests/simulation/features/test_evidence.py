@@ -20,7 +20,7 @@ def make_evidence(harness: CheckerHarness, signer: int, is_signed: bool = True) 
     key = SimulatedScheme().make_signer(f"val{signer}")
     signed_digests = []
     for name in (1, 2):
-        message = compute_signing_bytes(harness.genesis.chain_id, 0, SignatureKind.FINALIZE, 5, bytes([name]) * 32)
+        message = compute_signing_bytes(harness.genesis.network_id, 0, SignatureKind.FINALIZE, 5, bytes([name]) * 32)
         signature = key.sign(message) if is_signed else bytes(64)
         signed_digests.append(SignedDigest(SignatureKind.FINALIZE, 0, signer, 5, bytes([name]) * 32, signature))
     found = find_equivocation(*signed_digests)

@@ -17,7 +17,7 @@ from sequencer.testing.devnet.genesis.evm_genesis import make_evm_state
 from tests.support.core.evm import CHAIN_A
 from tests.support.core.execution import make_child, sign_certificate, verify_token
 from tests.support.core.external_rollups import EXTERNAL_GENESIS, ExternalHarness
-from tests.support.core.inbox import add_l1, certify_segment, make_next_segment
+from tests.support.core.inbox import add_l1, certify_range, make_next_range
 
 EVM = 6
 RECOVERY, PAYEE, OTHER_PAYEE = b"\xec" * 20, b"\xa1" * 20, b"\xa2" * 20
@@ -52,7 +52,7 @@ class ClaimsHarness(ExternalHarness):
     def enter(self, *entries: Entry) -> list[str]:
         """Execute inbox entries."""
         epoch = self.engine.header.epoch + self.engine.header.is_closing
-        return self.run_bytes(certify_segment(self.genesis, make_next_segment(self.engine, *entries), epoch=epoch))[1:]
+        return self.run_bytes(certify_range(self.genesis, make_next_range(self.engine, *entries), epoch=epoch))[1:]
 
     def send(self, *legs: Leg) -> str:
         """Execute a bundle that the first leg's signer pays for."""

@@ -41,7 +41,7 @@ class ClientHarness(EvmHarness):
         keys = [each.key or b"" for each in calls]
         if len(legs) == 1:
             return encode_evm_item([sign_transaction(legs[0], keys[0]).raw])
-        item = bind_and_sign(self.genesis.chain_id, legs, keys, FOREVER)
+        item = bind_and_sign(self.genesis.network_id, legs, keys, FOREVER)
         return encode_evm_item([each.raw for each in item.transactions], FOREVER)
 
     def send(self, calls: Sequence[Call], gas: int = 400_000) -> str:

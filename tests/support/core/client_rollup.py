@@ -102,7 +102,7 @@ class Network(LogHarness):
     def bundle(
         self, *legs: Transaction, messages: Mapping[int, Sequence[Message]] = {}, within: int = 60, until: int = FOREVER
     ) -> SignedBundle:
-        binding = compute_binding(GENESIS.chain_id, until, compute_extra(legs), legs)
+        binding = compute_binding(GENESIS.network_id, until, compute_extra(legs), legs)
         bound = [sign(add_marker(leg, binding)) for leg in legs]
         return self.sign(*make_legs(bound, messages, make_payer(0), until, GENESIS.item_rules), decide_within=within)
 

@@ -89,8 +89,8 @@ class SigningCommittee:
         return self.genesis.committee
 
     @property
-    def chain_id(self) -> Digest:
-        return self.genesis.chain_id
+    def network_id(self) -> Digest:
+        return self.genesis.network_id
 
     @property
     def root(self) -> BlockHeader:
@@ -101,7 +101,7 @@ class SigningCommittee:
         return next(view for view in range(above + 1, above + 10_000) if self.committee.get_leader(view) == leader)
 
     def sign(self, index: int, kind: SignatureKind, number: int, digest: Digest, epoch: int = 0) -> bytes:
-        return make_signer(index).sign(compute_signing_bytes(self.chain_id, epoch, kind, number, digest))
+        return make_signer(index).sign(compute_signing_bytes(self.network_id, epoch, kind, number, digest))
 
     def vote(self, index: int, kind: VoteKind, view: int, digest: Digest = ZERO_DIGEST) -> Vote:
         return Vote(kind, 0, view, digest, self.sign(index, SignatureKind(kind), view, digest))

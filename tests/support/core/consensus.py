@@ -28,7 +28,7 @@ from sequencer.protocol.primitives import (
 from sequencer.protocol.signing import SignatureKind, compute_signing_bytes, encode_signers
 from tests.support.core.execution import GENESIS, VALIDATORS
 
-CHAIN, COMMITTEE, PARAMETERS, ROOT = GENESIS.chain_id, GENESIS.committee, GENESIS.parameters, GENESIS.header
+CHAIN, COMMITTEE, PARAMETERS, ROOT = GENESIS.network_id, GENESIS.committee, GENESIS.parameters, GENESIS.header
 NOTARIZE, NULLIFY, FINALIZE = VoteKind.NOTARIZE, VoteKind.NULLIFY, VoteKind.FINALIZE
 TIP = Tip(1, b"\x01" * 32)
 ZERO = ZERO_DIGEST

@@ -77,7 +77,7 @@ class EvmHarness(EngineHarness):
         self, *legs: Transaction, valid_until: int = FOREVER, conditions: Sequence[EvmCondition] = ()
     ) -> list[bytes]:
         """Return the signed raw transactions of a bundle."""
-        binding = compute_binding(self.genesis.chain_id, valid_until, hash_conditions(conditions), legs)
+        binding = compute_binding(self.genesis.network_id, valid_until, hash_conditions(conditions), legs)
         return [sign(add_marker(leg, binding)).raw for leg in legs]
 
     def encode_bundle(

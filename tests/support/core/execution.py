@@ -118,7 +118,9 @@ def sign_certificate(
     commitment: Commitment, signers: Sequence[int] = (0, 1, 2), genesis: Genesis = GENESIS
 ) -> CommitmentCertificate:
     """Return a certificate with real Ed25519 signatures from these validators."""
-    message = compute_signing_bytes(genesis.chain_id, 0, SignatureKind.COMMITMENT, commitment.height, commitment.digest)
+    message = compute_signing_bytes(
+        genesis.network_id, 0, SignatureKind.COMMITMENT, commitment.height, commitment.digest
+    )
     signatures = tuple(VALIDATORS[index].sign(message) for index in signers)
     return CommitmentCertificate(0, commitment.height, commitment.digest, encode_signers(signers), signatures)
 
@@ -139,7 +141,7 @@ class EngineHarness:
         self,
         *legs: Leg,
         payer: Address = ALICE,
-        channel: int = 0,
+        nonce_key: int = 0,
         sequence: int | None = None,
         valid_from: int = 0,
         valid_until: int = 2**40,
@@ -147,9 +149,9 @@ class EngineHarness:
     ) -> Bundle:
         """Return a bundle. Unless `sequence` is given, it takes the payer's next sequence number."""
         if sequence is None:
-            sequence = self.sequences.get((payer, channel), 0)
-            self.sequences[payer, channel] = sequence + 1
-        return Bundle(self.genesis.chain_id, payer, channel, sequence, valid_from, valid_until, 0, deps, legs)
+            sequence = self.sequences.get((payer, nonce_key), 0)
+            self.sequences[payer, nonce_key] = sequence + 1
+        return Bundle(self.genesis.network_id, payer, nonce_key, sequence, valid_from, valid_until, 0, deps, legs)
 
     def check(self, bundle: Bundle) -> tuple[bytes, CheckedItem]:
         """Sign the bundle and return its bytes with the result of the stateless checks."""

@@ -74,7 +74,7 @@ def sign_vote(attestation: Attestation, index: int, genesis: Genesis = GENESIS) 
     """Return the vote of executor `index` of the attestation's rollup."""
     signer = make_executor_signer(attestation.rollup, index)
     return ExecutorVote(
-        attestation, index, signer.sign(compute_attestation_signing_bytes(genesis.chain_id, attestation))
+        attestation, index, signer.sign(compute_attestation_signing_bytes(genesis.network_id, attestation))
     )
 
 
@@ -109,7 +109,7 @@ class LogHarness:
         """Return the payer's next bundle."""
         signer = TOKEN_SCHEME.make_signer("payer 0")
         within = decide_within if any(leg.rollup in EXECUTORS for leg in legs) else 0
-        bundle = Bundle(self.genesis.chain_id, signer.public_key, 0, self._sequence, 0, 2**40, within, deps, legs)
+        bundle = Bundle(self.genesis.network_id, signer.public_key, 0, self._sequence, 0, 2**40, within, deps, legs)
         self._sequence += 1
         return SignedBundle(bundle, (signer.sign(bundle.signing_bytes),))
 

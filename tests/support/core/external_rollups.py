@@ -60,7 +60,7 @@ EXTERNAL_GENESIS = replace(
 
 def sign_attestation(attestation: Attestation, signers: Sequence[int] = (0, 1)) -> ExecutorCertificate:
     """Return a certificate with real signatures from these executors of delta."""
-    message = compute_attestation_signing_bytes(EXTERNAL_GENESIS.chain_id, attestation)
+    message = compute_attestation_signing_bytes(EXTERNAL_GENESIS.network_id, attestation)
     return make_executor_certificate(ExecutorVote(attestation, i, EXECUTOR_SIGNERS[i].sign(message)) for i in signers)
 
 
@@ -71,7 +71,7 @@ def check(item: bytes, verifier: Verifier = verify_ed25519) -> CheckedItem:
 
 def check_legs(*legs: Leg, decide_within: int = 0) -> CheckedItem:
     """Apply the stateless checks to a bundle with these legs."""
-    bundle = Bundle(EXTERNAL_GENESIS.chain_id, ALICE, 0, 0, 0, 9, decide_within, (), legs)
+    bundle = Bundle(EXTERNAL_GENESIS.network_id, ALICE, 0, 0, 0, 9, decide_within, (), legs)
     signatures = tuple(sign_token(signer, bundle.signing_bytes) for signer in bundle.signers)
     return check(SignedBundle(bundle, signatures).item_bytes, verify_token)
 
@@ -128,12 +128,12 @@ class ExternalHarness(EngineHarness):
         *legs: Leg,
         within: int | None = None,
         payer: Address = ALICE,
-        channel: int = 0,
+        nonce_key: int = 0,
         deps: tuple[Digest, ...] = (),
     ) -> Bundle:
         """Return a bundle with the payer's next sequence number and a deadline of `within` heights."""
         is_external = any(leg.rollup in (DELTA, EPSILON) for leg in legs)
-        bundle = self.make_bundle(*legs, payer=payer, channel=channel, deps=deps)
+        bundle = self.make_bundle(*legs, payer=payer, nonce_key=nonce_key, deps=deps)
         return replace(bundle, decide_within=(DECIDE_WITHIN if is_external else 0) if within is None else within)
 
     def run(self, *items: Item) -> ExecutedBlock:

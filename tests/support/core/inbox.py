@@ -10,7 +10,7 @@ from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.l1 import L1Config
 from sequencer.protocol.ethereum.transaction import get_address
-from sequencer.protocol.items.inbox import Entry, Segment, encode_inbox_item
+from sequencer.protocol.items.inbox import Entry, InboxRange, encode_inbox_item
 from tests.support.core.execution import sign_token
 
 L1_KEYS = [bytes([index + 1]) * 32 for index in range(4)]
@@ -26,13 +26,15 @@ def add_l1(genesis: Genesis) -> Genesis:
     return replace(genesis, validators=validators, rollups=rollups, l1=L1)
 
 
-def make_next_segment(engine: ExecutionEngine, *entries: Entry) -> Segment:
-    """Return the segment that continues the engine's inbox."""
-    return Segment(*read_inbox_position(engine.get_system_value), tuple(entry.to_bytes() for entry in entries))
+def make_next_range(engine: ExecutionEngine, *entries: Entry) -> InboxRange:
+    """Return the range that continues the engine's inbox."""
+    return InboxRange(*read_inbox_position(engine.get_system_value), tuple(entry.to_bytes() for entry in entries))
 
 
-def certify_segment(genesis: Genesis, segment: Segment, signers: Sequence[int] = (0, 1, 2), epoch: int = 0) -> bytes:
+def certify_range(
+    genesis: Genesis, inbox_range: InboxRange, signers: Sequence[int] = (0, 1, 2), epoch: int = 0
+) -> bytes:
     """Return an INBOX item with the fake signatures of `sign_token`."""
-    message = segment.compute_signing_bytes(genesis.chain_id, epoch)
+    message = inbox_range.compute_signing_bytes(genesis.network_id, epoch)
     keys = [genesis.validators[signer].public_key for signer in signers]
-    return encode_inbox_item(segment, epoch, [(key, sign_token(key, message)) for key in keys])
+    return encode_inbox_item(inbox_range, epoch, [(key, sign_token(key, message)) for key in keys])

@@ -39,7 +39,7 @@ class LanesHarness:
     ) -> None:
         signer = make_signer(index) if index is not None and is_owner else None
         self.lanes = Lanes(
-            group.chain_id, group.committee, parameters, index, signer, VERIFY, cut, own_top, is_optimistic
+            group.network_id, group.committee, parameters, index, signer, VERIFY, cut, own_top, is_optimistic
         )
         self.now_ms = 0
         self.effects: list[Effect] = []

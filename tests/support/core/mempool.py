@@ -16,7 +16,7 @@ from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import Address, Digest, Height, Instant
 from tests.support.core.committee import PARAMETERS, at, make_payer, name_digest
 
-CHAIN_ID = name_digest("chain")
+NETWORK_ID = name_digest("chain")
 ALICE, BOB = make_payer(0), make_payer(1)
 FEE = PARAMETERS.fee_base + PARAMETERS.fee_per_operation
 FOREVER = 2**63
@@ -25,7 +25,7 @@ FOREVER = 2**63
 def make_bundle(
     sequence: int = 0,
     payer: Address = ALICE,
-    channel: int = 0,
+    nonce_key: int = 0,
     valid_from: int = 0,
     valid_until: int = FOREVER,
     label: int = 1,
@@ -34,7 +34,7 @@ def make_bundle(
     """Return a bundle with one operation. `label` distinguishes bundles with the same sequence number."""
     leg = Leg(1, payer, (), (Operation("set", ("key", label)),), None)
     return SignedBundle(
-        Bundle(CHAIN_ID, payer, channel, sequence, valid_from, valid_until, decide_within, (), (leg,)), (bytes(64),)
+        Bundle(NETWORK_ID, payer, nonce_key, sequence, valid_from, valid_until, decide_within, (), (leg,)), (bytes(64),)
     )
 
 
@@ -61,8 +61,8 @@ class FakeAccounts:
     def check_evm_bundle(self, bundle: EvmBundle, reserved: Mapping[bytes, int]) -> Rejection | None:
         raise NotImplementedError("tests of Ethereum transactions use a real engine")
 
-    def get_sequence(self, payer: Address, channel: int) -> int:
-        return self.sequences.get((payer, channel), 0)
+    def get_sequence(self, payer: Address, nonce_key: int) -> int:
+        return self.sequences.get((payer, nonce_key), 0)
 
     def check_header(self, header: BundleHeader, size: int, pending_fees: int) -> Rejection | None:
         return None
@@ -133,10 +133,10 @@ class MempoolHarness:
         """
         self.accounts.height += 1
         for bundle in consumed:
-            key = (bundle.bundle.payer, bundle.bundle.channel)
+            key = (bundle.bundle.payer, bundle.bundle.nonce_key)
             self.accounts.sequences[key] = bundle.bundle.sequence + 1
-        touched = [(b.bundle.payer, b.bundle.channel) for b in (*consumed, *own)]
-        consumers = {((b.bundle.payer, b.bundle.channel), b.bundle.sequence): b.id for b in consumed}
+        touched = [(b.bundle.payer, b.bundle.nonce_key) for b in (*consumed, *own)]
+        consumers = {((b.bundle.payer, b.bundle.nonce_key), b.bundle.sequence): b.id for b in consumed}
         over_capacity = {bundle.id for bundle in rejected}
         self.mempool.on_executed(
             touched, [b.id for b in own], self.accounts.height, at(self.now_ms), consumers, over_capacity

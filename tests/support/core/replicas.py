@@ -43,11 +43,11 @@ HOP_MS = 2
 """The latency of every message."""
 
 
-def make_bundle(genesis: Genesis, sequence: int, payer: int = 0, channel: int = 0) -> SignedBundle:
+def make_bundle(genesis: Genesis, sequence: int, payer: int = 0, nonce_key: int = 0) -> SignedBundle:
     """Return a signed bundle that sets a key."""
     signer = TOKEN_SCHEME.make_signer(f"payer {payer}")
     leg = Leg(1, signer.public_key, (), (Operation("set", (f"kv/{payer}/{sequence}", sequence + 1)),), None)
-    bundle = Bundle(genesis.chain_id, signer.public_key, channel, sequence, 0, 2**40, 0, (), (leg,))
+    bundle = Bundle(genesis.network_id, signer.public_key, nonce_key, sequence, 0, 2**40, 0, (), (leg,))
     return SignedBundle(bundle, (signer.sign(bundle.signing_bytes),))
 
 

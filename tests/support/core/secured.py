@@ -67,7 +67,7 @@ class SecuredLog(LogHarness):
         payer = next(each for each in (USER, THIEF, ACCUSER, *SEATS) if each.public_key == legs[0].signer)
         sequence = max(self._sequences[payer.public_key], self.validator.get_sequence(payer.public_key, 0))
         self._sequences[payer.public_key] = sequence + 1
-        bundle = Bundle(self.genesis.chain_id, payer.public_key, 0, sequence, 0, 2**40, within, (), legs)
+        bundle = Bundle(self.genesis.network_id, payer.public_key, 0, sequence, 0, 2**40, within, (), legs)
         return SignedBundle(bundle, (payer.sign(bundle.signing_bytes),))
 
     def run(self, *items: SignedBundle | bytes, step_ms: int = 40) -> tuple[ItemResult, ...]:

@@ -29,7 +29,7 @@ def make_chain(
         digest = header.digest if height == header.height else name_digest(f"block {height}")
         roots = (name_digest(f"root {number}") for number in range(4))
         commitment = Commitment(
-            group.chain_id, 0, height, digest, 1_000 + height, parent, group.committee.digest, *roots
+            group.network_id, 0, height, digest, 1_000 + height, parent, group.committee.digest, *roots
         )
         commitments.append(commitment)
         parent = commitment.digest

@@ -57,10 +57,10 @@ class KeyNames:
     def of(cls, name: str) -> KeyNames:
         return cls(name, name, (f"{name} votes", f"{name} data", f"{name} open"))
 
-    def register(self, chain_id: bytes, owner: int, name: str = "", address: str = "") -> Registration:
+    def register(self, network_id: bytes, owner: int, name: str = "", address: str = "") -> Registration:
         keys = PrivateKeys(make_signer(self.consensus), make_seed(self.l1), make_seed(f"{self.l1} decryption"))
         hosts = [make_signer(each) for each in self.hosts]
-        return make_registration(chain_id, get_account(owner), name or f"v{owner}", keys, hosts, address)
+        return make_registration(network_id, get_account(owner), name or f"v{owner}", keys, hosts, address)
 
 
 def make_staking_genesis(
@@ -86,7 +86,7 @@ def make_offence(genesis: Genesis, key: str, epoch: int, kind: int = 1) -> Conse
     """Return a real equivocation by the consensus key with this name."""
     signer, halves = make_signer(key), []
     for signature_kind, digest in zip(SIGNATURE_KINDS[EvidenceKind(kind)], (bytes(32), b"\1" * 32), strict=True):
-        message = compute_signing_bytes(genesis.chain_id, epoch, signature_kind, 7, digest)
+        message = compute_signing_bytes(genesis.network_id, epoch, signature_kind, 7, digest)
         halves.append(SignedHash(digest, signer.sign(message)))
     return ConsensusOffence(signer.public_key, kind, epoch, 7, *halves)
 
@@ -135,14 +135,14 @@ class StakingChain:
         account = get_account(owner)
         leg = Leg(SYSTEM_NAMESPACE, account, (), (Operation(name, arguments),), None)
         sequence = self.engine.get_sequence(account, 0)
-        bundle = Bundle(self.genesis.chain_id, account, 0, sequence, 0, 2**40, 0, (), (leg,))
+        bundle = Bundle(self.genesis.network_id, account, 0, sequence, 0, 2**40, 0, (), (leg,))
         return SignedBundle(bundle, (make_signer(f"account {owner}").sign(bundle.signing_bytes),)).item_bytes
 
     def run(self, owner: int, name: str, *arguments: Argument) -> str:
         return self.execute(self.make_item(owner, name, *arguments))[0]
 
     def set_keys(self, owner: int, keys: KeyNames, name: str = "", address: str = "") -> str:
-        return self.run(owner, "set_keys", encode(keys.register(self.genesis.chain_id, owner, name, address)))
+        return self.run(owner, "set_keys", encode(keys.register(self.genesis.network_id, owner, name, address)))
 
     def join(self, owner: int, units: int = 1) -> None:
         assert self.run(owner, "bond", units * UNIT) == self.set_keys(owner, KeyNames.of(f"v{owner}")) == ""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from sequencer.node.prover.folding import Checkpoint, Folded, fold_backlog, make_ledger
+from sequencer.node.prover.folding import Folded, SavedFold, fold_backlog, make_ledger
 from sequencer.protocol.chain.genesis import MAX_GAS_PER_SECOND, Genesis, Security
 from sequencer.protocol.items.bundle import Argument, Bundle, Leg, Operation
 from sequencer.protocol.items.item import SignedBundle
@@ -73,13 +73,13 @@ class ValidityLog:
         balances = iterate_balances(definition, state, range(count_balances(definition, state)))
         return make_ledger(definition, self.get_backlog(rollup), balances)
 
-    def fold(self, circuits: SimulatedCircuits, rollup: RollupId = DELTA, previous: Checkpoint | None = None) -> Folded:
+    def fold(self, circuits: SimulatedCircuits, rollup: RollupId = DELTA, previous: SavedFold | None = None) -> Folded:
         arguments = self.genesis.get_rollup(rollup), self.get_backlog(rollup), self.make_ledger(rollup)
         return fold_backlog(circuits, *arguments, previous, lambda _: None)
 
     def make_upload(self, proof: ValidityProof | Folded, payer: Address = CAROL) -> list[Bundle]:
         if isinstance(proof, Folded):
-            proof = ValidityProof((proof.segments,), proof.checkpoint.fold)
+            proof = ValidityProof((proof.segments,), proof.saved.fold)
         return [self.bundle(leg, payer=payer) for leg in make_upload_legs(proof, payer)]
 
     def upload(self, proof: ValidityProof | Folded) -> str:

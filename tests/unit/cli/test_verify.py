@@ -25,7 +25,7 @@ def make_evidence(network: NetworkSpec, signer: int = 2, view: int = 9) -> bytes
     key = network.keys[signer].key_sets[0].consensus
     votes = []
     for kind, digest in ((SignatureKind.NULLIFY, ZERO_DIGEST), (SignatureKind.FINALIZE, bytes(31) + b"1")):
-        message = compute_signing_bytes(network.genesis.chain_id, 0, kind, view, digest)
+        message = compute_signing_bytes(network.genesis.network_id, 0, kind, view, digest)
         votes.append(SignedDigest(kind, 0, signer, view, digest, Ed25519Signer(key).sign(message)))
     evidence = find_equivocation(*votes)
     assert evidence is not None

@@ -26,7 +26,7 @@ from sequencer.testing.devnet.genesis.evm_genesis import make_evm_state
 from tests.support.core.client_calls import ClientHarness
 from tests.support.core.contracts import COMMITTED
 from tests.support.core.evm import CHAIN_A, CHAIN_B, ROLLUPS, make_evm_genesis
-from tests.support.core.inbox import L1_SENDER, add_l1, certify_segment, make_next_segment
+from tests.support.core.inbox import L1_SENDER, add_l1, certify_range, make_next_range
 
 HOME, REMOTE = CHAIN_A, CHAIN_B
 ALICE_KEY, BOB_KEY, TOWER_KEY = KEYS = [derive_key(index) for index in range(3)]
@@ -66,7 +66,7 @@ class Chains(ClientHarness):
         self.channel = Channel(HOME, contract, (ALICE, BOB), token, DEPOSITS, SECONDS, BLOCKS, bytes(32))
 
     def enter(self, *entries: Entry) -> None:
-        self.run(certify_segment(self.genesis, make_next_segment(self.engine, *entries)))
+        self.run(certify_range(self.genesis, make_next_range(self.engine, *entries)))
 
     def open(self, channel: Channel) -> str:
         return self.send(channel.make_deposit(key=ALICE_KEY) + channel.make_deposit(key=BOB_KEY))

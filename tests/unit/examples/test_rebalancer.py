@@ -53,7 +53,7 @@ class EngineClient(Client):
         harness.execute_empty(self.blocks_per_call)
         height, signers = getattr(request, "height", None) or harness.engine.header.height, [0, 1, 2]
         if isinstance(request, methods.SequenceProofParams):
-            proof = harness.engine.prove_sequence(height, request.address, request.channel)
+            proof = harness.engine.prove_sequence(height, request.address, request.nonce_key)
         else:
             assert isinstance(request, methods.StateProofParams)
             key = request.key.replace(ALICE.hex(), BOB.hex()) if self.lie == "account" else request.key
@@ -114,7 +114,7 @@ def test_holding_on_an_external_or_unknown_rollup_or_one_without_assets_is_refus
         pass
 
 
-@pytest.mark.parametrize(("field", "value"), [("targets", {A: 0.5, B: 0.5}), ("channel", 16)])
+@pytest.mark.parametrize(("field", "value"), [("targets", {A: 0.5, B: 0.5}), ("nonce_key", 16)])
 def test_invalid_policy_is_refused(field: str, value: Any) -> None:
     with pytest.raises(LocalError, match=field):
         replace(POLICY, **{field: value})
@@ -185,8 +185,8 @@ async def test_journal_that_is_locked_foreign_or_damaged_is_refused(tmp_path: Pa
     await client.step(tmp_path)
     with open_agent(client, TRADER, POLICY, tmp_path / "journal"), pytest.raises(LocalError, match="in use"):
         await client.step(tmp_path)
-    with pytest.raises(LocalError, match="another network, account or channel"):
-        await client.step(tmp_path, replace(POLICY, channel=1))
+    with pytest.raises(LocalError, match="another network, account or nonce key"):
+        await client.step(tmp_path, replace(POLICY, nonce_key=1))
     (tmp_path / "journal").write_text("{")
     with pytest.raises(LocalError, match="damaged"):
         await client.step(tmp_path)

@@ -192,7 +192,7 @@ def make_unfair_bundles() -> dict[str, Bundle]:
         "valid only later": replace(fair, valid_from=VALID_HEIGHTS),
         "may wait for another bundle": replace(fair, no_wait=False),
         "may wait too long for a verdict": replace(fair, decide_within=DEFAULT_DECIDE_WITHIN + 1),
-        "other network": replace(fair, chain_id=bytes(32)),
+        "other network": replace(fair, network_id=bytes(32)),
     }
 
 

@@ -131,13 +131,13 @@ def test_A25_dead_rollup_cannot_keep_the_joint_slots_of_live_rollups(uses_dep: b
     chain = ComparedHarness(make_chain(max_joint_bundles_per_rollup=16).genesis)
     chain.run(dep := chain.bundle(write_leg(DELTA), within=256))
     legs = [write_leg(ALPHA), write_leg(EPSILON), *([] if uses_dep else [write_leg(DELTA)])]
-    fillers = [chain.bundle(*legs, deps=(dep.id,) * uses_dep, within=256, channel=1) for _ in range(count)]
+    fillers = [chain.bundle(*legs, deps=(dep.id,) * uses_dep, within=256, nonce_key=1) for _ in range(count)]
     chain.run(*fillers, *(yes_verdict(filler, EPSILON) for filler in fillers))
     chain.run(*(hold(chain) for _ in range(16)))
     chain.restart()
     chain.run_until(2 + LIMIT)
     assert sum(chain.engine.get_deadline(filler.id) is not None for filler in fillers) == 4
-    honest = chain.bundle(write_leg(ALPHA, "a"), write_leg(EPSILON, "a"), channel=2)
+    honest = chain.bundle(write_leg(ALPHA, "a"), write_leg(EPSILON, "a"), nonce_key=2)
     chain.run(honest, yes_verdict(honest, EPSILON))
     assert chain.get_reasons() == ["COMMIT"]
 

@@ -23,7 +23,7 @@ from sequencer.protocol.items.outcome import Reason, Rejection, Status
 from sequencer.protocol.results.executed import ExecutedBlock
 from tests.support.core import execution
 from tests.support.core.evm import ALICE, BOB, CHAIN_A, CHAIN_B, ROLLUPS, EvmHarness, encode_plain, make_evm_genesis
-from tests.support.core.inbox import L1_SENDER, add_l1, certify_segment, make_next_segment
+from tests.support.core.inbox import L1_SENDER, add_l1, certify_range, make_next_range
 
 CONTRACT = bytes([7]) * 20
 STORE_TIMESTAMP = bytes.fromhex("425f55")
@@ -232,8 +232,8 @@ def test_A43_oversized_init_code_is_refused_by_the_state_and_elsewhere_by_the_st
 
 def test_A44_control_aborts_before_a_deposit_of_its_height_which_then_gets_its_block() -> None:
     harness = Harness(add_l1(GENESIS))
-    segment = make_next_segment(harness.engine, Deposit(L1_SENDER, A, BOB.rjust(32, b"\0"), 5))
-    block = harness.run(harness.encode_control(controls.IncreaseTime(1)), certify_segment(harness.genesis, segment))
+    inbox_range = make_next_range(harness.engine, Deposit(L1_SENDER, A, BOB.rjust(32, b"\0"), 5))
+    block = harness.run(harness.encode_control(controls.IncreaseTime(1)), certify_range(harness.genesis, inbox_range))
     assert harness.get_head().number == 1
     assert [result.reason for result in block.results] == ["BUSY", "", ""]
 

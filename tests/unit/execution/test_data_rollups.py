@@ -69,7 +69,7 @@ def test_A3_waiting_entries_are_limited_in_bytes_until_they_are_decided(chain: D
     first, second = (chain.bundle(data_leg(bytes(32_768 + 4_096)), write_leg(DELTA, key)) for key in "ab")
     chain.run(first)
     chain.restart()
-    assert chain.publish(second, chain.bundle(data_leg(b"a"), channel=1)) == [b"a"]
+    assert chain.publish(second, chain.bundle(data_leg(b"a"), nonce_key=1)) == [b"a"]
     assert chain.blocks[-1].results[0].reason == "PENDING_FULL"
     assert chain.run(yes_verdict(first), second).results[1].status is Status.PENDING
 

@@ -80,7 +80,7 @@ def test_A3_dry_run_names_the_limit_that_was_hit(
     if limit is PendingLimit.DEPENDENCY_EDGES:
         chain.run(*[chain.bundle(write_leg(EPSILON, str(key))) for key in range(40)])
     chain.run(*[chain.bundle(*legs) for _ in range(40)])
-    rejection = chain.engine.dry_run(chain.bundle(*legs, channel=1)).rejection
+    rejection = chain.engine.dry_run(chain.bundle(*legs, nonce_key=1)).rejection
     assert rejection is not None
     assert rejection.reason is Reason.PENDING_FULL
     assert f"'{limit}'" in rejection.detail
@@ -130,7 +130,7 @@ def test_A3_size_limit_rejects_large_bundles_with_little_work(leg: Leg) -> None:
     chain = ExternalHarness(
         replace(EXTERNAL_GENESIS, parameters=replace(EXTERNAL_GENESIS.parameters, max_pending_items_per_rollup=10))
     )
-    block = chain.run(*[chain.bundle(leg) for _ in range(3)], chain.bundle(write_leg(DELTA, "small"), channel=1))
+    block = chain.run(*[chain.bundle(leg) for _ in range(3)], chain.bundle(write_leg(DELTA, "small"), nonce_key=1))
     assert [result.reason for result in block.results] == ["", "", "PENDING_FULL", ""]
 
 
@@ -222,7 +222,7 @@ def test_dry_run_with_pending_bundles_changes_nothing_before_or_during_a_block()
     for each in (chain, same):
         external = each.bundle(write_leg(GAMMA, "k"), write_leg(DELTA, "m"))
         each.run(external)
-        probes = [each.bundle(write_leg(GAMMA, "k"), channel=1), each.bundle(write_leg(DELTA, "m"), channel=2)]
+        probes = [each.bundle(write_leg(GAMMA, "k"), nonce_key=1), each.bundle(write_leg(DELTA, "m"), nonce_key=2)]
         items = [each.make_item(yes_verdict(external)), each.make_item(each.bundle(write_leg(ALPHA, "z")))]
         if each is chain:
             at_rest = [chain.engine.dry_run(probe) for probe in probes]

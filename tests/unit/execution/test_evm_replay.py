@@ -26,7 +26,7 @@ from sequencer.vm.evm.vm import EvmVM
 from sequencer.vm.interface import BlockContext
 from tests.support.core.claims import ClaimsHarness
 from tests.support.core.evm import ALICE, BOB, CHAIN_A, CHAIN_B, ROLLUPS, EvmHarness, encode_plain, make_evm_genesis
-from tests.support.core.inbox import L1_SENDER, add_l1, certify_segment, make_next_segment
+from tests.support.core.inbox import L1_SENDER, add_l1, certify_range, make_next_range
 
 PROBE, REVERTER = (0xC0DE).to_bytes(20), (0xDEAD).to_bytes(20)
 CONTRACTS = {PROBE: bytes.fromhex("475f55"), REVERTER: bytes.fromhex("5f5ffd")}
@@ -60,7 +60,7 @@ def chain() -> ClaimsHarness:
     deposit = Deposit(L1_SENDER, ROLLUP, PROBE.rjust(32, b"\0"), 5)
     results = chain.run_bytes(
         encode_plain(wallet.make(to=PROBE)),
-        certify_segment(chain.genesis, make_next_segment(chain.engine, deposit)),
+        certify_range(chain.genesis, make_next_range(chain.engine, deposit)),
         wallet.encode_bundle(
             wallet.make(to=PROBE), wallet.make(to=PROBE), wallet.make(CHAIN_B, to=REVERTER), wallet.make(to=PROBE)
         ),
@@ -116,7 +116,7 @@ def test_replay_reproduces_chains_whose_calls_deposits_and_aborts_interleave() -
     deposit = Deposit(L1_SENDER, ROLLUP, PROBE.rjust(32, b"\0"), 5)
     results = chain.run_bytes(
         encode_plain(remote()),
-        certify_segment(chain.genesis, make_next_segment(chain.engine, deposit)),
+        certify_range(chain.genesis, make_next_range(chain.engine, deposit)),
         wallet.encode_bundle(remote(), wallet.make(to=PROBE), wallet.make(to=REVERTER)),
         encode_plain(remote()),
         encode_plain(wallet.make(to=PROBE)),

@@ -42,7 +42,7 @@ def test_dry_run_predicts_an_embedded_failure_without_the_external_verdict() -> 
 
 def test_dry_run_on_an_executor_evaluates_its_external_rollup() -> None:
     chain = ExternalHarness(runs=RUNS)
-    good, bad = chain.bundle(write_leg(ALPHA, "m"), write_leg(DELTA, "m")), chain.bundle(FAILING, channel=1)
+    good, bad = chain.bundle(write_leg(ALPHA, "m"), write_leg(DELTA, "m")), chain.bundle(FAILING, nonce_key=1)
     results = [chain.engine.dry_run(good), chain.engine.dry_run(bad)]
     assert [result.unevaluated_rollups for result in results] == [(), ()]
     assert results[0].status is Status.COMMIT
@@ -117,7 +117,7 @@ def test_dry_run_during_a_block_uses_the_last_finished_block() -> None:
     first = [chain.bundle(write_leg(ALPHA, "m"), write_leg(DELTA, "m")), chain.bundle(write_leg(ALPHA, "n"))]
     for one in (chain, other):
         one.run(first[0])
-    probe = chain.bundle(write_leg(ALPHA, "o"), channel=1)
+    probe = chain.bundle(write_leg(ALPHA, "o"), nonce_key=1)
     before = chain.engine.dry_run(probe)
     items = [chain.make_item(first[1]), chain.make_item(yes_verdict(first[0]))]
     chain.engine.begin(make_child(chain.engine.header), items)

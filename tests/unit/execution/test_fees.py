@@ -8,7 +8,7 @@ import pytest
 
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.items.bundle import AtLeast, BundleHeader, Leg, NonceIs, Operation, OutputReference
-from sequencer.protocol.items.fees import CHANNEL_BYTES, DELIVERY_BYTES, compute_fee
+from sequencer.protocol.items.fees import DELIVERY_BYTES, NONCE_KEY_BYTES, compute_fee
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.state.journal import measure_entry
 from tests.support.core.execution import (
@@ -32,19 +32,19 @@ SEND = make_leg(ALPHA, Operation("send", (BETA, "USD", UNFUNDED_ACCOUNT, 1)))
 
 
 def make_chain(room: int = 1 << 20, fee_balance: int = FEE_BALANCE) -> ComparedHarness:
-    """Return a chain on which Alice has opened a channel and each namespace has `room` bytes left."""
+    """Return a chain on which Alice has opened a nonce key and each namespace has `room` bytes left."""
     genesis = replace(GENESIS, fee_balances=((ALICE, fee_balance),))
     get_size = ExternalHarness(genesis).engine.get_state_bytes
     rollups = tuple(replace(each, state_quota=get_size(each.id) + room) for each in genesis.rollups)
-    parameters = replace(PRICES, system_state_quota=get_size(0) + CHANNEL_BYTES + room)
+    parameters = replace(PRICES, system_state_quota=get_size(0) + NONCE_KEY_BYTES + room)
     chain = ComparedHarness(replace(genesis, rollups=rollups, parameters=parameters))
     chain.run(chain.bundle(make_leg(ALPHA)))
     return chain
 
 
-def run(chain: ExternalHarness, *legs: Leg, channel: int = 0) -> tuple[str, int]:
+def run(chain: ExternalHarness, *legs: Leg, nonce_key: int = 0) -> tuple[str, int]:
     """Execute a bundle, check that a dry run predicted it, and return its reason and fee."""
-    bundle = chain.bundle(*legs, channel=channel)
+    bundle = chain.bundle(*legs, nonce_key=nonce_key)
     predicted = chain.engine.dry_run(bundle)
     (result,) = chain.run(bundle).results
     assert (predicted.reason, predicted.fee) == (result.reason, result.fee)
@@ -58,15 +58,15 @@ def test_A28_new_entries_pay_for_state_and_overwrites_only_for_their_bytes() -> 
     assert second > 62 * 1_024
 
 
-@pytest.mark.parametrize(("to", "channel", "size"), [(UNFUNDED_ACCOUNT, 0, 108), (BOB, 1, CHANNEL_BYTES)])
-def test_A28_new_balance_or_channel_is_paid_for_once(to: bytes, channel: int, size: int) -> None:
+@pytest.mark.parametrize(("to", "nonce_key", "size"), [(UNFUNDED_ACCOUNT, 0, 108), (BOB, 1, NONCE_KEY_BYTES)])
+def test_A28_new_balance_or_nonce_key_is_paid_for_once(to: bytes, nonce_key: int, size: int) -> None:
     chain, leg = make_chain(), make_leg(ALPHA, transfer(to, 1))
-    assert run(chain, leg, channel=channel)[1] - run(chain, leg, channel=channel)[1] == 100 * size
+    assert run(chain, leg, nonce_key=nonce_key)[1] - run(chain, leg, nonce_key=nonce_key)[1] == 100 * size
 
 
-def test_O8_header_check_includes_the_price_of_a_new_channel() -> None:
+def test_O8_header_check_includes_the_price_of_a_new_nonce_key() -> None:
     chain = make_chain(fee_balance=20_000)
-    used, new = (BundleHeader(chain.genesis.chain_id, ALICE, *place, 0, 9) for place in ((0, 1), (1, 0)))
+    used, new = (BundleHeader(chain.genesis.network_id, ALICE, *place, 0, 9) for place in ((0, 1), (1, 0)))
     assert chain.engine.check_header(used, 250, 0) is None
     rejection = chain.engine.check_header(new, 250, 0)
     assert rejection is not None
@@ -113,8 +113,8 @@ def test_A28_full_state_refuses_growth_but_allows_transfers_and_deletions() -> N
     legs = make_leg(GAMMA, set_key("kv/a")), second, make_leg(ALPHA, transfer(BOB, 1))
     assert [run(chain, leg)[0] for leg in legs] == ["", "STATE_FULL", ""]
     assert [run(chain, leg)[0] for leg in (make_leg(GAMMA, set_key("kv/a", 0)), second)] == ["", ""]
-    assert run(chain, make_leg(ALPHA), channel=1) == run(chain, SEND) == ("STATE_FULL", 0)
-    rejection = chain.engine.check_admission(chain.bundle(make_leg(ALPHA), channel=2), 9, 0, 0)
+    assert run(chain, make_leg(ALPHA), nonce_key=1) == run(chain, SEND) == ("STATE_FULL", 0)
+    rejection = chain.engine.check_admission(chain.bundle(make_leg(ALPHA), nonce_key=2), 9, 0, 0)
     assert rejection is not None
     assert rejection.reason == "STATE_FULL"
 
@@ -123,7 +123,7 @@ def test_A28_full_rollup_does_not_use_the_room_of_another() -> None:
     chain = make_chain(room=108)
     assert run(chain, make_leg(GAMMA, set_key("kv/a", bytes(72))))[0] == ""
     assert run(chain, make_leg(GAMMA, set_key("kv/b")))[0] == "STATE_FULL"
-    assert run(chain, make_leg(ALPHA, transfer(UNFUNDED_ACCOUNT, 1)), channel=1)[0] == ""
+    assert run(chain, make_leg(ALPHA, transfer(UNFUNDED_ACCOUNT, 1)), nonce_key=1)[0] == ""
 
 
 def test_A28_genesis_whose_quotas_exceed_a_snapshot_is_refused() -> None:
@@ -141,6 +141,6 @@ def test_A28_pending_bundles_cannot_share_the_last_free_bytes() -> None:
 
 
 def test_A28_prepaid_sizes_cover_the_longest_keys() -> None:
-    assert measure_entry(f"sequence/{ALICE.hex()}/15", 1) == CHANNEL_BYTES
+    assert measure_entry(f"sequence/{ALICE.hex()}/15", 1) == NONCE_KEY_BYTES
     keys = f"inbox/{ALICE.hex()}", f"balance/{'a' * 16}/{ALICE.hex()}"
     assert sum(measure_entry(key, 1) for key in keys) == DELIVERY_BYTES

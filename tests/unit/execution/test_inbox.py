@@ -22,7 +22,7 @@ from sequencer.protocol.items.inbox import (
     Entry,
     ForcedItem,
     Freeze,
-    Segment,
+    InboxRange,
     compute_entry_id,
 )
 from sequencer.protocol.items.item import check_item
@@ -53,7 +53,7 @@ from tests.support.core.external_rollups import (
     mint,
     yes_verdict,
 )
-from tests.support.core.inbox import L1_SENDER, add_l1, certify_segment, make_next_segment
+from tests.support.core.inbox import L1_SENDER, add_l1, certify_range, make_next_range
 
 EVM_ALICE = evm.ALICE.rjust(32, b"\0")
 EVM_ROLLUP = evm.ROLLUPS[evm.CHAIN_A]
@@ -65,7 +65,7 @@ class Bridge(ExternalHarness):
         super().__init__(add_l1(genesis), runs=frozenset([DELTA]))
 
     def certify(self, *entries: Entry, **options: Any) -> bytes:
-        return certify_segment(self.genesis, make_next_segment(self.engine, *entries), **options)
+        return certify_range(self.genesis, make_next_range(self.engine, *entries), **options)
 
     def run_bytes(self, *items: bytes) -> list[str]:
         """Execute a block and return the reason or else the status of each item."""
@@ -109,21 +109,21 @@ def test_B4_entries_run_at_the_position_of_their_item_and_have_receipts() -> Non
 def test_B4_outsiders_or_altered_entries_cannot_invent_a_deposit() -> None:
     bridge = Bridge()
     outsider = replace(bridge.genesis.validators[2], public_key=BOB)
-    segment = make_next_segment(bridge.engine, deposit(ALPHA, 5))
-    message = segment.compute_signing_bytes(bridge.genesis.chain_id, 0)
+    inbox_range = make_next_range(bridge.engine, deposit(ALPHA, 5))
+    message = inbox_range.compute_signing_bytes(bridge.genesis.network_id, 0)
     keys = [each.public_key for each in (*bridge.genesis.validators[:2], outsider)]
-    foreign = inbox.encode_inbox_item(segment, 0, [(key, sign_token(key, message)) for key in keys])
+    foreign = inbox.encode_inbox_item(inbox_range, 0, [(key, sign_token(key, message)) for key in keys])
     altered = bridge.certify(deposit(ALPHA, 5)).replace(deposit(ALPHA, 5).to_bytes(), deposit(ALPHA, 6).to_bytes())
     assert bridge.run_bytes(foreign, altered) == ["BAD_SIGNATURE"] * 2
 
 
-def test_B4_segments_are_cut_greedily_and_fit_an_item_of_the_largest_committee() -> None:
+def test_B4_ranges_are_cut_greedily_and_fit_an_item_of_the_largest_committee() -> None:
     small, large = ForcedItem(L1_SENDER, b"x"), ForcedItem(L1_SENDER, bytes(4_096))
     entries = [deposit(1, 1)] * 70 + [small] * 17 + [large] * 11 + [deposit(1, 1)] * 60 + [large] * 2
-    segments = list(inbox.cut_segments(Segment(0, bytes(32), tuple(each.to_bytes() for each in entries))))
-    assert [len(segment.entries) for segment in segments] == [64, 22, 64, 10]
+    ranges = list(inbox.cut_ranges(InboxRange(0, bytes(32), tuple(each.to_bytes() for each in entries))))
+    assert [len(inbox_range.entries) for inbox_range in ranges] == [64, 22, 64, 10]
     votes = [(bytes(32), bytes(64))] * MAX_COMMITTEE_SIZE
-    assert len(inbox.encode_inbox_item(segments[2], U64_MAX, votes)) + 1_024 < MAX_ITEM_BYTES
+    assert len(inbox.encode_inbox_item(ranges[2], U64_MAX, votes)) + 1_024 < MAX_ITEM_BYTES
 
 
 def test_B5_deposit_waits_for_a_pending_bundle_survives_a_restore_and_reaches_an_external_rollup() -> None:
@@ -144,7 +144,7 @@ def test_B5_nothing_but_a_deposit_creates_ether() -> None:
     lie = bridge.bundle(
         make_leg(DELTA, burn(5, "eth")),
         make_leg(ALPHA, mint(5, "eth"), access=declare(write=[f"balance/eth/{ALICE.hex()}"])),
-        channel=1,
+        nonce_key=1,
     )
     bridge.run(lie, yes_verdict(lie))
     assert bridge.get_reasons() == ["RESERVE:delta"]
@@ -171,7 +171,7 @@ def test_B8_invalid_bytes_are_consumed_without_effect() -> None:
 
 
 def enter_evm(harness: evm.EvmHarness, *entries: Entry) -> list[str]:
-    block = harness.run(certify_segment(harness.genesis, make_next_segment(harness.engine, *entries)), step_work=1)
+    block = harness.run(certify_range(harness.genesis, make_next_range(harness.engine, *entries)), step_work=1)
     assert matches_commitment(block)
     return describe(block)[1:]
 
@@ -186,7 +186,7 @@ def test_B5_deposit_to_an_evm_rollup_credits_wei_and_seals_a_block() -> None:
 
 
 def test_B4_inbox_item_is_unknown_on_a_network_without_an_l1() -> None:
-    item = certify_segment(EXTERNAL_GENESIS, Segment(0, bytes(32), (Freeze().to_bytes(),)))
+    item = certify_range(EXTERNAL_GENESIS, InboxRange(0, bytes(32), (Freeze().to_bytes(),)))
     checked = check_item(item, EXTERNAL_GENESIS.item_rules, verify_token)
     assert isinstance(checked, Rejection)
     assert checked.reason is Reason.UNKNOWN_KIND

@@ -133,19 +133,19 @@ def test_K1_table_keeps_the_256_largest_stakes_across_its_pages() -> None:
 
 def test_K2_registration_for_another_account_or_network_is_rejected(chain: StakingChain) -> None:
     keys = KeyNames.of("new")
-    assert chain.run(5, "set_keys", encode(keys.register(GENESIS.chain_id, 4))) == "BAD_SIGNATURE"
+    assert chain.run(5, "set_keys", encode(keys.register(GENESIS.network_id, 4))) == "BAD_SIGNATURE"
     assert chain.run(4, "set_keys", encode(keys.register(bytes(32), 4))) == "BAD_SIGNATURE"
     assert chain.run(4, "set_keys", b"\x90") == chain.run(4, "set_keys", 1) == "MALFORMED"
     assert chain.set_keys(4, keys, "n" * 32, "h" * 260) == ""
 
 
 def test_K2_key_that_is_recovered_from_an_arbitrary_signature_is_rejected(chain: StakingChain) -> None:
-    real = KeyNames.of("new").register(GENESIS.chain_id, 4)
+    real = KeyNames.of("new").register(GENESIS.network_id, 4)
     for role, key, proof in (
         (KeyRole.L1, "l1_address", "l1_proof"),
         (KeyRole.ENCRYPTION, "encryption_key", "encryption_proof"),
     ):
-        digest = keccak(compute_possession_bytes(GENESIS.chain_id, get_account(4), role, getattr(real, key)))
+        digest = keccak(compute_possession_bytes(GENESIS.network_id, get_account(4), role, getattr(real, key)))
         signature = sign_digest(make_seed("unrelated"), bytes(31) + b"\1")
         recovered = recover_public_key(digest, signature)
         assert recovered is not None
@@ -164,7 +164,7 @@ def test_K2_rotation_keeps_the_id_unless_the_hosts_change_and_a_retired_key_neve
     assert (get_elected(chain, "v0").id, get_elected(chain, "v0").address) == (0, "example.org:9000")
     assert chain.set_keys(0, new) == ""
     assert list(chain.close_epochs(2)) == ["v1", "v2", "v3", "v0"]
-    assert get_elected(chain, "v0") == new.register(GENESIS.chain_id, 0).to_validator(4, get_account(0))
+    assert get_elected(chain, "v0") == new.register(GENESIS.network_id, 0).to_validator(4, get_account(0))
 
 
 @pytest.mark.parametrize("kind", range(1, 7))

@@ -53,7 +53,7 @@ def test_trace_and_receipt_of_a_late_decision_survive_a_restart(tmp_path: Path) 
     store = open_store(home)
     bundle, other = (
         chain.bundle(write_leg(ALPHA, "m"), write_leg(DELTA, "m")),
-        chain.bundle(write_leg(ALPHA, "n"), channel=1),
+        chain.bundle(write_leg(ALPHA, "n"), nonce_key=1),
     )
     run_stored(chain, store)
     run_stored(chain, store, other, bundle)

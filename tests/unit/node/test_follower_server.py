@@ -22,7 +22,6 @@ from sequencer.protocol.chain.evidence import Evidence, InvalidBatch, SignedDige
 from sequencer.protocol.host.peer_messages import (
     MAX_MESSAGE_BYTES,
     Batches,
-    Channel,
     EvidenceMessage,
     GetBatches,
     GetBlockHeaders,
@@ -31,6 +30,7 @@ from sequencer.protocol.host.peer_messages import (
     PeerMessage,
     SnapshotChunk,
     SnapshotOffer,
+    Stream,
     SyncRequest,
     SyncResponse,
     decode_message,
@@ -55,12 +55,12 @@ class RecordingNetwork(MemoryNetwork):
         self.stalled = ""
         """The name of a follower whose send queue is always full."""
 
-    def send(self, name: str, channel: str, payload: bytes) -> bool:
-        assert channel == "open"
+    def send(self, name: str, stream: str, payload: bytes) -> bool:
+        assert stream == "open"
         if not self.is_up or name == self.stalled:
             self.rejected += 1
             return False
-        self.sent.append((name, decode_message(payload, Channel.DATA)))
+        self.sent.append((name, decode_message(payload, Stream.DATA)))
         return True
 
 
@@ -279,7 +279,7 @@ async def test_disconnect_during_a_response_leaves_no_state(
     harness = ServerHarness(nursery, 0)
     left: list[str] = []
 
-    def leave(name: str, channel: str, payload: bytes) -> bool:
+    def leave(name: str, stream: str, payload: bytes) -> bool:
         harness.followers.on_disconnected(name)
         left.append(name)
         return False

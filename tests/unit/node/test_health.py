@@ -18,7 +18,7 @@ from sequencer.testing.devnet.network import DevnetConfig, generate_network
 
 GENESIS = generate_network(DevnetConfig(4, "alpha", 7)).genesis
 MEMBERSHIP = Membership(GENESIS.committee, 0, GENESIS.committee.validators)
-HEIGHTS = ("finalized_height", "executed_height", "certified_height", "checkpoint_height")
+HEIGHTS = ("finalized_height", "executed_height", "certified_height", "signed_height")
 HEALTHY = {
     "role": "validator",
     "peers": (1, 2),
@@ -77,7 +77,7 @@ async def test_problem_is_reported_and_logged_until_the_node_recovers(
 
 
 async def test_blocks_that_need_no_certificate_are_healthy(nursery: trio.Nursery, autojump_clock: MockClock) -> None:
-    """After all clocks are set back, an idle chain has almost no checkpoints (E2)."""
+    """After all clocks are set back, an idle chain has almost no signed heights (E2)."""
     state: Any = SimpleNamespace(**HEALTHY, **dict.fromkeys(HEIGHTS, 0))
     monitor = HealthMonitor(GENESIS, lambda: MEMBERSHIP, 10, lambda: (state, state.finalized_height), Mock())
     nursery.start_soon(monitor.run)

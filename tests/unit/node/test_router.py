@@ -41,12 +41,12 @@ from sequencer.protocol.host.events import (
 )
 from sequencer.protocol.host.peer_messages import (
     Batches,
-    Channel,
     DecryptionShares,
     GetBatches,
     GetBlockHeaders,
     Have,
     Hello,
+    Stream,
     SyncRequest,
     SyncResponse,
     decode_message,
@@ -121,7 +121,7 @@ async def test_G4_message_is_decoded_and_attributed_to_the_authenticated_sender(
     nursery.cancel_scope.cancel()
 
 
-async def test_queue_full_of_batches_pauses_only_the_data_channel(nursery: trio.Nursery, genesis: Genesis) -> None:
+async def test_queue_full_of_batches_pauses_only_the_data_stream(nursery: trio.Nursery, genesis: Genesis) -> None:
     harness = RouterHarness(genesis)
     await harness.start(nursery)
     header = BatchHeader(0, 1, 1, bytes(32), bytes(32), MAX_QUEUED_EVENT_BYTES, 1)
@@ -136,7 +136,7 @@ async def test_queue_full_of_batches_pauses_only_the_data_channel(nursery: trio.
     nursery.cancel_scope.cancel()
 
 
-async def test_message_type_selects_the_channel(nursery: trio.Nursery, genesis: Genesis) -> None:
+async def test_message_type_selects_the_stream(nursery: trio.Nursery, genesis: Genesis) -> None:
     harness = RouterHarness(genesis)
     await harness.start(nursery)
     harness.router.send(1, MESSAGE)
@@ -144,9 +144,9 @@ async def test_message_type_selects_the_channel(nursery: trio.Nursery, genesis: 
     arrived = {}
     while True:
         event = await harness.other_events.pop()
-        channel = getattr(event, "channel", None)
-        if channel is not None:
-            arrived[channel] = decode_message(event.payload, Channel(channel))  # type: ignore[union-attr]  # has a channel
+        stream = getattr(event, "stream", None)
+        if stream is not None:
+            arrived[stream] = decode_message(event.payload, Stream(stream))  # type: ignore[union-attr]  # has a stream
         if len(arrived) == 2:
             break
     assert arrived == {"votes": MESSAGE, "data": SyncRequest(1, 2)}
@@ -167,11 +167,11 @@ async def test_wire_log_records_votes_including_those_inside_hello(nursery: trio
     nursery.cancel_scope.cancel()
 
 
-@pytest.mark.parametrize("channel", ["votes", "data"])
-async def test_undecodable_message_bans_its_sender(nursery: trio.Nursery, genesis: Genesis, channel: str) -> None:
+@pytest.mark.parametrize("stream", ["votes", "data"])
+async def test_undecodable_message_bans_its_sender(nursery: trio.Nursery, genesis: Genesis, stream: str) -> None:
     harness = RouterHarness(genesis)
     await harness.start(nursery)
-    harness.other.send("val0", channel, b"\x93no message")  # type: ignore[arg-type]  # one of the two names
+    harness.other.send("val0", stream, b"\x93no message")  # type: ignore[arg-type]  # one of the two names
     await wait_until(lambda: harness.event_queue)
     assert harness.event_queue.pop() == PeerDisconnected(1)
     assert harness.router.counters["messages_undecodable"] == 1
@@ -264,7 +264,7 @@ def test_exhausted_bulk_budget_does_not_block_header_requests() -> None:
     assert limiter.admit(GetBlockHeaders, now=1.0)
 
 
-async def test_message_on_the_wrong_channel_bans_its_sender(nursery: trio.Nursery, genesis: Genesis) -> None:
+async def test_message_on_the_wrong_stream_bans_its_sender(nursery: trio.Nursery, genesis: Genesis) -> None:
     harness = RouterHarness(genesis)
     await harness.start(nursery)
     harness.other.send("val0", "data", encode_message(MESSAGE))

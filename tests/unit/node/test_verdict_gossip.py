@@ -30,14 +30,14 @@ from tests.unit.node.test_gossip import Sink, drain
 IDENTITY = ExecutorIdentity(3, 1, Ed25519Signer(bytes(32)))
 EXECUTORS = (GenesisExecutor("other", bytes(32)), GenesisExecutor("executor", IDENTITY.signer.public_key))
 EXTERNAL_GENESIS = replace(GENESIS, rollups=(Rollup(3, "external", "transfer", RollupKind.EXTERNAL, (), EXECUTORS),))
-CHAIN_ID = EXTERNAL_GENESIS.chain_id
+NETWORK_ID = EXTERNAL_GENESIS.network_id
 YES = VerdictAttestation(3, b"b" * 32, Verdict.YES, "", ((0, "amount_out", 7),), b"a" * 32)
 NO = VerdictAttestation(3, b"c" * 32, Verdict.NO, "FALSE@legs[1].conditions[0]", (), b"a" * 32)
 ATTESTATIONS = (YES, NO, RootAttestation(3, 9, 8, b"s" * 32, b"r" * 32, b"o" * 32), HeartbeatAttestation(3, 12))
 
 
 def sign(attestation: Attestation) -> ExecutorVote:
-    signature = IDENTITY.signer.sign(compute_attestation_signing_bytes(CHAIN_ID, attestation))
+    signature = IDENTITY.signer.sign(compute_attestation_signing_bytes(NETWORK_ID, attestation))
     return ExecutorVote(attestation, IDENTITY.index, signature)
 
 
@@ -107,11 +107,11 @@ def test_forged_vote_cannot_hide_among_repeated_ones() -> None:
 
 
 def test_falsified_votes_are_validly_signed_and_invert_the_verdict() -> None:
-    falsified_votes = falsify_votes(CHAIN_ID, IDENTITY, VOTES)
+    falsified_votes = falsify_votes(NETWORK_ID, IDENTITY, VOTES)
     for vote, falsified in zip(VOTES, falsified_votes, strict=True):
         assert falsified.attestation == falsify(vote.attestation) != vote.attestation
         assert decode(encode(falsified), ExecutorVote, "vote") == falsified
-        message = compute_attestation_signing_bytes(CHAIN_ID, falsified.attestation)
+        message = compute_attestation_signing_bytes(NETWORK_ID, falsified.attestation)
         assert verify_ed25519(IDENTITY.signer.public_key, message, falsified.signature)
     assert [
         falsified.attestation.verdict

@@ -22,7 +22,7 @@ CONFIG = NetworkConfig(
 )
 
 
-def test_validator_peer_id_is_recognized_only_on_its_own_channel() -> None:
+def test_validator_peer_id_is_recognized_only_on_its_own_stream() -> None:
     admission = AdmissionControl(CONFIG)
     assert admission.get_name("votes", "b-votes") == "b"
     assert admission.get_name("votes", "b-open") is None

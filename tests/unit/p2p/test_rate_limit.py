@@ -1,4 +1,4 @@
-"""Token buckets, and the cost of a message under a channel's rate limits."""
+"""Token buckets, and the cost of a message under a stream's rate limits."""
 
 from __future__ import annotations
 

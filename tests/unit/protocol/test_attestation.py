@@ -34,7 +34,7 @@ ATTESTATIONS = (YES, NO, HEARTBEAT, ROOT)
 
 def sign(attestation: Attestation, executor: int, signer: Ed25519Signer | None = None) -> ExecutorVote:
     """Return the vote of one of delta's executors."""
-    message = compute_attestation_signing_bytes(EXTERNAL_GENESIS.chain_id, attestation)
+    message = compute_attestation_signing_bytes(EXTERNAL_GENESIS.network_id, attestation)
     return ExecutorVote(attestation, executor, (signer or EXECUTOR_SIGNERS[executor]).sign(message))
 
 

@@ -34,7 +34,7 @@ def with_signers(*signers: int, signatures: int = 3) -> Certificate:
 
 
 def verify(certificate: Certificate | CommitmentCertificate) -> None:
-    certificate.verify(VALIDATORS.chain_id, VALIDATORS.committee, VERIFY)
+    certificate.verify(VALIDATORS.network_id, VALIDATORS.committee, VERIFY)
 
 
 @pytest.mark.parametrize(

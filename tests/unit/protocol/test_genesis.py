@@ -142,7 +142,7 @@ def test_unknown_rollup_kind_is_rejected() -> None:
         Genesis.from_bytes(encode(tuple(array)))
 
 
-def test_chain_id_covers_every_field() -> None:
+def test_network_id_covers_every_field() -> None:
     others = [
         replace(GENESIS, name="other"),
         replace(GENESIS, time_ms=1),
@@ -153,7 +153,7 @@ def test_chain_id_covers_every_field() -> None:
         change_executors(*EXECUTORS),
         change_executors(*EXECUTORS[:1]),
     ]
-    assert len({genesis.chain_id for genesis in [GENESIS, *others]}) == 9
+    assert len({genesis.network_id for genesis in [GENESIS, *others]}) == 9
 
 
 @pytest.mark.parametrize(("count", "faults", "threshold"), [(1, 0, 1), (2, 0, 1), (3, 1, 2), (4, 1, 2), (16, 7, 8)])
@@ -167,7 +167,7 @@ def test_A21_minimum_timeout_is_the_longest_faulty_leader_run_plus_five() -> Non
     assert sizes == [6, 7]
 
 
-def test_genesis_header_depends_on_the_chain_id() -> None:
+def test_genesis_header_depends_on_the_network_id() -> None:
     assert GENESIS.header.digest != replace(GENESIS, name="other").header.digest
 
 

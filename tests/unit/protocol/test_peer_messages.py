@@ -1,4 +1,4 @@
-"""Encoding, channels and size limits of peer messages."""
+"""Encoding, streams and size limits of peer messages."""
 
 from __future__ import annotations
 
@@ -15,7 +15,6 @@ from sequencer.protocol.host.peer_messages import (
     PROTOCOL_VERSION,
     Batches,
     BlockHeaders,
-    Channel,
     DecryptionShares,
     EpochChanges,
     GetBatches,
@@ -30,14 +29,15 @@ from sequencer.protocol.host.peer_messages import (
     PeerMessage,
     SnapshotChunk,
     SnapshotOffer,
+    Stream,
     SyncRequest,
     SyncResponse,
     decode_message,
     encode_message,
-    get_channel,
+    get_stream,
     peek_message_type,
 )
-from sequencer.protocol.items.inbox import SegmentVote
+from sequencer.protocol.items.inbox import RangeVote
 from sequencer.protocol.share_allocation import MAX_BLOCK_SHARE_BYTES
 from tests.support.core.committee import SigningCommittee, name_digest, set_tip, tip
 from tests.support.core.snapshots import make_chain, make_manifest
@@ -56,7 +56,7 @@ CHANGE = EpochChange(
 MESSAGES: list[PeerMessage] = [
     Hello(
         PROTOCOL_VERSION,
-        VALIDATORS.chain_id,
+        VALIDATORS.network_id,
         0,
         2,
         1,
@@ -89,7 +89,7 @@ MESSAGES: list[PeerMessage] = [
     GetEpochChanges(2),
     EpochChanges((CHANGE,)),
     L1Vote(0, bytes(65)),
-    SegmentVote(0, 3, name_digest("inbox"), bytes(64)),
+    RangeVote(0, 3, name_digest("inbox"), bytes(64)),
     DecryptionShares(0, 3, bytes(MAX_BLOCK_SHARE_BYTES)),
 ]
 
@@ -100,12 +100,12 @@ def name(message: PeerMessage) -> str:
 
 @pytest.mark.parametrize("message", MESSAGES, ids=name)
 def test_message_round_trips(message: PeerMessage) -> None:
-    assert decode_message(encode_message(message), get_channel(message)) == message
+    assert decode_message(encode_message(message), get_stream(message)) == message
 
 
 @pytest.mark.parametrize("message", MESSAGES, ids=name)
-def test_message_on_the_wrong_channel_is_rejected(message: PeerMessage) -> None:
-    other = Channel.DATA if get_channel(message) is Channel.VOTES else Channel.VOTES
+def test_message_on_the_wrong_stream_is_rejected(message: PeerMessage) -> None:
+    other = Stream.DATA if get_stream(message) is Stream.VOTES else Stream.VOTES
     with raises(DecodeError, "message.number"):
         decode_message(encode_message(message), other)
 
@@ -115,7 +115,7 @@ def test_truncated_message_is_rejected(message: PeerMessage) -> None:
     data = encode_message(message)
     for length in range(0, len(data), max(1, len(data) // 25)):
         with pytest.raises(DecodeError):
-            decode_message(data[:length], get_channel(message))
+            decode_message(data[:length], get_stream(message))
 
 
 @pytest.mark.parametrize("message", MESSAGES, ids=name)
@@ -124,21 +124,21 @@ def test_corrupted_message_is_rejected_or_decodes_differently(message: PeerMessa
     for offset in range(0, len(data), max(1, len(data) // 60)):
         wrong = data[:offset] + bytes([data[offset] ^ 0x55]) + data[offset + 1 :]
         try:
-            other = decode_message(wrong, get_channel(message))
+            other = decode_message(wrong, get_stream(message))
         except DecodeError:
             continue
         assert other != message
 
 
 @pytest.mark.parametrize("number", [0, 15, 65_535])
-def test_number_unknown_on_the_votes_channel_is_rejected(number: int) -> None:
+def test_number_unknown_on_the_votes_stream_is_rejected(number: int) -> None:
     with raises(DecodeError, "message.number"):
-        decode_message(encode((number, ())), Channel.VOTES)
+        decode_message(encode((number, ())), Stream.VOTES)
 
 
-def test_message_above_the_channel_limit_is_rejected_before_decoding() -> None:
+def test_message_above_the_stream_limit_is_rejected_before_decoding() -> None:
     with raises(DecodeError, "message"):
-        decode_message(bytes((1 << 20) + 1), Channel.VOTES)
+        decode_message(bytes((1 << 20) + 1), Stream.VOTES)
 
 
 @pytest.mark.parametrize("message", [one for one in MESSAGES if type(one) in FIXED_SIZE_TYPES], ids=name)
@@ -146,11 +146,11 @@ def test_oversized_fixed_size_message_is_rejected_before_decoding(message: PeerM
     prefix = encode_message(message)[:2]
     assert peek_message_type(prefix) is type(message)
     with raises(DecodeError, "message"):
-        decode_message(prefix + bytes(255), get_channel(message))
+        decode_message(prefix + bytes(255), get_stream(message))
 
 
 @pytest.mark.parametrize(("low", "high"), [(0, 1), (3, 2), (1, 17)])
 def test_L6_request_for_an_invalid_batch_range_is_rejected(low: int, high: int) -> None:
     data = encode_message(GetBatches(1, CHAIN[1].digest, low, high))
     with raises(DecodeError, "message[11].high"):
-        decode_message(data, Channel.DATA)
+        decode_message(data, Stream.DATA)

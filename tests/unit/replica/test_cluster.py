@@ -51,7 +51,7 @@ def test_I1_I5_transactions_from_all_lanes_have_one_order() -> None:
 
 def test_L1_lane_limited_to_one_batch_per_block_keeps_up_with_larger_batches() -> None:
     cluster = ReplicaCluster(make_genesis(parameters=Parameters(max_lane_advance=1)))
-    bundles = [make_bundle(cluster.genesis, number // 16, channel=number % 16) for number in range(240)]
+    bundles = [make_bundle(cluster.genesis, number // 16, nonce_key=number % 16) for number in range(240)]
     for number, bundle in enumerate(bundles):
         cluster.submit(0, bundle, request=number + 1)
         cluster.run(cluster.now_ms + 10)

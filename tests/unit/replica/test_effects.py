@@ -18,14 +18,14 @@ from sequencer.protocol.host.peer_messages import (
     PROTOCOL_VERSION,
     Batches,
     BlockHeaders,
-    Channel,
     GetCertificates,
     Have,
     HaveEntry,
     Hello,
     PeerMessage,
+    Stream,
     SyncRequest,
-    get_channel,
+    get_stream,
 )
 from sequencer.protocol.host.recovery import RecordKind
 from sequencer.protocol.host.stored_data import StoredBlocks
@@ -194,7 +194,7 @@ def make_invalid_messages() -> list[tuple[str, PeerMessage]]:
     header = GROUP.child(GROUP.root, view=GROUP.find_view(1))
     forged = replace(GROUP.certify(VoteKind.NULLIFY, 90), signatures=(INVALID_SIGNATURE,) * 3)
     have = Have((), (0,) * 4)
-    hello = Hello(PROTOCOL_VERSION, GROUP.chain_id, 0, 1, 0, 0, GROUP.root.digest, (), (), have)
+    hello = Hello(PROTOCOL_VERSION, GROUP.network_id, 0, 1, 0, 0, GROUP.root.digest, (), (), have)
     return [
         ("nullify with a forged entry", replace(GROUP.vote(1, VoteKind.NULLIFY, 91), entry_certificate=forged)),
         ("proposal of another leader", GROUP.propose(GROUP.child(GROUP.root, view=GROUP.find_view(2)))),
@@ -207,7 +207,7 @@ def make_invalid_messages() -> list[tuple[str, PeerMessage]]:
         ("have of an unknown lane", Have((HaveEntry(9, 1, name_digest("x")),), (0,) * 4)),
         ("late lane that does not exist", Have((), (0,) * 4, (9,))),
         ("have of another committee", Have((), (0,) * 5)),
-        ("hello of another chain", replace(hello, chain_id=name_digest("other"))),
+        ("hello of another chain", replace(hello, network_id=name_digest("other"))),
         ("hello of another version", replace(hello, version=1)),
         ("hello with a forged certificate", replace(hello, certificates=(forged,))),
         ("weak commitment certificate", GROUP.commitment_certificate(5, name_digest("c"), (0, 1))),
@@ -226,12 +226,12 @@ def test_invalid_message_bans_its_sender_and_changes_nothing_else(name: str, mes
     assert [step for step in disturbed.steps if step.effects != effects] == control.steps
 
 
-def test_F5_hello_is_the_first_message_on_the_votes_channel() -> None:
+def test_F5_hello_is_the_first_message_on_the_votes_stream() -> None:
     cluster = ReplicaCluster()
     cluster.run(1_200)
     cluster.handle(0, events.PeerDisconnected(1))
     sent = [effect.message for effect in cluster.handle(0, events.PeerConnected(1)) if isinstance(effect, out.Send)]
-    assert isinstance(next(message for message in sent if get_channel(message) is Channel.VOTES), Hello)
+    assert isinstance(next(message for message in sent if get_stream(message) is Stream.VOTES), Hello)
 
 
 def test_invalid_message_is_counted_and_the_ban_has_a_reason() -> None:

@@ -95,7 +95,7 @@ def make_flood(number: int) -> list[PeerMessage]:
         Batches(1, (GROUP.batch(1, 1, noise, (noise,)),)),
         BlockHeaders((header,)),
         SyncResponse((), None),
-        Hello(PROTOCOL_VERSION, GROUP.chain_id, 0, far, 2**60, 0, noise, (), (), have),
+        Hello(PROTOCOL_VERSION, GROUP.network_id, 0, far, 2**60, 0, noise, (), (), have),
     ]
 
 

@@ -31,8 +31,8 @@ class LoadedCluster(ReplicaCluster):
         step_ms = DEFAULTS.batch_interval_ms // 2 // validators
         for step in range(duration_ms // step_ms):
             index = step % validators
-            sequence, channel = divmod(self._submitted[index], 8)
-            self.submit(index, make_bundle(self.genesis, sequence, index, channel), request=self.now_ms)
+            sequence, nonce_key = divmod(self._submitted[index], 8)
+            self.submit(index, make_bundle(self.genesis, sequence, index, nonce_key), request=self.now_ms)
             self._submitted[index] += 1
             self.run(self.now_ms + step_ms)
 

@@ -26,7 +26,7 @@ from tests.support.core.execution import (
     transfer,
     verify_token,
 )
-from tests.support.core.inbox import L1_SENDER, add_l1, certify_segment, make_next_segment
+from tests.support.core.inbox import L1_SENDER, add_l1, certify_range, make_next_range
 from tests.support.store import ChainBuilder, make_batch, make_executed
 
 
@@ -53,7 +53,7 @@ def test_R1_replay_rejects_a_forged_item_within_or_after_an_inbox_item(is_forced
     harness = EngineHarness(genesis)
     forged = harness.check(harness.make_bundle(make_leg(ALPHA, transfer(BOB, 5))))[0][:-64] + bytes(64)
     entry = ForcedItem(L1_SENDER, forged) if is_forced else Deposit(L1_SENDER, ALPHA, BOB, 1)
-    items = [certify_segment(genesis, make_next_segment(harness.engine, entry)), forged]
+    items = [certify_range(genesis, make_next_range(harness.engine, entry)), forged]
     block = FinalizedBlock(
         make_child(genesis.header), None, (replace(make_batch(0, 1), payload=encode_payload(items)),)
     )

@@ -49,7 +49,7 @@ def test_D3_restored_validator_becomes_an_observer_and_forwards_transactions(
     batches: int, running_ms: int, offline_ms: int
 ) -> None:
     cluster = make_restored_cluster(batches, running_ms, offline_ms)
-    early = make_bundle(cluster.genesis, 0, channel=1)
+    early = make_bundle(cluster.genesis, 0, nonce_key=1)
     cluster.submit(RESTORED, early)  # No peer has been heard yet.
     send(cluster, batches)
     cluster.run(cluster.now_ms + 10_000)

@@ -27,7 +27,7 @@ def equivocate(
     genesis: Genesis, epoch: int, number: int, kind: SignatureKind = SignatureKind.NOTARIZE, signer: int = OFFENDER
 ) -> Equivocation:
     def sign(digest: bytes) -> SignedDigest:
-        signature = make_signer(signer).sign(compute_signing_bytes(genesis.chain_id, epoch, kind, number, digest))
+        signature = make_signer(signer).sign(compute_signing_bytes(genesis.network_id, epoch, kind, number, digest))
         return SignedDigest(kind, epoch, signer, number, digest, signature)
 
     found = find_equivocation(sign(b"a" * 32), sign(b"b" * 32))
@@ -62,7 +62,7 @@ class RecentCommittees:
     def get_committee(self, epoch: int) -> Committee:
         if epoch not in self._epochs:
             raise UnknownEpochError("epoch: forgotten", epoch)
-        return make_committee(GENESIS.chain_id, epoch, GENESIS.committee.validators)
+        return make_committee(GENESIS.network_id, epoch, GENESIS.committee.validators)
 
 
 def test_K3_evidence_expires_with_its_epoch_and_is_not_accepted_again() -> None:

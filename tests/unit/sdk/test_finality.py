@@ -141,7 +141,7 @@ async def test_certificate_without_a_valid_quorum_is_rejected(signers: tuple[int
     ("change", "check"),
     [
         ({"height": 2}, "chain.height"),
-        ({"chain_id": bytes(32)}, "chain.chain_id"),
+        ({"network_id": bytes(32)}, "chain.network_id"),
         ({"epoch": 1}, "chain.committee"),
         ({"epoch": 2}, "epoch"),
         ({"validators_hash": bytes(32)}, "chain.committee"),

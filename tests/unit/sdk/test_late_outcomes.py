@@ -38,7 +38,7 @@ GENESIS = replace(
 def make_external_bundle() -> SignedBundle:
     """Return a bundle that sets a key on the external rollup."""
     leg = Leg(DELTA, ALICE.public_key, (), (Operation("set", ("kv/x", 1)),), None)
-    bundle = Bundle(GENESIS.chain_id, ALICE.public_key, 0, 0, 0, 1_000, WITHIN, (), (leg,))
+    bundle = Bundle(GENESIS.network_id, ALICE.public_key, 0, 0, 0, 1_000, WITHIN, (), (leg,))
     return SignedBundle(bundle, (ALICE.sign(bundle.signing_bytes),))
 
 
@@ -49,7 +49,7 @@ async def make_chain() -> tuple[InMemoryBackend, bytes]:
     for height in range(1, 2 + WITHIN):
         if height == 3:
             root = RootAttestation(DELTA, 2, 0, bytes(32), bytes(32), bytes(32))
-            signature = EXECUTOR.sign(compute_attestation_signing_bytes(GENESIS.chain_id, root))
+            signature = EXECUTOR.sign(compute_attestation_signing_bytes(GENESIS.network_id, root))
             certificate = make_executor_certificate([ExecutorVote(root, 0, signature)])
             node.pending = [(certificate.item_bytes, certificate)]
         node.advance(is_certified=False)

@@ -50,7 +50,7 @@ def make_cases() -> dict[str, tuple[bytes, dict[str, Any]]]:
     )
     return {
         "state": (state, {"kind": "state", "rollup": "alpha", "key": "a", "height": 1}),
-        "sequence": (sequence, {"kind": "sequence", "address": ALICE, "channel": 0, "height": 1}),
+        "sequence": (sequence, {"kind": "sequence", "address": ALICE, "nonce_key": 0, "height": 1}),
         "fee_balance": (balance, {"kind": "fee_balance", "address": to_hex(ALICE), "height": 1}),
         "outcome": (PROOF_FIXTURE.receipt(bundle_id), {"kind": "outcome", "id": bundle_id}),
         "inclusion": (PROOF_FIXTURE.inclusion(6), {"kind": "inclusion", "id": bundle_id}),
@@ -62,7 +62,7 @@ def make_cases() -> dict[str, tuple[bytes, dict[str, Any]]]:
 
 
 CASES = make_cases()
-OTHER_VALUES = {"rollup": "gamma", "key": "b", "height": 3, "address": BOB, "channel": 1, "id": bytes(32)}
+OTHER_VALUES = {"rollup": "gamma", "key": "b", "height": 3, "address": BOB, "nonce_key": 1, "id": bytes(32)}
 
 
 async def get_failed_check(proof: bytes, request: dict[str, Any]) -> str:
@@ -85,7 +85,7 @@ async def test_requested_proof_is_accepted(name: str) -> None:
 )
 async def test_proof_that_differs_in_one_parameter_is_rejected(name: str, field: str) -> None:
     proof, request = CASES[name]
-    expected = "request.key" if field in ("address", "channel") else f"request.{field}"
+    expected = "request.key" if field in ("address", "nonce_key") else f"request.{field}"
     assert await get_failed_check(proof, request | {field: OTHER_VALUES[field]}) == expected
 
 

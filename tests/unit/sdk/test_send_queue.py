@@ -29,8 +29,8 @@ class Harness:
         for number in range(count):
             self.add(number, size=size)
 
-    def add(self, number: int, channel: int = 0, size: int = 1) -> None:
-        self.queue.add(bytes([number]) * size, bytes([number]), (b"payer", channel), number, number, self.now)
+    def add(self, number: int, nonce_key: int = 0, size: int = 1) -> None:
+        self.queue.add(bytes([number]) * size, bytes([number]), (b"payer", nonce_key), number, number, self.now)
 
     def send(self, node: int = 0) -> list[int]:
         request = self.queue.pop_request(self.nodes[node], self.now)
@@ -73,10 +73,10 @@ def test_overloaded_node_gets_the_rest_in_order_after_the_suggested_delay() -> N
     assert (harness.send(1), harness.send(0)) == ([], [1, 2, 3])
 
 
-def test_channels_are_spread_over_nodes_and_pipelined() -> None:
+def test_nonce_keys_are_spread_over_nodes_and_pipelined() -> None:
     harness = Harness(0)
     for number in range(4):
-        harness.add(number, channel=number)
+        harness.add(number, nonce_key=number)
         assert harness.send(number % 2) == [number]
 
 
@@ -159,7 +159,7 @@ def test_node_that_lags_behind_valid_from_is_retried_and_then_replaced() -> None
     assert (harness.ends, harness.send(1)) == ([], [0])
 
 
-def test_channel_leaves_a_node_that_takes_nothing() -> None:
+def test_nonce_key_leaves_a_node_that_takes_nothing() -> None:
     harness = Harness(1)
     harness.exchange(RETRY)
     harness.wait(3)
@@ -179,7 +179,7 @@ def test_under_random_faults_each_transaction_ends_once_and_no_node_has_a_reject
         rng, harness, taken = random.Random(seed), Harness(0), set[int]()
         responses: list[list[list[SubmitCode]]] = [[], []]
         for number in range(200):
-            harness.add(number, channel=rng.randrange(6))
+            harness.add(number, nonce_key=rng.randrange(6))
             node = rng.randrange(2)
             if rng.random() < 0.5 and (sent := harness.send(node)):
                 codes = rng.choices(list(SubmitCode), (4, 1, 6, 1), k=len(sent))

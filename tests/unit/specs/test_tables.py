@@ -44,7 +44,7 @@ OBJECTS = {
         epoch_change.EpochChange,
         epoch_change.L1Certificate,
         l1.L1Vote,
-        inbox.SegmentVote,
+        inbox.RangeVote,
         outcome.OutcomeLeaf,
         attestation.VerdictAttestation,
         attestation.HeartbeatAttestation,
@@ -165,12 +165,12 @@ def test_messages_match_the_code() -> None:
     _, rows = read_tables(split_sections(read_document("specs/messages.md"))[1])
     documented = [(int(row[0]), row[1], row[2], row[3].split(", ")) for row in rows]
     assert documented == [
-        (number, kind.__name__, channel.value, get_field_names(kind))
-        for number, kind, channel in peer_messages.MESSAGE_TYPES
+        (number, kind.__name__, stream.value, get_field_names(kind))
+        for number, kind, stream in peer_messages.MESSAGE_TYPES
     ]
 
 
-def test_message_limits_per_channel_match_the_code() -> None:
+def test_message_limits_per_stream_match_the_code() -> None:
     rows, _ = read_tables(split_sections(read_document("specs/messages.md"))[1])
     documented = {row[0]: int(row[2].removesuffix(" bytes").replace(",", "")) for row in rows}
     assert documented == {"votes": peer_messages.MAX_VOTES_MESSAGE_BYTES, "data": peer_messages.MAX_MESSAGE_BYTES}

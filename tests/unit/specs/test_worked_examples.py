@@ -36,9 +36,9 @@ OBJECTS = read_document("specs/objects.md")
 
 
 BUNDLE = Bundle(
-    chain_id=fill(0x11),
+    network_id=fill(0x11),
     payer=fill(0x44),
-    channel=0,
+    nonce_key=0,
     sequence=0,
     valid_from=1,
     valid_until=100,

@@ -45,11 +45,11 @@ def test_traffic_has_the_requested_share_of_bundles() -> None:
     assert kinds == {TxKind.PLAIN: 90, TxKind.BUNDLE: 8, TxKind.ABORTING: 1, TxKind.HOT: 1}
 
 
-def test_each_channel_continues_from_its_current_sequence(network: NetworkSpec) -> None:
+def test_each_nonce_key_continues_from_its_current_sequence(network: NetworkSpec) -> None:
     sent: Counter[tuple[bytes, int]] = Counter()
     for _, bundle in make_checked_bundles(network, make_traffic(network)):
-        assert bundle.sequence == FIRST_SEQUENCE + sent[bundle.payer, bundle.channel]
-        sent[bundle.payer, bundle.channel] += 1
+        assert bundle.sequence == FIRST_SEQUENCE + sent[bundle.payer, bundle.nonce_key]
+        sent[bundle.payer, bundle.nonce_key] += 1
     assert len(sent) == 32
 
 

@@ -34,7 +34,7 @@ export interface LegRequest {
 export interface BundleRequest {
   payer: Hex;
   legs: LegRequest[];
-  channel?: number;
+  nonceKey?: number;
   sequence: bigint;
   /** The first and last heights that may include the bundle. The window defaults to 1,000, or 10,000 on a devnet. */
   validFrom: bigint;
@@ -53,7 +53,7 @@ export const balanceKey = (asset: string, address: Hex) => `balance/${asset}/${a
 
 /** Builds an unsigned bundle offline. Throws a MalformedError that names the first invalid field. */
 export function buildBundle(genesis: Genesis, request: BundleRequest): Bundle {
-  const { payer, sequence, validFrom, channel = 0, deps = [], noWait = false } = request;
+  const { payer, sequence, validFrom, nonceKey = 0, deps = [], noWait = false } = request;
   const rollups = request.legs.map((leg) => genesis.rollups.find(({ name }) => name === leg.rollup));
   const touchesExternal = rollups.some((rollup) => rollup?.kind === "external");
   const legs = request.legs.map((leg, i) => {
@@ -70,9 +70,9 @@ export function buildBundle(genesis: Genesis, request: BundleRequest): Bundle {
   const decideWithin =
     request.decideWithin ?? (touchesExternal ? Math.max(DEFAULT_DECIDE_WITHIN, genesis.minDecideWithin) : 0);
   const bundle = {
-    chainId: genesis.chainId,
+    networkId: genesis.networkId,
     payer,
-    channel,
+    nonceKey,
     sequence,
     validFrom,
     validUntil,

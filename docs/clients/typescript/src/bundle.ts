@@ -69,26 +69,26 @@ export type Leg = c.Decoded<typeof leg>;
 
 export const bundleHeader = {
   payer: c.publicKey,
-  channel: c.uint(15),
+  nonceKey: c.uint(15),
   sequence: counter,
   validFrom: c.u64,
   validUntil: c.u64,
   decideWithin: c.uint(256),
   deps: c.list(c.digest, 16),
 };
-export const bundleCodec = c.struct({ chainId: c.digest, ...bundleHeader, legs: c.list(leg, 16, 1), noWait: c.bool });
+export const bundleCodec = c.struct({ networkId: c.digest, ...bundleHeader, legs: c.list(leg, 16, 1), noWait: c.bool });
 const idPreimage = c.struct({ ...bundleHeader, legs: c.list(c.digest), noWait: c.bool });
 export type Bundle = c.Decoded<typeof bundleCodec>;
 
 export const legDigest = (fields: Leg): Hex => hash("LEG", c.serialize(leg, fields, "leg"));
 
 /** Returns the id of a bundle whose legs are given as their digests. */
-export const idFromDigests = (chainId: Hex, fields: c.Decoded<typeof idPreimage>): Hex =>
-  hash("BUNDLE", chainId, c.serialize(idPreimage, fields, "bundle"));
+export const idFromDigests = (networkId: Hex, fields: c.Decoded<typeof idPreimage>): Hex =>
+  hash("BUNDLE", networkId, c.serialize(idPreimage, fields, "bundle"));
 
 /** Returns the id, which covers everything except the signatures (A1). */
 export const bundleId = (bundle: Bundle): Hex =>
-  idFromDigests(bundle.chainId, { ...bundle, legs: bundle.legs.map(legDigest) });
+  idFromDigests(bundle.networkId, { ...bundle, legs: bundle.legs.map(legDigest) });
 
 /** Returns the accounts that have to sign, in the order of their signatures. */
 export const requiredSigners = ({ payer, legs }: Bundle): Hex[] => [

@@ -11,7 +11,7 @@ const CHECKPOINT = parseAbiParameters(
 );
 
 export const commitment = c.struct({
-  chainId: c.digest,
+  networkId: c.digest,
   epoch: c.u64,
   height: c.u64,
   blockDigest: c.digest,
@@ -71,12 +71,12 @@ export const sumPower = (members: { power: bigint }[]) => members.reduce((total,
 const isQuorum = (signers: Member[], members: Member[]) => 3n * sumPower(signers) > 2n * sumPower(members);
 
 /** Returns the indices of the signers. Throws a VerificationError unless a quorum of this epoch's members signed. */
-export function verifyCertificate(chainId: Hex, epoch: bigint, members: Member[], certificate: Certificate): number[] {
+export function verifyCertificate(networkId: Hex, epoch: bigint, members: Member[], certificate: Certificate): number[] {
   ensure(certificate.epoch === epoch, "the certificate is from another epoch");
   const signers = listSigners(members, certificate);
   ensure(isQuorum(signers, members), "the signers are not a quorum");
   const message = protocolSigningBytes(
-    chainId,
+    networkId,
     epoch,
     SignatureKind.COMMITMENT,
     certificate.height,
@@ -88,12 +88,12 @@ export function verifyCertificate(chainId: Hex, epoch: bigint, members: Member[]
 }
 
 /** Throws a VerificationError unless `members` are the committee that `signed` names, and have certified it. */
-export function verifyCommitment(chainId: Hex, members: Member[], signed: Commitment, certificate: Certificate): void {
-  ensure(signed.chainId === chainId, "the proof is from another network");
+export function verifyCommitment(networkId: Hex, members: Member[], signed: Commitment, certificate: Certificate): void {
+  ensure(signed.networkId === networkId, "the proof is from another network");
   ensure(signed.validatorsHash === hashCommittee(signed.epoch, members), "the proof is from another committee");
   const isNamed = certificate.height === signed.height && certificate.digest === hashCommitment(signed);
   ensure(isNamed, "the commitments do not lead to the certificate");
-  verifyCertificate(chainId, signed.epoch, members, certificate);
+  verifyCertificate(networkId, signed.epoch, members, certificate);
 }
 
 /** Throws a VerificationError unless the commitment closes an epoch and names the next validators. */

@@ -96,15 +96,15 @@ export class Client {
     return this.light.genesis;
   }
 
-  /** Fetches the genesis from the node. Without a `chainId` or `trust`, this trusts the node's genesis and history. */
-  static async connect(url: string, { chainId, trust }: { chainId?: Hex; trust?: string } = {}): Promise<Client> {
+  /** Fetches the genesis from the node. Without a `networkId` or `trust`, this trusts the node's genesis and history. */
+  static async connect(url: string, { networkId, trust }: { networkId?: Hex; trust?: string } = {}): Promise<Client> {
     const result = await post<{ genesis: Hex; is_amended: boolean }>(url, "seq_genesis", {});
     const genesis = decodeGenesis(parseBytes(result.genesis, "genesis"));
     ensure(
-      genesis.chainId === (chainId?.toLowerCase() ?? genesis.chainId),
-      `the node is on the network ${genesis.chainId}`,
+      genesis.networkId === (networkId?.toLowerCase() ?? genesis.networkId),
+      `the node is on the network ${genesis.networkId}`,
     );
-    const client = new Client(url, genesis, { trust, isExpiring: (chainId ?? trust) !== undefined });
+    const client = new Client(url, genesis, { trust, isExpiring: (networkId ?? trust) !== undefined });
     if (result.is_amended) await client.syncRollups();
     return client;
   }
@@ -153,11 +153,11 @@ export class Client {
   /** Builds a bundle with the payer's next sequence number and the current height, unless they are given. */
   async prepareBundle(request: Optional<BundleRequest, "sequence" | "validFrom">): Promise<Bundle> {
     // Building first reports an invalid field by its own path.
-    const { payer, channel } = buildBundle(this.genesis, { ...request, sequence: 0n, validFrom: 0n });
+    const { payer, nonceKey } = buildBundle(this.genesis, { ...request, sequence: 0n, validFrom: 0n });
     const account = await this.request<{ height: number; pending_sequences: number[] }>("seq_getAccount", {
       address: payer,
     });
-    const { sequence = BigInt(account.pending_sequences[channel]!), validFrom = BigInt(account.height) } = request;
+    const { sequence = BigInt(account.pending_sequences[nonceKey]!), validFrom = BigInt(account.height) } = request;
     return buildBundle(this.genesis, { ...request, sequence, validFrom });
   }
 

@@ -44,7 +44,7 @@ export function verifyData(proof: c.Decoded<typeof dataProof>, rollup: number, c
       continue;
     }
     const digests = bundle.legs.map((entry) => (typeof entry === "string" ? entry : legDigest(entry)));
-    const bundleId = idFromDigests(commitment.chainId, { ...bundle, legs: digests });
+    const bundleId = idFromDigests(commitment.networkId, { ...bundle, legs: digests });
     bundle.legs.forEach((entry, index) => {
       if (typeof entry === "string") return;
       record(bundleId, index, 1);

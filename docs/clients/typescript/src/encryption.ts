@@ -16,12 +16,12 @@ const MIN_PADDED_BYTES = 512;
 /** Transfers of ether and of tokens, and most single swaps, all declare this much. */
 const MIN_DECLARED_GAS = 2n ** 17n;
 
-const slotFields = { payer: c.publicKey, channel: c.uint(15), sequence: c.u64 };
+const slotFields = { payer: c.publicKey, nonceKey: c.uint(15), sequence: c.u64 };
 const markerPreimage = c.struct(slotFields);
 const labelPreimage = c.struct({ ...slotFields, validFrom: c.u64, validUntil: c.u64, gas: c.u64 });
 
 /** The public fields of an encrypted bundle. */
-export type PublicFields = Pick<Bundle, "payer" | "channel" | "sequence" | "validFrom" | "validUntil">;
+export type PublicFields = Pick<Bundle, "payer" | "nonceKey" | "sequence" | "validFrom" | "validUntil">;
 
 /** An encrypted bundle, as plain JSON. Keep `plaintext` secret until `signed` is final, because its id can confirm a guess. */
 export interface EncryptedBundle {
@@ -61,14 +61,14 @@ function pad(item: Uint8Array): Uint8Array {
 }
 
 async function seal(
-  chainId: Hex,
+  networkId: Hex,
   { item, ...plaintext }: SignedBundle,
   fields: PublicFields,
   gas: bigint,
   accounts: Account[],
   committees: Committee[],
 ): Promise<EncryptedBundle> {
-  const label = hash("ENCRYPTION_LABEL", chainId, c.serialize(labelPreimage, { ...fields, gas }, "bundle"));
+  const label = hash("ENCRYPTION_LABEL", networkId, c.serialize(labelPreimage, { ...fields, gas }, "bundle"));
   const distinct = new Map(
     committees.map(({ epoch, members }) => {
       const recipients = allocateShares(members);
@@ -78,13 +78,13 @@ async function seal(
   );
   const [message, seed] = [pad(hexToBytes(item)), crypto.getRandomValues(new Uint8Array(32))];
   const entries = [...distinct.values()].map((recipients) => bytesToHex(encrypt(message, label, recipients, seed)));
-  const { payer, channel, sequence, validFrom, validUntil } = fields;
+  const { payer, nonceKey, sequence, validFrom, validUntil } = fields;
   const operations = [{ name: "decrypt", arguments: [gas] }];
   const legs = [{ rollup: 0, signer: payer, conditions: [], operations, access: null, entries }];
   const bundle = {
-    chainId,
+    networkId,
     payer,
-    channel,
+    nonceKey,
     sequence,
     validFrom,
     validUntil,
@@ -107,7 +107,7 @@ export async function encryptBundle(genesis: Genesis, bundle: Bundle, accounts: 
       "neither system nor an Ethereum rollup; use encryptEvmBundle for those",
     );
   });
-  return seal(genesis.chainId, await signBundle(bundle, accounts), bundle, 0n, accounts, committees);
+  return seal(genesis.networkId, await signBundle(bundle, accounts), bundle, 0n, accounts, committees);
 }
 
 /** Signs Ethereum transactions that are valid only inside the encrypted bundle with these fields, and encrypts them. */
@@ -118,7 +118,7 @@ export async function encryptEvmBundle(
   payer: Account,
   committees: Committee[],
 ) {
-  const marker = hash("PLAINTEXT_MARKER", genesis.chainId, c.serialize(markerPreimage, fields, "bundle"));
+  const marker = hash("PLAINTEXT_MARKER", genesis.networkId, c.serialize(markerPreimage, fields, "bundle"));
   const signed = await signEvmBundle(genesis, bundle, marker);
   const [needed, limit] = [
     bundle.legs.reduce((sum, { gas }) => sum + gas, 0n),
@@ -126,5 +126,5 @@ export async function encryptEvmBundle(
   ];
   let declared = MIN_DECLARED_GAS;
   while (declared < needed) declared *= 2n;
-  return seal(genesis.chainId, signed, fields, declared < limit ? declared : limit, [payer], committees);
+  return seal(genesis.networkId, signed, fields, declared < limit ? declared : limit, [payer], committees);
 }

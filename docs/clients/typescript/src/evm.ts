@@ -124,7 +124,7 @@ export async function signEvmBundle(genesis: Genesis, bundle: EvmBundle, plainte
     return { ...leg, namespace: id, chainId: evmChainId, from: leg.account.address, nonce: BigInt(leg.nonce) };
   });
 
-  const signed = await signLegs(legs, evmBinding(genesis.chainId, fields, legs), plaintextMarker);
+  const signed = await signLegs(legs, evmBinding(genesis.networkId, fields, legs), plaintextMarker);
   const hashes = signed.map((transaction) => keccak256(transaction));
   return {
     id: keccak256(concat(hashes)),

@@ -63,7 +63,7 @@ const rollup = c.struct({
 });
 
 const predecessor = c.struct({
-  chainId: c.bytes(32),
+  networkId: c.bytes(32),
   height: c.u64,
   commitment: c.bytes(32),
   stateHash: c.bytes(32),
@@ -94,7 +94,7 @@ export type Genesis = Omit<c.Decoded<typeof genesis>, "rollups"> & {
   rollups: Rollup[];
   /** The amount of each asset at height 0 (S6). */
   supplies: Map<string, bigint>;
-  chainId: Hex;
+  networkId: Hex;
   validatorsHash: Hex;
   /** The committee of epochs 0 and 1. */
   members: Member[];
@@ -187,14 +187,14 @@ export function decodeGenesis(data: Uint8Array): Genesis {
   const powers = validators.map(({ power }) => power);
   const totalPower = powers.reduce((sum, power) => sum + power);
   const faultyPower = (totalPower - 1n) / 3n;
-  const chainId = hash("GENESIS", data);
+  const networkId = hash("GENESIS", data);
   return {
     ...fields,
-    chainId,
+    networkId,
     validatorsHash: hashCommittee(0n, members),
     members,
     supplies: sumSupplies(fields),
-    minDecideWithin: Math.min(longestFaultyRun(hash("EPOCH_SEED", chainId, 0n), powers, faultyPower) + 5, 256),
+    minDecideWithin: Math.min(longestFaultyRun(hash("EPOCH_SEED", networkId, 0n), powers, faultyPower) + 5, 256),
   };
 }
 

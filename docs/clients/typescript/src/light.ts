@@ -63,7 +63,7 @@ export class LightClient {
       verifyL1Certificate(this.genesis, this.getMembers(closing.epoch), change);
     } else {
       ensure(hashCommitment(closing) === this.#trustedDigest, "the epoch change is not the trusted one");
-      ensure(closing.chainId === this.genesis.chainId, "the epoch change is from another network");
+      ensure(closing.networkId === this.genesis.networkId, "the epoch change is from another network");
     }
     this.#ends.set(this.#epoch, { closing, next: change.nextValidators });
     this.#ends.delete(this.#epoch - MAX_EPOCHS);
@@ -84,7 +84,7 @@ export class LightClient {
   accept(signed: Commitment, certificate: Certificate): void {
     const { epoch, height } = signed;
     const [start, end, members] = [this.#ends.get(epoch - 1n), this.#ends.get(epoch), this.getMembers(epoch)];
-    verifyCommitment(this.genesis.chainId, members, signed, certificate);
+    verifyCommitment(this.genesis.networkId, members, signed, certificate);
     const isInEpoch = height > (start?.closing.height ?? -1n) && height <= (end?.closing.height ?? height);
     ensure(isInEpoch, `height ${height} is not in epoch ${epoch}`);
     if (this.#isExpired(epoch)) this.checkTrust();

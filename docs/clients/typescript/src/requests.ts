@@ -28,8 +28,8 @@ function matchItem<T extends Inclusion>(root: TrustRoot, item: T, id: Hex): T {
 const VERIFIERS = {
   state: (root: TrustRoot, proof: Uint8Array, query: StateQuery) => verifyState(root, proof, query),
 
-  sequence: (root: TrustRoot, proof: Uint8Array, query: { address: Hex; channel: number; height?: bigint }) =>
-    verifyState(root, proof, { ...query, rollup: SYSTEM, key: `sequence/${digits(query.address)}/${query.channel}` }),
+  sequence: (root: TrustRoot, proof: Uint8Array, query: { address: Hex; nonce_key: number; height?: bigint }) =>
+    verifyState(root, proof, { ...query, rollup: SYSTEM, key: `sequence/${digits(query.address)}/${query.nonce_key}` }),
 
   fee_balance: (root: TrustRoot, proof: Uint8Array, query: { address: Hex; height?: bigint }) =>
     verifyState(root, proof, { ...query, rollup: SYSTEM, key: `deposit/${digits(query.address)}` }),

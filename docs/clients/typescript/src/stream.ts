@@ -75,7 +75,7 @@ export class BlockVerifier {
     const { commitment: header, certificate, leaves, outcomes } = message;
     const { height, timeMs, epoch } = header;
     ensure(height === this.#nextHeight + BigInt(this.#uncertified.length), `block ${height} is not the next one`);
-    ensure(header.chainId === this.light.genesis.chainId, "the block is from another network");
+    ensure(header.networkId === this.light.genesis.networkId, "the block is from another network");
     ensure(
       header.validatorsHash === hashCommittee(epoch, this.light.getMembers(epoch)),
       "the block has another committee",

@@ -57,7 +57,7 @@ export async function buildWrapper(genesis: Genesis, request: WrapperRequest): P
     .map((leg, index) => ({ index, digest: legDigest(leg) }))
     .filter(({ index }) => !isTransaction(request.legs[index]!));
   const extra = others.length > 0 ? hash("OTHER_LEGS", c.serialize(otherLegs, others, "bundle.legs")) : zeroHash;
-  const binding = evmBinding(genesis.chainId, { validUntil: deadline, conditions: [] }, transactions, extra);
+  const binding = evmBinding(genesis.networkId, { validUntil: deadline, conditions: [] }, transactions, extra);
   const signed = await signLegs(transactions, binding);
 
   const deliveries = new Map<bigint, bigint>();

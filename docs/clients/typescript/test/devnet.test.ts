@@ -114,7 +114,7 @@ test("sending a bundle again returns its outcome, and a rival with its sequence 
 test("a bundle behind a gap in the sequence numbers times out", async () => {
   const bundle = await client.prepareBundle({
     payer: alice.address,
-    channel: 3,
+    nonceKey: 3,
     sequence: 1n,
     legs: [{ rollup: "alpha" }],
   });
@@ -130,7 +130,7 @@ test("a proof is refused for another request or network, and after a change to a
   assert.throws(() => verifyReceipt(genesis, proof, { ...bundle, legs: bundle.legs.slice(1) }), /other legs/);
   const moved = bundle.legs.map((leg) => ({ ...leg, rollup: leg.rollup + 1 }));
   assert.throws(() => verifyReceipt(genesis, proof, { ...bundle, legs: moved }), /other legs/);
-  assert.throws(() => verifyReceipt({ ...genesis, chainId: zeroHash }, proof, bundle), /another network/);
+  assert.throws(() => verifyReceipt({ ...genesis, networkId: zeroHash }, proof, bundle), /another network/);
   for (const changed of withOneBitFlipped(proof))
     assert.throws(() => verifyReceipt(genesis, changed, bundle), isRefusal);
 
@@ -139,7 +139,7 @@ test("a proof is refused for another request or network, and after a change to a
   assert.throws(() => verifyState(genesis, state.proof, { ...query, rollup: "beta" }), /another key/);
   assert.throws(() => verifyState(genesis, state.proof, { ...query, key: "kv/a" }), /another key/);
   assert.throws(() => verifyState(genesis, state.proof, { ...query, height: state.height + 1n }), /another height/);
-  await assert.rejects(Client.connect(url, { chainId: zeroHash }), VerificationError);
+  await assert.rejects(Client.connect(url, { networkId: zeroHash }), VerificationError);
 });
 
 test("an EVM bundle with true conditions commits on both chains, also when it is sent again", async () => {
@@ -241,7 +241,7 @@ test("the position, the lists, the verdict and the payer's values of a bundle ar
   assert.deepEqual((await client.getProof({ kind: "list", rollup: "blobs", height })).ids, []);
   assert.equal((await client.getProof({ kind: "verdict", rollup: "gamma", id })).attestation.verdict, "yes");
   const { address } = alice;
-  assert.equal((await client.getProof({ kind: "sequence", address, channel: 0, height })).value, bundle.sequence + 1n);
+  assert.equal((await client.getProof({ kind: "sequence", address, nonce_key: 0, height })).value, bundle.sequence + 1n);
   assert.equal(typeof (await client.getProof({ kind: "fee_balance", address })).value, "bigint");
 });
 

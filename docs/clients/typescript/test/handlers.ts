@@ -80,11 +80,11 @@ export const HANDLERS: Record<string, Handler> = {
   object_decoding: verifier(({ type, bytes }) => DECODERS[type]!(hexToBytes(bytes))),
 
   genesis: verifier((input) => {
-    const { chainId, timeMs, validators, validatorsHash, minDecideWithin } = genesisOf(input);
+    const { networkId, timeMs, validators, validatorsHash, minDecideWithin } = genesisOf(input);
     const cut = validators.map(() => [0n, hexToBytes(zeroHash)]);
-    const header = encode([0n, 0n, 0n, 0n, hexToBytes(hash("GENESIS_BLOCK", chainId)), timeMs, 0n, cut]);
+    const header = encode([0n, 0n, 0n, 0n, hexToBytes(hash("GENESIS_BLOCK", networkId)), timeMs, 0n, cut]);
     return {
-      chain_id: chainId,
+      network_id: networkId,
       validators_hash: validatorsHash,
       block_digest: hash("BLOCK", header),
       min_decide_within: minDecideWithin,
@@ -104,8 +104,8 @@ export const HANDLERS: Record<string, Handler> = {
     };
   },
 
-  async protocol_signing({ seed, chain_id, epoch, kind, number, digest }) {
-    const message = protocolSigningBytes(chain_id, BigInt(epoch), kind, BigInt(number), digest);
+  async protocol_signing({ seed, network_id, epoch, kind, number, digest }) {
+    const message = protocolSigningBytes(network_id, BigInt(epoch), kind, BigInt(number), digest);
     return { signing_bytes: bytesToHex(message), signature: bytesToHex(await seedToAccount(seed).sign(message)) };
   },
 
@@ -122,7 +122,7 @@ export const HANDLERS: Record<string, Handler> = {
       gas: BigInt(leg.gas),
       value: BigInt(leg.value),
     }));
-    return { binding: evmBinding(input.chain_id, { validUntil: BigInt(input.valid_until), conditions }, legs) };
+    return { binding: evmBinding(input.network_id, { validUntil: BigInt(input.valid_until), conditions }, legs) };
   },
 
   merkle_path: verifier(({ element, path }) => ({
@@ -135,9 +135,9 @@ export const HANDLERS: Record<string, Handler> = {
   }),
 
   commitment_certificate: verifier((input) => {
-    const { chainId, members } = genesisOf(input);
+    const { networkId, members } = genesisOf(input);
     const certificate = deserialize(commitmentCertificate, hexToBytes(input.certificate));
-    return { signers: verifyCertificate(chainId, 0n, members, certificate) };
+    return { signers: verifyCertificate(networkId, 0n, members, certificate) };
   }),
 
   epoch_change: verifier((input) => {
@@ -145,7 +145,7 @@ export const HANDLERS: Record<string, Handler> = {
     const epoch = light.nextEpoch;
     // The light client ignores an epoch that it has passed.
     ensure(epoch === BigInt(input.changes.length), "a change is repeated");
-    const seed = hash("EPOCH_SEED", light.genesis.chainId, epoch);
+    const seed = hash("EPOCH_SEED", light.genesis.networkId, epoch);
     return { epoch: Number(epoch), validators_hash: hashCommittee(epoch, light.getMembers(epoch)), seed };
   }),
 

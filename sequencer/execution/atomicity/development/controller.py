@@ -23,7 +23,7 @@ from sequencer.protocol.items import control as controls
 from sequencer.protocol.items.assets import make_size_key
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.control import Control, Trigger
-from sequencer.protocol.items.item import CertifiedSegment, CheckedItem, SignedBundle
+from sequencer.protocol.items.item import CertifiedRange, CheckedItem, SignedBundle
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId, StateValue
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import build_tree, iterate_changes
@@ -63,7 +63,7 @@ class Controller:
         self._has_inbox_item = False
         """Whether the block has an INBOX item, whose deposits and forced transactions cannot be ordered again."""
         for item in items:
-            self._has_inbox_item |= isinstance(item, CertifiedSegment)
+            self._has_inbox_item |= isinstance(item, CertifiedRange)
             if type(item) is SignedBundle and item.bundle.is_control:
                 runner.is_suspended |= _excludes_transactions(controls.read_control(item.bundle))
 

@@ -19,7 +19,7 @@ from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.items import inbox
 from sequencer.protocol.items.assets import SYSTEM_SIZE_KEY, make_withdrawn_key
 from sequencer.protocol.items.inbox import AcceptedCheckpoint, Deposit, Freeze
-from sequencer.protocol.items.item import CertifiedSegment
+from sequencer.protocol.items.item import CertifiedRange
 from sequencer.protocol.items.outcome import Reason, Rejection, Status
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import Digest, ReadState
@@ -34,23 +34,23 @@ def read_inbox_position(read: ReadState) -> tuple[int, Digest]:
     return (count, inbox_hash) if isinstance(count, int) and isinstance(inbox_hash, bytes) else (0, ZERO_DIGEST)
 
 
-def admit_segment(system: Journal, certified: CertifiedSegment, committee: Committee) -> Rejection | None:
-    """Advance the inbox if a quorum of `committee` signed its next segment, or else change nothing (B4)."""
-    segment = certified.segment
+def admit_range(system: Journal, certified: CertifiedRange, committee: Committee) -> Rejection | None:
+    """Advance the inbox if a quorum of `committee` signed its next range, or else change nothing (B4)."""
+    inbox_range = certified.inbox_range
     if certified.epoch != committee.epoch:
         return Rejection(Reason.STALE, "item.body.epoch", f"must be {committee.epoch}")
     indices = {validator.public_key: index for index, validator in enumerate(committee.validators)}
     signers = [indices.get(key, -1) for key in certified.signers]
     if signers != sorted(set(signers) - {-1}) or not committee.is_quorum(signers):
         return Rejection(Reason.BAD_SIGNATURE, "item.body.signers", "must be a quorum of the committee, in its order")
-    if (segment.first_index, segment.previous_hash) != read_inbox_position(system.get):
+    if (inbox_range.first_index, inbox_range.previous_hash) != read_inbox_position(system.get):
         return Rejection(Reason.STALE, "item.body.first_index", "does not continue the executed inbox")
-    deposits = (entry.gwei for entry in map(inbox.decode_entry, segment.entries) if isinstance(entry, Deposit))
+    deposits = (entry.gwei for entry in map(inbox.decode_entry, inbox_range.entries) if isinstance(entry, Deposit))
     deposited = system.get_amount(inbox.ETHER_DEPOSITED_KEY) + sum(deposits)
     if deposited > U64_MAX:  # The contract prevents this, but a Byzantine quorum must not be able to crash a node.
         return Rejection(Reason.RESERVE, "item.body.entries", "would raise the supply of ether above a u64")
-    system.set(inbox.INBOX_COUNT_KEY, segment.end_index)
-    system.set(inbox.INBOX_HASH_KEY, segment.inbox_hash)
+    system.set(inbox.INBOX_COUNT_KEY, inbox_range.end_index)
+    system.set(inbox.INBOX_HASH_KEY, inbox_range.inbox_hash)
     system.set(inbox.ETHER_DEPOSITED_KEY, deposited)
     return None
 
@@ -79,7 +79,7 @@ def make_forced_key(bundle_id: Digest) -> str:
 def make_forced_config(config: ExecutionConfig) -> ExecutionConfig:
     """Return the settings for forced items, which pay no fee and ignore the limits that others can exhaust (B8).
 
-    The limits on a segment bound their cost instead.
+    The limits on a range bound their cost instead.
     """
     fees = {name: 0 for name in Parameters.__struct_fields__ if name.startswith("fee_")}
     limits = ("max_joint_bundles_per_rollup", "max_pending_items_per_rollup")

@@ -2,7 +2,7 @@
 
 These values are in the system state, namespace 0, which is committed and provable like a rollup's state:
 
-    sequence/<hex payer>/<channel>   the next sequence number; a payer's channels are independent
+    sequence/<hex payer>/<nonce_key>   the next sequence number; a payer's nonce keys are independent
     deposit/<hex payer>              the payer's fee balance
     held                             the total withheld for pending bundles
     burned                           the total of all fees paid
@@ -10,7 +10,7 @@ These values are in the system state, namespace 0, which is committed and provab
     suspended/<rollup>               the height at which a timeout suspended an external rollup
     certified/<rollup>               the height of an external rollup's latest certified roots
 
-Its sequence number is a nonce from one of the payer's 16 counters, called channels.
+Its sequence number is a nonce from one of the payer's 16 counters, called nonce keys.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from __future__ import annotations
 from sequencer.execution.atomicity.state_quota import Quotas, check_prepaid_room
 from sequencer.protocol.items.assets import BURNED_KEY, SYSTEM_SIZE_KEY, make_fee_balance_key, make_sequence_key
 from sequencer.protocol.items.bundle import Bundle, BundleHeader
-from sequencer.protocol.items.fees import CHANNEL_BYTES
+from sequencer.protocol.items.fees import NONCE_KEY_BYTES
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.primitives import Address, Height, RollupId
 from sequencer.protocol.state.journal import Journal
@@ -70,7 +70,7 @@ def admit_and_charge(
 
 
 def _get_expected_sequence(system: Journal, bundle: Bundle, is_decrypted: bool) -> int:
-    return bundle.sequence if is_decrypted else system.get_amount(make_sequence_key(bundle.payer, bundle.channel))
+    return bundle.sequence if is_decrypted else system.get_amount(make_sequence_key(bundle.payer, bundle.nonce_key))
 
 
 def check_payer(
@@ -83,9 +83,9 @@ def check_payer(
 
 def consume_sequence(system: Journal, bundle: Bundle) -> None:
     """Advance the payer's sequence number. This happens at admission, so an aborted bundle cannot be replayed."""
-    system.set(make_sequence_key(bundle.payer, bundle.channel), bundle.sequence + 1)
+    system.set(make_sequence_key(bundle.payer, bundle.nonce_key), bundle.sequence + 1)
     if bundle.sequence == 0:
-        system.add(SYSTEM_SIZE_KEY, CHANNEL_BYTES)
+        system.add(SYSTEM_SIZE_KEY, NONCE_KEY_BYTES)
 
 
 def hold_fee(system: Journal, payer: Address, amount: int) -> None:

@@ -75,8 +75,8 @@ class EvmBackend(Protocol):
     async def find_first_sealed(self, rollup: RollupId, after: Height) -> int | None:
         """Return the lowest number of the blocks that a rollup has sealed after a height, if there are any."""
 
-    def get_pending_sequence(self, payer: Address, channel: int = 0) -> int:
-        """Return the sequence number for the next item on a payer's channel."""
+    def get_pending_sequence(self, payer: Address, nonce_key: int = 0) -> int:
+        """Return the sequence number for the next item on a payer's nonce key."""
 
     def is_undecided(self, item_id: Digest) -> bool:
         """Return whether an item is in the mempool, or is ordered and pending."""

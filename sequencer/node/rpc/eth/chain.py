@@ -156,7 +156,7 @@ class Chain:
         if end > numbers.start:
             return blocks, end
         if derived is None and (state := await self.read_state(end)) is not None:
-            derived = self._make_empty_block(read_head(state))  # The first block of a continuation is in no segment.
+            derived = self._make_empty_block(read_head(state))  # The first block of a continuation is in no file.
         if derived is None:
             message = f"pruned history unavailable: this node does not have block {end}; {_name_remedy(self.genesis)}"
             raise RpcError(ErrorCode.PRUNED_HISTORY, message)

@@ -192,7 +192,7 @@ class EthereumService:
         raise DecodeError("$.bundle.txs", f"must be well-formed transactions for the chain ids {known}")
 
     async def _get_network_id(self, params: NoParams) -> Digest:
-        return self._node.genesis.chain_id
+        return self._node.genesis.network_id
 
     async def _send_bundle(self, params: api.BundleParams) -> Any:
         bundle, gateway = params.bundle, self._gateway

@@ -119,7 +119,7 @@ def make_block_response(record: BlockRecord, genesis: Genesis) -> BlockResponse:
         time_ms=header.time_ms,
         header=encode(header),
         commitment=_make_commitment_info(block.commitment),
-        is_checkpoint=block.is_checkpoint,
+        is_signed_height=block.is_signed_height,
         certificate=make_certificate_info(record.certificate),
         rollups=tuple(_make_namespace_infos(block, genesis)),
         results=tuple(

@@ -61,7 +61,7 @@ def make_bundle_receipt(trace: BundleTrace, proof: bytes | None, genesis: Genesi
         fee=Amount(result.fee) if result else None,
         replaced_by=trace.dropped.replaced_by if trace.dropped else None,
         payer=bundle.payer if bundle else None,
-        channel=bundle.channel if bundle else None,
+        nonce_key=bundle.nonce_key if bundle else None,
         sequence=bundle.sequence if bundle else None,
         valid_until=bundle.valid_until if bundle else None,
         deps=bundle.deps if bundle else None,

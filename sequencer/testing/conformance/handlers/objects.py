@@ -21,13 +21,13 @@ from sequencer.protocol.crypto.signatures import Ed25519Signer, verify_ed25519
 from sequencer.protocol.errors import DecodeError, PeerError, VerificationError
 from sequencer.protocol.ethereum.binding import compute_binding
 from sequencer.protocol.ethereum.transaction import Transaction
-from sequencer.protocol.host.peer_messages import Channel, decode_message
+from sequencer.protocol.host.peer_messages import Stream, decode_message
 from sequencer.protocol.items.accusation import Offence
 from sequencer.protocol.items.attestation import Attestation
 from sequencer.protocol.items.bundle import Bundle, Leg, Operation
 from sequencer.protocol.items.cross_rollup import MessageDelivery
 from sequencer.protocol.items.evm_bundle import EvmBundle, EvmCondition, EvmConditionKind, hash_conditions
-from sequencer.protocol.items.inbox import InboxBody, Segment, cut_segments
+from sequencer.protocol.items.inbox import InboxBody, InboxRange, cut_ranges
 from sequencer.protocol.items.item import CheckedItem, SignedBundle, check_item, compute_item_id, get_item_kind
 from sequencer.protocol.items.leaves import MerklePath, decode_leg_leaf
 from sequencer.protocol.items.outcome import OutcomeLeaf, Rejection
@@ -91,13 +91,15 @@ def _compute_binding(given: Json) -> Json:
         )
         for leg in given["legs"]
     ]
-    binding = compute_binding(from_hex(given["chain_id"]), int(given["valid_until"]), hash_conditions(conditions), legs)
+    binding = compute_binding(
+        from_hex(given["network_id"]), int(given["valid_until"]), hash_conditions(conditions), legs
+    )
     return {"binding": to_hex(binding)}
 
 
 def _sign_digest(given: Json) -> Json:
     fields = (int(given["epoch"]), SignatureKind(given["kind"]), int(given["number"]), from_hex(given["digest"]))
-    message = compute_signing_bytes(from_hex(given["chain_id"]), *fields)
+    message = compute_signing_bytes(from_hex(given["network_id"]), *fields)
     signature = Ed25519Signer(from_hex(given["seed"])).sign(message)
     return {"signing_bytes": to_hex(message), "signature": to_hex(signature)}
 
@@ -108,7 +110,7 @@ def _verify_signature(given: Json) -> Json:
 
 def _verify_certificate(schema: object, given: Json) -> Json:
     genesis, certificate = _read_genesis(given), _read(given, "certificate", schema)
-    certificate.verify(genesis.chain_id, genesis.committee, verify_ed25519)
+    certificate.verify(genesis.network_id, genesis.committee, verify_ed25519)
     return {"signers": list(certificate.signers)}
 
 
@@ -199,7 +201,7 @@ def _read_payload(given: Json) -> Json:
 def _describe_genesis(given: Json) -> Json:
     genesis = _read_genesis(given)
     return {
-        "chain_id": to_hex(genesis.chain_id),
+        "network_id": to_hex(genesis.network_id),
         "validators_hash": to_hex(genesis.committee.digest),
         "block_digest": to_hex(genesis.header.digest),
         "min_decide_within": genesis.item_rules.min_decide_within,
@@ -207,7 +209,7 @@ def _describe_genesis(given: Json) -> Json:
 
 
 def _decode_message(given: Json) -> Json:
-    return {"message": type(decode_message(from_hex(given["bytes"]), Channel(given["channel"]))).__name__}
+    return {"message": type(decode_message(from_hex(given["bytes"]), Stream(given["stream"]))).__name__}
 
 
 def _check_item(given: Json) -> Json:
@@ -221,19 +223,19 @@ def _check_item(given: Json) -> Json:
     }
 
 
-def _cut_segments(given: Json) -> Json:
+def _cut_ranges(given: Json) -> Json:
     runs = [[from_hex(each["bytes"]).ljust(each["length"], b"\0")] * each["count"] for each in given["entries"]]
     entries = tuple(entry for run in runs for entry in run)
-    block = Segment(int(given["first_index"]), from_hex(given["previous_hash"]), entries)
-    chain_id, epoch = from_hex(given["chain_id"]), int(given["epoch"])
+    block = InboxRange(int(given["first_index"]), from_hex(given["previous_hash"]), entries)
+    network_id, epoch = from_hex(given["network_id"]), int(given["epoch"])
     return {
-        "segments": [
+        "ranges": [
             {
-                "count": len(segment.entries),
-                "inbox_hash": to_hex(segment.inbox_hash),
-                "signing_bytes": to_hex(segment.compute_signing_bytes(chain_id, epoch)),
+                "count": len(inbox_range.entries),
+                "inbox_hash": to_hex(inbox_range.inbox_hash),
+                "signing_bytes": to_hex(inbox_range.compute_signing_bytes(network_id, epoch)),
             }
-            for segment in cut_segments(block)
+            for inbox_range in cut_ranges(block)
         ]
     }
 
@@ -290,7 +292,7 @@ HANDLERS: dict[str, Callable[[Json], Json]] = {
     "signature_verification": _verify_signature,
     "item_check": _check_item,
     "evm_item_check": _check_item,
-    "inbox_segments": _cut_segments,
+    "inbox_ranges": _cut_ranges,
     "batch_payload": _read_payload,
     "merkle_list": _build_list,
     "state_tree": _build_tree,

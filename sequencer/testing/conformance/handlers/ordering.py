@@ -1,4 +1,4 @@
-"""The node's thresholds, leaders, batch order, throttling, checkpoints and commitment certifier (ordering.md)."""
+"""The node's thresholds, leaders, batch order, throttling, signed heights and commitment certifier (ordering.md)."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from sequencer.ordering.lanes.spam import THROTTLED_ADVANCE, SpamWindow
 from sequencer.ordering.total_order import compute_batch_order
 from sequencer.protocol.chain.batch import Batch, BatchHeader
 from sequencer.protocol.chain.block import BlockHeader
-from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate, CommitmentVote, is_checkpoint_block
+from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate, CommitmentVote, is_at_signed_height
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import decode, encode
 from sequencer.protocol.committee import Committee, Validator
@@ -59,10 +59,10 @@ def _run_order(given: Json) -> Json:
     return {"batches": [[batch.header.lane, batch.header.position] for batch in batches]}
 
 
-def _run_checkpoint(given: Json) -> Json:
+def _run_signed_height(given: Json) -> Json:
     parent, header = _read_header(given, "parent"), _read_header(given, "header")
     return {
-        "is_checkpoint": is_checkpoint_block(parent, header, given["has_outcomes"], given["commitment_interval_ms"])
+        "is_signed_height": is_at_signed_height(parent, header, given["has_outcomes"], given["commitment_interval_ms"])
     }
 
 
@@ -93,7 +93,7 @@ def _make_executed(height: int, items: Json) -> ExecutedBlock:
 def _run_commitment_steps(given: Json) -> Json:
     genesis, signer = Genesis.from_bytes(from_hex(given["genesis"])), Ed25519Signer(from_hex(given["secret_key"]))
     certifier = CommitmentCertifier(
-        genesis.chain_id, genesis.committee, genesis.parameters, given["validator"], signer, verify_ed25519, None, {}
+        genesis.network_id, genesis.committee, genesis.parameters, given["validator"], signer, verify_ed25519, None, {}
     )
     logged, results = set(), []
     for step in given["steps"]:
@@ -120,7 +120,7 @@ def _perform_commitment_step(certifier: CommitmentCertifier, genesis: Genesis, s
     if "executed" in step:
         commitment = decode(from_hex(step["executed"]), Commitment, "executed")
         header = replace(genesis.header, height=commitment.height)
-        certifier.on_executed(ExecutedBlock(header, commitment, step["is_checkpoint"], (), (), (), ()))
+        certifier.on_executed(ExecutedBlock(header, commitment, step["is_signed_height"], (), (), (), ()))
         return
     match read_message(from_hex(step["message"])):
         case CommitmentVote() as vote:
@@ -131,7 +131,7 @@ def _perform_commitment_step(certifier: CommitmentCertifier, genesis: Genesis, s
 
 HANDLERS = {
     "batch_order": _run_order,
-    "checkpoint": _run_checkpoint,
+    "signed_height": _run_signed_height,
     "commitment_steps": _run_commitment_steps,
     "lane_throttling": _run_throttling,
     "leader_schedule": _run_leaders,

@@ -1,4 +1,4 @@
-"""Run the step vectors for sync, epoch changes, decryption shares and inbox segments against a real `Replica`."""
+"""Run the step vectors for sync, epoch changes, decryption shares and inbox ranges against a real `Replica`."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from sequencer.protocol.host import effects as out
 from sequencer.protocol.host import events
 from sequencer.protocol.host import peer_messages as messages
 from sequencer.protocol.host.stored_data import load_requested
-from sequencer.protocol.items.inbox import Segment, SegmentVote
+from sequencer.protocol.items.inbox import InboxRange, RangeVote
 from sequencer.protocol.items.item import check_items
 from sequencer.protocol.light.trust import TrustedEpoch
 from sequencer.protocol.primitives import Instant
@@ -32,7 +32,7 @@ from sequencer.testing.conformance.handlers.validator_steps import (
 from sequencer.testing.conformance.vectors import Json, from_hex
 from sequencer.testing.simulation.runtime.store import SimulatedSnapshot, SimulatedStore
 
-_VOTES_CHANNEL = tuple(kind for _, kind, channel in messages.MESSAGE_TYPES if channel is messages.Channel.VOTES)
+_VOTES_STREAM = tuple(kind for _, kind, stream in messages.MESSAGE_TYPES if stream is messages.Stream.VOTES)
 
 
 def _read_config(given: Json) -> ReplicaConfig:
@@ -82,14 +82,14 @@ class _Driver(ReplicaDriver):
             self._handle(events.PeerDisconnected(peer))
         if "connect" in step:
             self._connect(peer)
-            first = next(each for to, each in self._sent if to == peer and isinstance(each, _VOTES_CHANNEL))
+            first = next(each for to, each in self._sent if to == peer and isinstance(each, _VOTES_STREAM))
             result["first"] = _describe(first)[0]
         if "finalize" in step:
             self._finalize([decode(from_hex(block), FinalizedBlock, "finalize") for block in step["finalize"]])
         for block in step.get("l1", ()):
             entries = tuple(map(from_hex, block["entries"]))
-            segment = Segment(block["first_index"], from_hex(block["previous_hash"]), entries)
-            self._handle(events.L1EntriesFinalized(segment))
+            inbox_range = InboxRange(block["first_index"], from_hex(block["previous_hash"]), entries)
+            self._handle(events.L1EntriesFinalized(inbox_range))
         self._advance(self._time_ms + step.get("wait", 0))
         return result | self._report()
 
@@ -200,8 +200,8 @@ def _describe(message: messages.PeerMessage) -> tuple[object, ...]:
             return "l1_vote", message.epoch, to_hex(message.signature)
         case messages.DecryptionShares():
             return "decryption_shares", message.height, len(message.shares)
-        case SegmentVote():
-            return "segment_vote", message.epoch, message.end_index, to_hex(message.signature)
+        case RangeVote():
+            return "range_vote", message.epoch, message.end_index, to_hex(message.signature)
     return (type(message).__name__,)
 
 

@@ -264,13 +264,15 @@ class _Report:
 def make_first_hello(genesis: Genesis) -> messages.Hello:
     """Return the HELLO of a validator that starts for the first time."""
     have = messages.Have((), (0,) * genesis.committee.size, ())
-    return messages.Hello(messages.PROTOCOL_VERSION, genesis.chain_id, 0, 1, 0, 0, genesis.header.digest, (), (), have)
+    return messages.Hello(
+        messages.PROTOCOL_VERSION, genesis.network_id, 0, 1, 0, 0, genesis.header.digest, (), (), have
+    )
 
 
 def read_message(data: bytes) -> messages.PeerMessage:
-    """Decode a message as if it had arrived on its proper channel."""
-    channels = {kind: channel for _, kind, channel in messages.MESSAGE_TYPES}
-    return messages.decode_message(data, channels[messages.peek_message_type(data) or Vote])
+    """Decode a message as if it had arrived on its proper stream."""
+    streams = {kind: stream for _, kind, stream in messages.MESSAGE_TYPES}
+    return messages.decode_message(data, streams[messages.peek_message_type(data) or Vote])
 
 
 def _name_certificate(certificate: Certificate) -> str:

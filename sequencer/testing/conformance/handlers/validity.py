@@ -12,7 +12,7 @@ from sequencer.testing.simulated_proofs import accept_simulated_proofs
 
 
 def _run_steps(given: Json) -> Json:
-    domain = make_domain(from_hex(given["chain_id"]), given["rollup"])
+    domain = make_domain(from_hex(given["network_id"]), given["rollup"])
     ledger = Ledger(domain, list_genesis_balances((key, int(value)) for key, value in given["state"].items()))
     first = ledger.state.compute_digest(domain)
     for number, step in enumerate(given["steps"]):

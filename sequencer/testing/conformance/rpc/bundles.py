@@ -17,7 +17,7 @@ from sequencer_spec.types.bundle import Bundle, Condition, Equals, Leg, Operatio
 from sequencer_spec.types.item import SignedBundle
 
 KEY = "kv/conformance"
-CHANNEL = 15
+NONCE_KEY = 15
 REJECTED = -32003
 
 
@@ -38,9 +38,9 @@ class _Sender:
             Leg(self.rollups[0].id, self.address, (), (Operation("set", (KEY, self.value)),), None),
             Leg(self.rollups[1].id, self.address, conditions, (Operation("set", (key, self.value)),), None),
         )
-        sequence, height = account["sequences"][CHANNEL], account["height"]
+        sequence, height = account["sequences"][NONCE_KEY], account["height"]
         return Bundle(
-            self.client.genesis.chain_id, self.address, CHANNEL, sequence, height, height + 1_000, 0, (), legs
+            self.client.genesis.network_id, self.address, NONCE_KEY, sequence, height, height + 1_000, 0, (), legs
         )
 
     def sign(self, bundle: Bundle) -> Json:
@@ -61,7 +61,9 @@ class _Sender:
         owner, read = self.address.hex(), partial(self.client.read_proven, 0)
         balance = read(f"deposit/{owner}", height, {"kind": "fee_balance", "address": self.address})
         sequence = read(
-            f"sequence/{owner}/{CHANNEL}", height, {"kind": "sequence", "address": self.address, "channel": CHANNEL}
+            f"sequence/{owner}/{NONCE_KEY}",
+            height,
+            {"kind": "sequence", "address": self.address, "nonce_key": NONCE_KEY},
         )
         return int(balance or 0), int(sequence or 0)
 
@@ -102,7 +104,7 @@ def _check_fee(client: Client, is_abort: bool) -> None:
     sender, prices = _start(client), client.genesis.parameters
     bundle, reason = sender.build_failing() if is_abort else (sender.build(), "")
     height, receipt = sender.execute(bundle, reason)
-    # Two operations are one unit of work (A3). The state grows by a new channel and by the keys of a commit (A28).
+    # Two operations are one unit of work (A3). The state grows by a new nonce key and by the keys of a commit (A28).
     growth = 108 if bundle.sequence == 0 else 0
     if not is_abort:
         growth += sender.read_values(height - 1).count(None) * (32 + len(KEY) + len(sender.value))
@@ -134,7 +136,7 @@ def _check_rejection(client: Client, reason: str) -> None:
         case "BAD_SIGNATURE":
             sender.seed = bytes(32)
         case "WRONG_CHAIN":
-            bundle = replace(bundle, chain_id=bytes(32))
+            bundle = replace(bundle, network_id=bytes(32))
         case "BAD_DECIDE_WITHIN":
             bundle = replace(bundle, decide_within=100)
     client.require_error("seq_sendTransaction", sender.sign(bundle), _reject(reason))

@@ -21,7 +21,7 @@ def verify_block(client: Client, block: Json, height: int) -> Commitment:
     leaves = {entry["id"]: list(map(from_hex, entry["leaves"])) for entry in block["rollups"]}
     outcomes = [encode((from_hex(each["id"]), Status[each["outcome"]], each["reason"])) for each in block["outcomes"]]
     digests = {
-        "chain_id": client.genesis.chain_id,
+        "network_id": client.genesis.network_id,
         "block_digest": decode(from_hex(block["header"]), BlockHeader).digest,
         "validators_hash": client.get_committee(commitment.epoch).digest,
         "batch_root": compute_batch_root(leaves),
@@ -39,7 +39,7 @@ def verify_block(client: Client, block: Json, height: int) -> Commitment:
 
 def _check_genesis(client: Client) -> None:
     for method in ("seq_genesis", "seq_status"):
-        require_fields(f"result of {method}", {"chain_id": to_hex(client.genesis.chain_id)}, client.call(method))
+        require_fields(f"result of {method}", {"network_id": to_hex(client.genesis.network_id)}, client.call(method))
 
 
 def _check_members(client: Client) -> None:
@@ -91,7 +91,7 @@ def _check_future(client: Client) -> None:
 
 
 CHECKS = (
-    RpcCheck("The chain id is the hash of a valid genesis", "rpc#seq_genesis", _check_genesis),
+    RpcCheck("The network id is the hash of a valid genesis", "rpc#seq_genesis", _check_genesis),
     RpcCheck(
         "The validators and rollups follow from the genesis",
         "rpc#seq_validators rpc#seq_getepochchanges rpc#seq_rollups",

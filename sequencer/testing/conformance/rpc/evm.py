@@ -36,7 +36,7 @@ class _Bundle:
         legs = [replace(payment, chain_id=each.chain_id, nonce=n) for each, n in zip(self.rollups, nonces, strict=True)]
         if reverts:
             legs[1] = replace(legs[1], to=b"", data=REVERTING_INITCODE)
-        marker = (ethereum.MARKER_ADDRESS, (ethereum.compute_binding(client.genesis.chain_id, self.terms, legs),))
+        marker = (ethereum.MARKER_ADDRESS, (ethereum.compute_binding(client.genesis.network_id, self.terms, legs),))
         self.legs = [ethereum.sign_transaction(replace(leg, access_list=(marker,)), PRIVATE_KEY) for leg in legs]
 
     def read(self, method: str, address: bytes) -> list[int]:

@@ -46,7 +46,7 @@ class BlockSummary(msgspec.Struct, frozen=True, tag=True):
     pending: int
     """Bundles ordered in this block that await an external rollup's verdict."""
     certificates: int
-    """Executor certificates (verdicts, roots and heartbeats) and segments of the L1 inbox that took effect."""
+    """Executor certificates (verdicts, roots and heartbeats) and ranges of the L1 inbox that took effect."""
     bundles: tuple[str, ...]
     """Short descriptions of the first bundles across several rollups that this block decided."""
     transactions: tuple[str, ...] = ()

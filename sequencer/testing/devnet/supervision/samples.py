@@ -16,8 +16,8 @@ from sequencer.testing.devnet.genesis.evm_genesis import SAMPLE_KEY
 from sequencer.testing.devnet.traffic.legs import Legs, Mark, takes_one_payment
 from sequencer.testing.devnet.traffic.signer import NO_EXPIRY, EthereumSender, Payer, Signer
 
-_CHANNEL = 1
-"""No other tool pays from this channel of the hot account, so a sample does not disturb a run."""
+_NONCE_KEY = 1
+"""No other tool pays from this nonce key of the hot account, so a sample does not disturb a run."""
 
 
 class SampleSender:
@@ -48,7 +48,7 @@ class SampleSender:
             drafts = [legs.make_marked(each, hot.address, Mark.draw()) for each in rollups]
             if not should_commit:
                 drafts[-1] = legs.make_failing(second, hot.address)
-            payer = Payer(hot, _CHANNEL, state.pending_sequences[_CHANNEL])
+            payer = Payer(hot, _NONCE_KEY, state.pending_sequences[_NONCE_KEY])
             item, transactions = Signer(self._genesis, state.height).sign(drafts, payer, sender)
             if isinstance(item, SignedBundle):
                 await client.send(item)

@@ -30,10 +30,10 @@ MAX_FEE_PER_GAS = 4 * MIN_BASE_FEE
 
 
 class Payer(NamedTuple):
-    """An account and the next sequence number of one of its channels."""
+    """An account and the next sequence number of one of its nonce keys."""
 
     account: Account
-    channel: int
+    nonce_key: int
     sequence: int
 
     def advance(self) -> Payer:
@@ -86,7 +86,9 @@ class Signer:
 
     def make_header(self, payer: Payer) -> BundleHeader:
         """Return the header of the payer's next encrypted bundle."""
-        return BundleHeader(self._genesis.chain_id, payer.account.address, payer.channel, payer.sequence, *self._window)
+        return BundleHeader(
+            self._genesis.network_id, payer.account.address, payer.nonce_key, payer.sequence, *self._window
+        )
 
     def sign(
         self,
@@ -105,10 +107,10 @@ class Signer:
             cosigners: The other accounts that the legs name.
             is_encrypted: Whether the item will be the plaintext of the payer's next encrypted bundle (H5).
         """
-        genesis, (account, channel, sequence), (first, last) = self._genesis, payer, self._window
+        genesis, (account, nonce_key, sequence), (first, last) = self._genesis, payer, self._window
         if len(legs := [each for each in drafts if isinstance(each, Leg)]) == len(drafts):
             builder = BundleBuilder(genesis).add_legs(legs)
-            bundle = builder.build(account, sequence, first, channel=channel, valid_until=last)
+            bundle = builder.build(account, sequence, first, nonce_key=nonce_key, valid_until=last)
             return Signed(sign_bundle(bundle, [account, *cosigners]))
         assert sender is not None
         parts, transactions = list[Transaction | BundleBuilder](), list[Transaction]()
@@ -122,20 +124,20 @@ class Signer:
         keys, embedded = [sender.key] * len(transactions), genesis.item_rules.evm_rollups
         if legs or any(each.chain_id not in embedded for each in transactions):
             wrapper = draft_wrapper(genesis, account.address, parts, keys, NO_EXPIRY)
-            bundle = replace(wrapper.build(sequence, first, channel), valid_until=last)
+            bundle = replace(wrapper.build(sequence, first, nonce_key), valid_until=last)
             return Signed(sign_bundle(bundle, [account, *cosigners]), wrapper.item.transactions)
         if is_encrypted:
             transactions = [add_plaintext_marker(each, self.make_header(payer)) for each in transactions]
-        bound = bind_and_sign(genesis.chain_id, transactions, keys, NO_EXPIRY)
+        bound = bind_and_sign(genesis.network_id, transactions, keys, NO_EXPIRY)
         rollups = tuple(embedded[each.chain_id or 0] for each in transactions)
         item = EvmBundle(bound.transactions, rollups, EvmTerms(valid_until=NO_EXPIRY), bound.item_bytes)
         return Signed(item, bound.transactions)
 
     def wrap_plain(self, rollup: Rollup, transactions: Sequence[Transaction], payer: Payer) -> SignedBundle:
         """Return the plain wrapper that publishes signed transactions on an external Ethereum rollup (A36)."""
-        account, channel, sequence = payer
+        account, nonce_key, sequence = payer
         legs = (make_plain_leg(rollup.id, transactions, account.address),)
-        bundle = Bundle(self._genesis.chain_id, account.address, channel, sequence, *self._window, 0, (), legs)
+        bundle = Bundle(self._genesis.network_id, account.address, nonce_key, sequence, *self._window, 0, (), legs)
         return sign_bundle(bundle, [account])
 
 

@@ -1,6 +1,6 @@
 """Check that validators sign and certify commitments and take snapshots on schedule (E2, L7).
 
-A commitment holds the roots that result from executing a block. Validators sign it only at checkpoints: blocks that
+A commitment holds the roots that result from executing a block. Validators sign it only at signed heights: blocks that
 order a batch or decide an outcome, and the first block in each `commitment_interval_ms` of block time.
 """
 
@@ -19,19 +19,19 @@ from sequencer.protocol.signing import SignatureKind, compute_signing_bytes
 from sequencer.testing.simulation.checkers.epoch_history import EpochHistory
 from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.runtime.node import Observer
-from sequencer_spec.consensus import checkpoints
+from sequencer_spec.consensus import signed_heights
 
 if TYPE_CHECKING:
     from sequencer.testing.simulation.runtime.node import SimulatedNode
 
 CERTIFIED_WITHIN_MS = 10_000
-"""At the end of a run, every checkpoint older than this must be certified. Healthy runs need less than 3 s."""
+"""At the end of a run, every signed height older than this must be certified. Healthy runs need less than 3 s."""
 MAX_SNAPSHOTS_BEHIND = 2
 """Snapshot intervals by which a node may lag: the current one, and one more in case a crash lost a snapshot."""
 
 
 class CommitmentChecker(Observer):
-    """Checks that only checkpoints are signed, and that a quorum of valid signatures certifies them in time."""
+    """Checks that votes occur only at signed heights, and that a quorum of valid signatures certifies them in time."""
 
     sent_types = (CommitmentVote,)
     effect_types = (StoreExecution,)
@@ -46,8 +46,8 @@ class CommitmentChecker(Observer):
             self._heights_with_outcomes.add(effect.block.header.height)
 
     def on_sent(self, node: SimulatedNode, peer: int | None, message: PeerMessage) -> None:
-        if isinstance(message, CommitmentVote) and self._is_checkpoint(message.height) is False:
-            detail = "signed a commitment at a height that is not a checkpoint"
+        if isinstance(message, CommitmentVote) and self._is_signed_height(message.height) is False:
+            detail = "signed a commitment at another height than a signed height"
             self._history.report("E2", message.height, node.index, detail)
 
     def on_certified(self, node: SimulatedNode, certificate: CommitmentCertificate) -> None:
@@ -55,7 +55,11 @@ class CommitmentChecker(Observer):
         if not epoch.is_quorum(set(certificate.signers)):
             self._history.report("E2", certificate.height, node.index, "commitment certificate lacks a quorum")
         message = compute_signing_bytes(
-            self._genesis.chain_id, certificate.epoch, SignatureKind.COMMITMENT, certificate.height, certificate.digest
+            self._genesis.network_id,
+            certificate.epoch,
+            SignatureKind.COMMITMENT,
+            certificate.height,
+            certificate.digest,
         )
         for signer, signature in zip(certificate.signers, certificate.signatures, strict=True):
             if not epoch.verify(signer, message, signature):
@@ -69,50 +73,50 @@ class CommitmentChecker(Observer):
         for node in nodes:
             durable = node.store.durable
             if durable.certified_height < due:
-                detail = f"checkpoint {due} is overdue; the certified height is {durable.certified_height}"
+                detail = f"signed height {due} is overdue; the certified height is {durable.certified_height}"
                 self._history.report("E2", due, node.index, detail)
             newest, saved = max(durable.blocks, default=0), max(durable.snapshots, default=0)
             if newest > saved + MAX_SNAPSHOTS_BEHIND * interval:
                 self._history.report("L7", newest, node.index, f"the latest snapshot is at height {saved}")
 
     def _find_due(self) -> Height:
-        """Return the latest checkpoint that must be certified by now, or 0."""
+        """Return the latest signed height that must be certified by now, or 0."""
         latest_ms = self._genesis.time_ms + self._history.now_us // 1_000 - CERTIFIED_WITHIN_MS
         old = (height for height, block in self._history.log.items() if block.header.time_ms <= latest_ms)
-        return max((height for height in old if self._is_checkpoint(height)), default=0)
+        return max((height for height in old if self._is_signed_height(height)), default=0)
 
-    def _is_checkpoint(self, height: Height) -> bool | None:
-        """Return whether the height is a checkpoint, or None if its block or parent is unknown."""
+    def _is_signed_height(self, height: Height) -> bool | None:
+        """Return whether it is at a signed height, or None if its block or parent is unknown."""
         block = self._history.log.get(height)
         if block is None:
             return None
-        return is_checkpoint(self._history, block.header, height in self._heights_with_outcomes)
+        return is_signed_height(self._history, block.header, height in self._heights_with_outcomes)
 
 
-def is_checkpoint(history: RunHistory | EpochHistory, header: BlockHeader, has_outcomes: bool) -> bool | None:
+def is_signed_height(history: RunHistory | EpochHistory, header: BlockHeader, has_outcomes: bool) -> bool | None:
     """Return whether the block has content or starts a commitment interval, or None if its parent is unknown."""
     parent = history.headers.get(header.parent_digest)
     if parent is None and header.height != 1:
         return None
     parent = parent or history.genesis.header
     interval_ms = history.genesis.parameters.commitment_interval_ms
-    return header.is_closing or checkpoints.is_checkpoint(header, parent, has_outcomes, interval_ms)
+    return header.is_closing or signed_heights.is_signed_height(header, parent, has_outcomes, interval_ms)
 
 
-class CheckpointSigningChecker(Observer):
-    """Checks that a validator signs a checkpoint as it executes it, even if the checkpoint is already certified."""
+class SignedHeightChecker(Observer):
+    """Checks that a validator votes at a signed height as it executes it, even if that height is already certified."""
 
     effect_types = (StoreExecution,)
 
     def __init__(self, history: EpochHistory) -> None:
         self._history = history
         self._due: list[Height] = []
-        """Checkpoints executed during the current event."""
+        """Signed heights executed during the current event."""
 
     def on_effect(self, node: SimulatedNode, effect: Effect) -> None:
         if not isinstance(effect, StoreExecution):
             return
-        if is_checkpoint(self._history, effect.block.header, bool(effect.block.outcomes)):
+        if is_signed_height(self._history, effect.block.header, bool(effect.block.outcomes)):
             self._due.append(effect.block.header.height)
 
     def on_handled(self, node: SimulatedNode, event: Event | None, effects: tuple[Effect, ...]) -> None:
@@ -125,11 +129,13 @@ class CheckpointSigningChecker(Observer):
         signed = {message.height for message in broadcasts if isinstance(message, CommitmentVote)}
         unsigned = [height for height in due if height in new and height not in signed]
         if unsigned and not self._may_be_catching_up(unsigned[-1]) and _can_sign(node):
-            self._history.report("E2", unsigned[-1], node.index, "executed a checkpoint without signing it", "height")
+            self._history.report(
+                "E2", unsigned[-1], node.index, "executed a signed height without signing it", "height"
+            )
 
     def _may_be_catching_up(self, height: Height) -> bool:
         newest = max(self._history.log, default=0)
-        return checkpoints.is_catching_up(height, newest, self._history.genesis.parameters.max_delivery_lag)
+        return signed_heights.is_catching_up(height, newest, self._history.genesis.parameters.max_delivery_lag)
 
 
 def _can_sign(node: SimulatedNode) -> bool:

@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.items.inbox import ETHER, Deposit, EntryKind, ForcedItem, compute_entry_id, decode_entry
-from sequencer.protocol.items.item import CertifiedSegment, CheckedItem, SignedBundle
+from sequencer.protocol.items.item import CertifiedRange, CheckedItem, SignedBundle
 from sequencer.protocol.items.outcome import ItemResult, Status
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE
 from sequencer.protocol.results.executed import ExecutedBlock
@@ -35,8 +35,8 @@ class InboxChecker(Observer):
         self._height += 1
         results = iter(block.results[len(block.plaintexts) :])
         for item in map(self._check_item, self._history.get_items(self._height)):
-            if next(results).status is Status.COMMIT and isinstance(item, CertifiedSegment):
-                for entry in item.segment.entries:
+            if next(results).status is Status.COMMIT and isinstance(item, CertifiedRange):
+                for entry in item.inbox_range.entries:
                     self._check_entry(entry, next(results))
         if block.decisions and node.replica is not None and node.replica.engine.height == self._height:
             self._check_supply(node.replica.engine)
@@ -75,9 +75,9 @@ class InboxChecker(Observer):
             )
 
     def check_end(self, nodes: Sequence[SimulatedNode]) -> None:
-        """Check that the inbox has been drained, and that no correct node has stopped signing segments (B7)."""
+        """Check that the inbox has been drained, and that no correct node has stopped signing ranges (B7)."""
         if self._count != len(finalized := self._get_finalized()):
             self._history.report_shared("B4", self._height, f"executed {self._count} of {len(finalized)} entries")
         for node in nodes:
             if node.replica is not None and (reason := node.replica.inbox.halt_reason) is not None:
-                self._history.report("B7", self._height, node.index, f"stopped signing segments: {reason}")
+                self._history.report("B7", self._height, node.index, f"stopped signing ranges: {reason}")

@@ -96,7 +96,7 @@ class SubmissionChecker(Observer):
         """Return whether the rejection reason applies (A3). QUEUE_FULL cannot be verified and is always allowed."""
         match reason:
             case Reason.SEQUENCE_USED:
-                return bundle.sequence < engine.get_sequence(bundle.payer, bundle.channel)
+                return bundle.sequence < engine.get_sequence(bundle.payer, bundle.nonce_key)
             case Reason.NOT_YET_VALID:  # The workload uses only distant or past heights, so no margin is needed.
                 return bundle.valid_from > engine.height
             case Reason.EXPIRED:

@@ -49,8 +49,8 @@ STOP_US = 36 * SECOND
 MAX_PENDING_ITEMS = 3
 GENEROUS_FEE = 10**6 * MIN_BASE_FEE
 """A maximum fee that the base fee cannot reach within a run."""
-FIRST_CHANNEL = 4
-"""Each user's encrypted bundles have their own channel, above those of the other clients."""
+FIRST_NONCE_KEY = 4
+"""Each user's encrypted bundles have their own nonce key, above those of the other clients."""
 
 
 class _PendingItem(NamedTuple):
@@ -131,7 +131,7 @@ class EvmClients:
     def _list_pending(self, user: _User) -> list[_PendingItem]:
         def is_pending(item: _PendingItem) -> bool:
             if item.outer is not None:  # Its plaintext never runs if the committee has changed twice.
-                return self._reference.sequences.get((item.outer.payer, item.outer.channel), 0) <= item.outer.sequence
+                return self._reference.sequences.get((item.outer.payer, item.outer.nonce_key), 0) <= item.outer.sequence
             return self._read_nonce(item.first_leg.chain_id, user.address) <= item.first_leg.nonce
 
         return list(filter(is_pending, user.pending))
@@ -210,7 +210,7 @@ class EvmClients:
     def _sign(self, user: _User, legs: list[Transaction], conditions: Sequence[EvmCondition] = ()) -> _PendingItem:
         valid_until = FOREVER if len(legs) > 1 else 0
         if valid_until:
-            binding = compute_binding(self._history.genesis.chain_id, valid_until, hash_conditions(conditions), legs)
+            binding = compute_binding(self._history.genesis.network_id, valid_until, hash_conditions(conditions), legs)
             legs = [add_marker(leg, binding) for leg in legs]
         return _PendingItem(
             encode_evm_item([sign_transaction(leg, user.key).raw for leg in legs], valid_until, conditions), legs[0]
@@ -233,9 +233,9 @@ class EvmClients:
         return conditions
 
     def _encrypt(self, user: _User, encrypting: EncryptingClients) -> _PendingItem:
-        payer, channel = encrypting.payer, FIRST_CHANNEL + user.index
-        sequence = self._reference.sequences.get((payer, channel), 0)
-        outer = BundleHeader(self._history.genesis.chain_id, payer, channel, sequence, 0, FOREVER)
+        payer, nonce_key = encrypting.payer, FIRST_NONCE_KEY + user.index
+        sequence = self._reference.sequences.get((payer, nonce_key), 0)
+        outer = BundleHeader(self._history.genesis.network_id, payer, nonce_key, sequence, 0, FOREVER)
         access_list = ((PLAINTEXT_MARKER_ADDRESS, (compute_plaintext_marker(outer),)),)
         legs = [structs.replace(leg, access_list=access_list) for leg in self._make_legs(user)]
         plaintext, gas = self._sign(user, legs).data, sum(leg.gas for leg in legs)

@@ -43,8 +43,8 @@ from sequencer_spec.generators.evm_programs import (
     encode_take,
 )
 
-CHANNEL = 15
-"""No other simulated client uses this channel."""
+NONCE_KEY = 15
+"""No other simulated client uses this nonce key."""
 
 
 @dataclass(slots=True)
@@ -116,7 +116,7 @@ class WrapperClients(Observer):
         return read_account(self._reference.states[rollup], address).nonce
 
     def _submit(self, user: _User) -> None:
-        sequence = self._reference.sequences.get((user.payer, CHANNEL), 0)
+        sequence = self._reference.sequences.get((user.payer, NONCE_KEY), 0)
         if not any(each.id in self._kinds for each in user.pending) and self._scheduler.now_us <= STOP_US:
             user.nonces = {rollup: self._read_nonce(rollup, get_address(user.key)) for rollup in self._rules.chain_ids}
             user.pending = [self._sign(user, sequence + offset) for offset in range(self._rng.randint(1, 3))]
@@ -135,7 +135,7 @@ class WrapperClients(Observer):
             kind = "mixed_bundles" if any(leg.rollup in self._embedded for leg in legs) else "wrappers"
             if any(leg.rollup in self._rules.executor_sets for leg in legs):
                 within = self._rules.min_decide_within + rng.choice((0, 3, 200))
-        bundle = Bundle(self._rules.chain_id, user.payer, CHANNEL, sequence, 0, FOREVER, within, (), legs)
+        bundle = Bundle(self._rules.network_id, user.payer, NONCE_KEY, sequence, 0, FOREVER, within, (), legs)
         self._kinds[bundle.id] = kind
         if within and CLIENT_ROLLUP in bundle.rollups:
             read = read_wrapper(bundle, (CLIENT_ROLLUP,)).legs
@@ -158,7 +158,7 @@ class WrapperClients(Observer):
         if rng.random() < 0.5 or {source, destination} <= set(self._embedded):
             failing = (Operation("require_equal", (1, 2)),) * (rng.random() < 0.1)
             parts.append(make_marked_leg(rng.choice(self._workload.rollups).id, user.payer, "kv/mixed", *failing))
-        binding = compute_binding(self._rules.chain_id, FOREVER, compute_extra(parts), (first, second))
+        binding = compute_binding(self._rules.network_id, FOREVER, compute_extra(parts), (first, second))
         parts[:2] = (sign_transaction(add_marker(each, binding), user.key) for each in (first, second))
         return make_legs(parts, messages, user.payer, FOREVER, self._rules)
 

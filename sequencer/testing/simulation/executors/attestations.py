@@ -53,8 +53,8 @@ class AttestationChecker(Observer):
         kinds = {type(each) for each in signed if each.number == height}
         if replica.engine.is_suspended(rollup) and height % 2 == 0 and HeartbeatAttestation not in kinds:
             self._history.report("A13", height, node.index, "signed no heartbeat for a suspended rollup")
-        if block.is_checkpoint and block.decisions and RootAttestation not in kinds:
-            self._history.report("A13", height, node.index, "signed no roots at a checkpoint")
+        if block.is_signed_height and block.decisions and RootAttestation not in kinds:
+            self._history.report("A13", height, node.index, "signed no roots at a signed height")
 
 
 def _find_obstacle(node: Executor, replica: Replica) -> tuple[str, str] | None:

@@ -27,8 +27,8 @@ RECOVERED_US = HEAL_US + 5 * SECOND
 """The time by which restarted executors have reconnected."""
 MAX_SUSPENDED_HEIGHTS = 16
 """Allows for a heartbeat that faulty validators fail to include during their turns."""
-PROBE_CHANNEL = 2
-"""The workload uses only the channels below this one."""
+PROBE_NONCE_KEY = 2
+"""The workload uses only the nonce keys below this one."""
 
 
 class _Expected(NamedTuple):
@@ -219,7 +219,7 @@ class RecoveryChecker(Observer):
 
     def _make_probe(self, rollup: RollupId) -> Bundle:
         genesis, payer = self._history.genesis, self._workload.accounts[rollup % (len(self._workload.accounts) - 1)]
-        sequence = self._reference.sequences.get((payer, PROBE_CHANNEL), 0)
+        sequence = self._reference.sequences.get((payer, PROBE_NONCE_KEY), 0)
         key, within = f"kv/probe/{rollup}.{sequence}", 2 * genesis.item_rules.min_decide_within
         legs = tuple(make_marked_leg(each, payer, key) for each in (genesis.rollups[0].id, rollup))
-        return Bundle(genesis.chain_id, payer, PROBE_CHANNEL, sequence, 0, FOREVER, within, (), legs)
+        return Bundle(genesis.network_id, payer, PROBE_NONCE_KEY, sequence, 0, FOREVER, within, (), legs)

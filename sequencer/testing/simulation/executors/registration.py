@@ -20,7 +20,7 @@ from sequencer.testing.simulation.runtime.scheduler import HEAL_US, SECOND, Sche
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
 from sequencer.testing.simulation.workload import ASSETS, FOREVER, Workload
 
-CHANNEL = 3
+NONCE_KEY = 3
 """Neither the workload nor the probes use it."""
 ROLLUP_DEPOSIT = 1_000
 
@@ -50,7 +50,7 @@ class RollupTeam:
         requests = [RollupRequest("ledger", "transfer", (account,))] if newcomers else []
         requests += [RollupRequest("news", DATA_VM), RollupRequest("notes", "transfer", state_quota=QUOTA_UNIT)]
         keys = [
-            make_executor_key(workload.genesis.chain_id, account, each.rollup, 0, each.signer) for each in newcomers
+            make_executor_key(workload.genesis.network_id, account, each.rollup, 0, each.signer) for each in newcomers
         ]
         self._operations = [Operation(REGISTER, (encode(each),)) for each in requests]
         self._operations += [Operation(SET_EXECUTOR, (encode(each),)) for each in rng.sample(keys, len(keys))]
@@ -66,7 +66,7 @@ class RollupTeam:
         return Counter(rollups_started=len(after.rollups) - len(before.rollups), executors_replaced=sum(replaced))
 
     def _act(self, nodes: Sequence[SimulatedNode]) -> None:
-        network, sequence = self._reference.network, self._reference.sequences.get((self._account, CHANNEL), 0)
+        network, sequence = self._reference.network, self._reference.sequences.get((self._account, NONCE_KEY), 0)
         if sequence < len(self._operations):
             legs = [Leg(SYSTEM_NAMESPACE, self._account, (), (self._operations[sequence],), None)]
         else:
@@ -74,9 +74,9 @@ class RollupTeam:
         is_external = any(leg.rollup in network.item_rules.executor_sets for leg in legs)
         within = (network.item_rules.min_decide_within + 3) * is_external
         if legs:
-            bundle = Bundle(network.chain_id, self._account, CHANNEL, sequence, 0, FOREVER, within, (), tuple(legs))
+            bundle = Bundle(network.network_id, self._account, NONCE_KEY, sequence, 0, FOREVER, within, (), tuple(legs))
             item = self._workload.sign_bundle(bundle).item_bytes
-            self._rng.choice(nodes).submit(self._scheduler.now_us + CHANNEL, (item,))
+            self._rng.choice(nodes).submit(self._scheduler.now_us + NONCE_KEY, (item,))
         if self._scheduler.now_us < HEAL_US:
             self._scheduler.call_after(self._rng.randint(SECOND // 2, 2 * SECOND), self._act, nodes)
 

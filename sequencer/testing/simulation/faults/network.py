@@ -1,6 +1,6 @@
-"""Network faults: delays, reordering between channels, broken connections and partitions.
+"""Network faults: delays, reordering between streams, broken connections and partitions.
 
-A link is one direction of a connection. It has one ordered channel for votes and one for data.
+A link is one direction of a connection. It has one ordered stream for votes and one for data.
 """
 
 from __future__ import annotations
@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from itertools import product
 
-from sequencer.protocol.host.peer_messages import Channel
+from sequencer.protocol.host.peer_messages import Stream
 from sequencer.testing.simulation.faults.fault import (
     MAX_END_US,
     Fault,
@@ -64,12 +64,12 @@ def _draw_reorder(context: PlanContext) -> FaultFields:
 
 
 def _inject_reorder(fault: Fault, context: FaultContext) -> None:
-    """Delay one channel by up to `magnitude` microseconds, so that the other channel overtakes it."""
-    channel = context.rng.choice((Channel.VOTES, Channel.DATA))
+    """Delay one stream by up to `magnitude` microseconds, so that the other stream overtakes it."""
+    stream = context.rng.choice((Stream.VOTES, Stream.DATA))
     _impair(
         fault,
         context,
-        Impairment(context.rng, context.record_fired, fault.magnitude, channel=channel, counts_reordering_only=True),
+        Impairment(context.rng, context.record_fired, fault.magnitude, stream=stream, counts_reordering_only=True),
     )
 
 

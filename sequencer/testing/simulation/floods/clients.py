@@ -5,7 +5,7 @@ from __future__ import annotations
 from sequencer.protocol.host.events import ItemsGossiped
 from sequencer.testing.simulation.floods.harness import ACCOUNTS, FloodHarness
 
-CHANNELS = 16
+NONCE_KEYS = 16
 """The number of independent sequences of transactions per account."""
 LARGE_BUNDLE_OPERATIONS = 60
 """The number of operations that brings a bundle close to the item size limit."""
@@ -31,21 +31,21 @@ def submit_burst(harness: FloodHarness) -> None:
 
 
 def submit_with_sequence_gaps(harness: FloodHarness) -> None:
-    """Submit sequence numbers 1 to 25 on many channels. They all wait for number 0, which never arrives."""
+    """Submit sequence numbers 1 to 25 on many nonce keys. They all wait for number 0, which never arrives."""
     request = 0
     for account in range(ACCOUNTS):
-        for channel in range(CHANNELS):
+        for nonce_key in range(NONCE_KEYS):
             request += 1
-            items = tuple(harness.make_item(account, channel, sequence) for sequence in range(1, 26))
+            items = tuple(harness.make_item(account, nonce_key, sequence) for sequence in range(1, 26))
             harness.victim.submit(request, items)
-            if channel % 8 == 7:  # A larger burst would exceed the admission window.
+            if nonce_key % 8 == 7:  # A larger burst would exceed the admission window.
                 harness.advance(20)
 
 
 def submit_large_with_sequence_gaps(harness: FloodHarness) -> None:
     """Submit transactions close to the size limit that wait for number 0, which never arrives."""
     for account in range(ACCOUNTS):
-        items = tuple(harness.make_item(account, channel, 1, LARGE_BUNDLE_OPERATIONS) for channel in range(2))
+        items = tuple(harness.make_item(account, nonce_key, 1, LARGE_BUNDLE_OPERATIONS) for nonce_key in range(2))
         harness.victim.submit(account + 1, items)
         harness.advance(20)
 

@@ -82,7 +82,7 @@ class FloodHarness:
 
     def receive_attestation(self, attestation: Attestation, executor: int) -> None:
         """Sign an attestation as the given executor and deliver it to the victim."""
-        message = compute_attestation_signing_bytes(self.simulation.genesis.chain_id, attestation)
+        message = compute_attestation_signing_bytes(self.simulation.genesis.network_id, attestation)
         signature = SimulatedScheme().make_signer(f"delta-{executor}").sign(message)
         self.victim.handle(ExecutorVotesReceived((ExecutorVote(attestation, executor, signature),)))
 
@@ -102,12 +102,12 @@ class FloodHarness:
         """Return whether the attacker leads the view."""
         return self.simulation.genesis.committee.get_leader(view) == self.attacker.index
 
-    def make_item(self, account: int, channel: int, sequence: int, operations: int = 1) -> bytes:
+    def make_item(self, account: int, nonce_key: int, sequence: int, operations: int = 1) -> bytes:
         """Return an encoded, signed transaction that writes `operations` values."""
         signer = SimulatedScheme().make_signer(f"account{account}")
         blob = bytes(BLOB_BYTES if operations > 1 else 1)
         writes = tuple(Operation("set", (f"kv/{number}", blob)) for number in range(operations))
         leg = Leg(3, signer.public_key, (), writes, None)
-        chain_id = self.simulation.genesis.chain_id
-        bundle = Bundle(chain_id, signer.public_key, channel, sequence, 0, 2**40, 0, (), (leg,))
+        network_id = self.simulation.genesis.network_id
+        bundle = Bundle(network_id, signer.public_key, nonce_key, sequence, 0, 2**40, 0, (), (leg,))
         return SignedBundle(bundle, (signer.sign(bundle.signing_bytes),)).item_bytes

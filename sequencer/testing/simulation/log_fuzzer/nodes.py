@@ -121,7 +121,9 @@ class NodeChecker:
         if reference.secured and system != (whole := reference.system_state):
             require(False, "W6", describe_difference(SYSTEM_NAMESPACE, system, whole))
         expected: State = {f"deposit/{payer.hex()}": amount for payer, amount in reference.fee_balances.items()}
-        expected |= {f"sequence/{p.hex()}/{channel}": number for (p, channel), number in reference.sequences.items()}
+        expected |= {
+            f"sequence/{p.hex()}/{nonce_key}": number for (p, nonce_key), number in reference.sequences.items()
+        }
         expected |= {"held": reference.accounts.held, "burned": reference.accounts.burned}
         expected |= reference.quotas.entries | reference.reserves.entries
         for key, value in expected.items():

@@ -30,8 +30,8 @@ from sequencer.testing.simulation.senders import Draft, Draw, Senders
 from sequencer.testing.simulation.workload import ASSETS, FOREVER
 from sequencer_spec.generators.evm_programs import MARKER_BYTES, MARKER_CONTRACT
 
-CHANNEL = 14
-"""No other simulated client uses this channel."""
+NONCE_KEY = 14
+"""No other simulated client uses this nonce key."""
 USERS = ("account0", "account1")
 """The first of them receives the L1's deposits."""
 SPAMMERS = ("account4", "account5", "account6")
@@ -62,7 +62,7 @@ class OptimisticClients:
             senders[name] = partial(self._draw_wrappers, key) if self._rollup.chain_id else self._draw_bundles
         senders |= dict.fromkeys(SPAMMERS, self._draw_spam) | dict.fromkeys(SEATS[:2], self._draw_for_seat)
         # A seat has to act before the watchers do.
-        turns = Senders(self._scheduler, self._rng, self._reference, nodes, CHANNEL, eager=self._rollup.seat_accounts)
+        turns = Senders(self._scheduler, self._rng, self._reference, nodes, NONCE_KEY, eager=self._rollup.seat_accounts)
         for name, draw in senders.items():
             turns.add(self._scheme.make_signer(name), draw)
 
@@ -119,7 +119,7 @@ class OptimisticClients:
         if rng.random() < 0.4:
             return (make_plain_leg(OPTIMISTIC_ROLLUP, [sign_transaction(transaction, key)], payer),), False
         others = [make_marked_leg(self._embedded, payer, "kv/optimistic")] * (rng.random() < 0.3)
-        binding = compute_binding(rules.chain_id, FOREVER, compute_extra([transaction, *others]), (transaction,))
+        binding = compute_binding(rules.network_id, FOREVER, compute_extra([transaction, *others]), (transaction,))
         parts: list[Leg | Transaction] = [sign_transaction(add_marker(transaction, binding), key), *others]
         return make_legs(parts, {}, payer, FOREVER, rules), bool(others) or rng.random() < 0.8
 

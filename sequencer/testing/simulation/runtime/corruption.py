@@ -22,7 +22,7 @@ from sequencer.node.store.encoding import (
     make_stored_block,
     scan_frames,
 )
-from sequencer.node.store.vote_log import encode_segment, make_genesis_mark
+from sequencer.node.store.vote_log import encode_file, make_genesis_mark
 from sequencer.protocol.chain.batch import Batch
 from sequencer.protocol.chain.block import BlockHeader, FinalizedBlock
 from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate
@@ -90,7 +90,7 @@ def count_complete_groups(groups: Sequence[Sequence[bytes]], cut: int) -> int:
 
 def encode_vote_log(writes: Sequence[bytes]) -> bytes:
     """Return a new validator's vote log after the given writes, each of which consists of complete frames."""
-    data = encode_segment(make_genesis_mark(ZERO_DIGEST), (), (), ())
+    data = encode_file(make_genesis_mark(ZERO_DIGEST), (), (), ())
     for write in writes:
         data += encode_write_marker(len(data)) + write
     return data

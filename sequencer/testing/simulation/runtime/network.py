@@ -1,6 +1,6 @@
 """A simulated network with the delivery guarantees of TCP (G4).
 
-Every pair of nodes has one connection, with a votes channel and a data channel in each direction. An open channel
+Every pair of nodes has one connection, with a votes stream and a data stream in each direction. An open stream
 neither loses nor reorders messages. When a connection breaks, the messages in flight are lost, each side detects the
 break after its own delay, and the nodes redial. Messages that a node sent before it crashed still arrive.
 """
@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from math import log
 from typing import NamedTuple, Protocol
 
-from sequencer.protocol.host.peer_messages import Channel, PeerMessage, get_channel
+from sequencer.protocol.host.peer_messages import PeerMessage, Stream, get_stream
 from sequencer.testing.simulation.runtime.scheduler import HEAL_US, MILLISECOND, Scheduler
 
 DIAL_DELAY_US = (200 * MILLISECOND, 1_200 * MILLISECOND)
@@ -62,12 +62,12 @@ class Impairment:
     on_fired: FaultCallback
     max_extra_us: int
     """Largest additional delay."""
-    channel: Channel | None = None
-    """The affected channel, or None for both."""
+    stream: Stream | None = None
+    """The affected stream, or None for both."""
     hold_until_us: int = 0
     """No message arrives before this virtual time."""
     counts_reordering_only: bool = False
-    """Count the fault as fired only when a later message on the other channel arrives first."""
+    """Count the fault as fired only when a later message on the other stream arrives first."""
 
 
 class Route(NamedTuple):
@@ -98,9 +98,9 @@ class Link:
     incarnation: int = 0
     """Incremented when the link opens or breaks. Messages from an earlier incarnation are lost."""
     votes_us: int = 0
-    """Arrival of the newest message on the votes channel."""
+    """Arrival of the newest message on the votes stream."""
     data_us: int = 0
-    """Arrival of the newest message on the data channel."""
+    """Arrival of the newest message on the data stream."""
     impairments: list[Impairment] = field(default_factory=list)
     on_loss: FaultCallback | None = None
     """Called for each message that is lost to the most recent break."""
@@ -212,10 +212,10 @@ class SimulatedNetwork:
 
     def _send_impaired(self, link: Link, message: PeerMessage, arrival_us: int) -> None:
         """Apply the link's impairments, without delaying the message past `HEAL_US`, when all faults end."""
-        channel, applied = get_channel(message), []
+        stream, applied = get_stream(message), []
         latest_us = max(arrival_us, HEAL_US)
         for impairment in link.impairments:
-            if impairment.channel in (None, channel):
+            if impairment.stream in (None, stream):
                 extra_us = int(impairment.rng.random() * impairment.max_extra_us)
                 arrival_us = min(max(arrival_us + extra_us, impairment.hold_until_us), latest_us)
                 applied.append(impairment)
@@ -365,8 +365,8 @@ def _break(link: Link, on_loss: FaultCallback | None) -> None:
 
 
 def _queue(link: Link, message: PeerMessage, arrival_us: int) -> int:
-    """Reserve and return an arrival time that preserves the order of the message's channel."""
-    if get_channel(message) is Channel.VOTES:
+    """Reserve and return an arrival time that preserves the order of the message's stream."""
+    if get_stream(message) is Stream.VOTES:
         if arrival_us <= link.votes_us:
             arrival_us = link.votes_us + 1
         link.votes_us = arrival_us

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 
 from sequencer.node.store.encoding import encode_certificate, encode_header, encode_vote_record, read_frame
 from sequencer.node.store.interface import list_header_only_heights
-from sequencer.node.store.vote_log import UnusableVoteLogError, parse_segment
+from sequencer.node.store.vote_log import UnusableVoteLogError, parse_file
 from sequencer.protocol.chain.batch import Batch
 from sequencer.protocol.chain.block import BlockHeader, FinalizedBlock
 from sequencer.protocol.chain.commitment import CertifiedChain, Commitment, CommitmentCertificate
@@ -171,7 +171,7 @@ class SimulatedStore:
         """Lose one sector in the middle of an unsynced write. The parser must not mistake that for corruption (D1)."""
         log = encode_vote_log([write])
         try:
-            parse_segment(lose_sector(log, len(log) - len(write) + offset, rng), "1")
+            parse_file(lose_sector(log, len(log) - len(write) + offset, rng), "1")
         except UnusableVoteLogError as error:
             self._observer_reason = str(error)
 
@@ -201,7 +201,7 @@ class SimulatedStore:
         newest = len(records) - len(self._last_synced)
         data = encode_vote_log([b"".join([*justification, *records[:newest]]), b"".join(records[newest:])])
         try:
-            content = parse_segment(flip_bit(data, rng), "1")
+            content = parse_file(flip_bit(data, rng), "1")
         except UnusableVoteLogError as error:
             self.lose_vote_log(str(error))
         else:

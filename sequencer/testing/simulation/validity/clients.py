@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from sequencer.execution.engine.engine import ExecutionEngine
-from sequencer.node.prover.folding import Checkpoint, Folded, fold_backlog, make_ledger
+from sequencer.node.prover.folding import Folded, SavedFold, fold_backlog, make_ledger
 from sequencer.protocol.items.bundle import Argument, HeightWindow, Leg, Operation, OutputReference
 from sequencer.protocol.items.steps import MIN_WITHDRAWAL_GWEI
 from sequencer.protocol.primitives import Address, RollupId
@@ -28,8 +28,8 @@ from sequencer.testing.simulation.validity.allocation import FORGER, PROVERS, RH
 from sequencer.testing.simulation.workload import ASSETS
 from sequencer.vm.steps.payments import count_balances, iterate_balances
 
-CHANNEL = 13
-"""No other simulated client uses this channel."""
+NONCE_KEY = 13
+"""No other simulated client uses this nonce key."""
 USERS = ("account0", "account1")
 """The first of them receives the L1's deposits."""
 PAYEE = b"\x78" * 20
@@ -57,11 +57,11 @@ class ValidityClients:
         self._scheduler, self._rng, self._scheme, self._reference = scheduler, rng, scheme, reference
         self._executors, self._counts, self._genesis = executors, counts, reference.network
         self._users = [scheme.make_signer(name).public_key for name in USERS]
-        self._checkpoints: dict[tuple[Address, RollupId], Checkpoint] = {}
+        self._saved_folds: dict[tuple[Address, RollupId], SavedFold] = {}
 
     def start(self, nodes: Sequence[SimulatedNode]) -> None:
         """Schedule each sender's first turn. The honest provers go on after the others have stopped."""
-        arguments = self._scheduler, self._rng, self._reference, nodes, CHANNEL
+        arguments = self._scheduler, self._rng, self._reference, nodes, NONCE_KEY
         senders, provers = Senders(*arguments), Senders(*arguments, stop_us=math.inf)
         for name in USERS:
             senders.add(self._scheme.make_signer(name), self._draw_payments)
@@ -111,10 +111,10 @@ class ValidityClients:
         if not backlog.payments or state is None:
             return None
         balances = iterate_balances(definition, state, range(count_balances(definition, state)))
-        previous = self._checkpoints.get((payer, rollup)) if self._rng.random() < 0.8 else None
+        previous = self._saved_folds.get((payer, rollup)) if self._rng.random() < 0.8 else None
         ledger = make_ledger(definition, backlog, balances)
         folded = fold_backlog(SimulatedCircuits(), definition, backlog, ledger, previous, lambda _: None)
-        self._checkpoints[payer, rollup] = folded.checkpoint
+        self._saved_folds[payer, rollup] = folded.saved
         return folded
 
     def _prove(self, payer: Address) -> ValidityProof | None:
@@ -123,7 +123,7 @@ class ValidityClients:
             folds = [self._rng.choice(folds)]
         if not folds:
             return None
-        proofs = [each.checkpoint.fold for each in folds]
+        proofs = [each.saved.fold for each in folds]
         proof = SimulatedCircuits().aggregate(proofs) if len(folds) > 1 else proofs[0]
         return ValidityProof(tuple(each.segments for each in folds), proof)
 

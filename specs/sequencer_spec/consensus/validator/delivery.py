@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from sequencer_spec.consensus.checkpoints import is_checkpoint
 from sequencer_spec.consensus.ordering import order_positions
+from sequencer_spec.consensus.signed_heights import is_signed_height
 from sequencer_spec.consensus.validator.state import ValidatorState
 from sequencer_spec.consensus.voting import FINALIZE
 from sequencer_spec.types.block import FinalizedBlock
@@ -31,5 +31,5 @@ def execute(state: ValidatorState, block: FinalizedBlock) -> None:
     header, result = block.header, state.execute_block(block)
     parent, interval_ms = state.chain[header.height - 1], state.parameters.commitment_interval_ms
     state.executed_items[header.height] = result.items
-    is_due = is_checkpoint(header, parent, result.has_outcomes, interval_ms)
+    is_due = is_signed_height(header, parent, result.has_outcomes, interval_ms)
     state.certifier.on_executed(header.height, result.commitment_digest, is_due)

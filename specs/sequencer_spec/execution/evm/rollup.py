@@ -115,7 +115,7 @@ def make_evm_rollup(rollup: Rollup, genesis: Genesis) -> EvmRollup:
         state_root=compute_state_root(evm.state),
         gas_limit=gas_limit,
         timestamp=genesis.time_ms // 1_000,
-        extra_data=genesis.chain_id[:24] + rollup.chain_id.to_bytes(8),
+        extra_data=genesis.network_id[:24] + rollup.chain_id.to_bytes(8),
         base_fee=evm.first_base_fee,
     )
     evm.state |= list_head_entries(header)

@@ -58,8 +58,8 @@ class ProvenState(NamedTuple):
 class ValidityRollup(SecuredRollup):
     """An accepted proof counts as assertions on its segments that are final at once."""
 
-    def __init__(self, rollup: Rollup, chain_id: bytes) -> None:
-        genesis = ValidityState.from_genesis(chain_id, rollup.id, dict(rollup.state))
+    def __init__(self, rollup: Rollup, network_id: bytes) -> None:
+        genesis = ValidityState.from_genesis(network_id, rollup.id, dict(rollup.state))
         super().__init__(rollup, to_bytes(genesis.compute_root()))
         self.domain, self.genesis_digest = genesis.domain, genesis.compute_digest()
         self.proven = ProvenState(genesis.compute_root(), len(genesis.balances), ZERO, ZERO)

@@ -178,7 +178,9 @@ def _add_forwarding(suite: Suite) -> None:
     s.expect("notarize finalize", view=3)
 
     s = suite.negative("A HELLO from another chain bans its sender", "F5")
-    s.connect(s.c).hello(s.c, chain_id=fill(1), certificates=(s.certificate(NULLIFY, 1),)).expect(banned=[s.c], view=1)
+    s.connect(s.c).hello(s.c, network_id=fill(1), certificates=(s.certificate(NULLIFY, 1),)).expect(
+        banned=[s.c], view=1
+    )
 
     s = suite.case("A leader sends its proposal to a peer that connects", "F5.3", leads=1)
     s.wait(500).connect(s.a).expect("hello proposal")

@@ -14,11 +14,12 @@ from sequencer_spec.types.commitment import Commitment, CommitmentCertificate, C
 
 DESCRIPTION = """
 Run the part of a validator that certifies commitments (E2). It has the index `validator` in `genesis` and the Ed25519
-seed `secret_key`, and starts with an empty disk. A step is {executed, is_checkpoint}, in which executing the next block
-yields this encoded Commitment, or {from, message}, in which a peer sends a CommitmentVote or CommitmentCertificate as
-[number, body]. The output has one result per step: {votes, certified_height, is_halted, alarm, banned}. `votes` lists
-the broadcast votes as {height, signature, is_logged}, where `is_logged` says that the record was durable first.
-`is_halted` says whether leaders must propose their parent's cut. `banned` lists the peers banned in the step.
+seed `secret_key`, and starts with an empty disk. A step is {executed, is_signed_height}, in which executing the next
+block yields this encoded Commitment, or {from, message}, in which a peer sends a CommitmentVote or
+CommitmentCertificate as [number, body]. The output has one result per step: {votes, certified_height, is_halted, alarm,
+banned}. `votes` lists the broadcast votes as {height, signature, is_logged}, where `is_logged` says that the record was
+durable first. `is_halted` says whether leaders must propose their parent's cut. `banned` lists the peers banned in the
+step.
 """
 KIND = SignatureKind.COMMITMENT
 GENESIS = make_genesis(max_delivery_lag=2, max_uncertified_commitments=3)
@@ -42,7 +43,7 @@ def _run(given: Json) -> Json:
                 read_message(step["message"]) if "message" in step else decode(from_hex(step["executed"]), Commitment)
             ):
                 case Commitment() as commitment:
-                    certifier.on_executed(commitment.height, commitment.digest, step["is_checkpoint"])
+                    certifier.on_executed(commitment.height, commitment.digest, step["is_signed_height"])
                 case CommitmentVote() as vote:
                     certifier.on_vote(step["from"], vote)
                 case CommitmentCertificate() as certificate:
@@ -60,12 +61,12 @@ def _make_commitment(height: int, state: int = 1) -> Commitment:
     roots = [samples.fill(state)] * 4
     parent = _make_commitment(height - 1).digest if height else bytes(32)
     return Commitment(
-        GENESIS.chain_id, 0, height, samples.fill(height), height, parent, GENESIS.committee.digest, *roots
+        GENESIS.network_id, 0, height, samples.fill(height), height, parent, GENESIS.committee.digest, *roots
     )
 
 
-def _execute(height: int, is_checkpoint: bool = True) -> Json:
-    return {"executed": samples.to_wire(_make_commitment(height)), "is_checkpoint": is_checkpoint}
+def _execute(height: int, is_signed_height: bool = True) -> Json:
+    return {"executed": samples.to_wire(_make_commitment(height)), "is_signed_height": is_signed_height}
 
 
 def _vote(peer: int, height: int, state: int = 1, is_forged: bool = False) -> Json:
@@ -83,14 +84,14 @@ def _certify(height: int, state: int = 1, signers: tuple[int, ...] = (1, 2, 3)) 
 def _list_cases() -> list[Case]:
     first, second, third = map(_execute, (1, 2, 3))
     positive = [
-        ("A checkpoint is signed, and two more votes certify it", "E2.1 E2.3", [first, _vote(1, 1), _vote(2, 1)]),
+        ("A signed height gets a vote, and two more votes certify it", "E2.1 E2.3", [first, _vote(1, 1), _vote(2, 1)]),
         ("Votes that precede execution count", "E2.1", [_vote(1, 1), _vote(2, 1), first]),
-        ("A checkpoint is signed although it is already certified", "E2.1", [_certify(1), first]),
-        ("Uncertified checkpoints halt the chain until a certificate", "E2.5", [first, second, third, _certify(1)]),
+        ("A signed height gets a vote although it is already certified", "E2.1", [_certify(1), first]),
+        ("Uncertified signed heights halt the chain until a certificate", "E2.5", [first, second, third, _certify(1)]),
     ]
     negative = [
-        ("A height that is not a checkpoint is not signed", "E2.1", [_execute(1, is_checkpoint=False), second]),
-        ("A checkpoint max_delivery_lag below a certificate is not signed", "E2.1", [_certify(3), first, second]),
+        ("A height that is not a signed height is not signed", "E2.1", [_execute(1, is_signed_height=False), second]),
+        ("A signed height max_delivery_lag below a certificate is not signed", "E2.1", [_certify(3), first, second]),
         ("Votes for another digest get no second signature", "E2.2 X6.1", [first, _vote(1, 1, 2), _vote(2, 1, 2)]),
         ("A forged vote bans its sender", "E2", [first, _vote(1, 1), _vote(2, 1, is_forged=True), _vote(3, 1)]),
         ("A certificate without a quorum bans its sender", "E2", [first, _certify(1, signers=(1, 2))]),

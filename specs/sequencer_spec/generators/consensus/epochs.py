@@ -52,7 +52,7 @@ def _add_closing_blocks(suite: Suite) -> None:
     s.propose(_make_closing(s)).certify(NULLIFY, 1).propose(_make_closing(s, 2)).expect("notarize")
 
     s = suite.case(
-        "An empty closing block is a checkpoint",
+        "An empty closing block is at a signed height",
         "E2.1",
         observe="commitments",
         epoch_ms=EPOCH_MS,

@@ -3,8 +3,8 @@
 from collections.abc import Iterator, Sequence
 
 from sequencer_spec.consensus import spam
-from sequencer_spec.consensus.checkpoints import is_checkpoint
 from sequencer_spec.consensus.ordering import order_positions
+from sequencer_spec.consensus.signed_heights import is_signed_height
 from sequencer_spec.encoding import decode
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
 from sequencer_spec.generators.samples import fill, to_wire
@@ -90,20 +90,22 @@ def _list_orders() -> Iterator[Case]:
         yield Case(name, "O3.1", {"seed": to_hex(fill(1)), **headers}, " no " in name)
 
 
-def _run_checkpoint(given: Json) -> Json:
+def _run_signed_height(given: Json) -> Json:
     return {
-        "is_checkpoint": is_checkpoint(*_read_headers(given), given["has_outcomes"], given["commitment_interval_ms"])
+        "is_signed_height": is_signed_height(
+            *_read_headers(given), given["has_outcomes"], given["commitment_interval_ms"]
+        )
     }
 
 
-def _list_checkpoints() -> Iterator[Case]:
+def _list_signed_heights() -> Iterator[Case]:
     for name, position, times, has_outcomes in (
-        ("A block that orders a batch is a checkpoint", 1, (210, 220), False),
-        ("An empty block that decides an outcome is a checkpoint", 0, (210, 220), True),
-        ("An empty block at the start of an interval is a checkpoint", 0, (199, 200), False),
-        ("An empty block several intervals later is a checkpoint", 0, (10, 1_010), False),
-        ("An empty block at the end of its parent's interval is no checkpoint", 0, (200, 399), False),
-        ("An empty block 1 ms after the start of an interval is no checkpoint", 0, (400, 401), False),
+        ("A block that orders a batch is a signed height", 1, (210, 220), False),
+        ("An empty block that decides an outcome is a signed height", 0, (210, 220), True),
+        ("An empty block at the start of an interval is a signed height", 0, (199, 200), False),
+        ("An empty block several intervals later is a signed height", 0, (10, 1_010), False),
+        ("An empty block at the end of its parent's interval is no signed height", 0, (200, 399), False),
+        ("An empty block 1 ms after the start of an interval is no signed height", 0, (400, 401), False),
     ):
         given = _make_headers([0], [position], times=times) | {
             "has_outcomes": has_outcomes,
@@ -188,10 +190,11 @@ HANDLERS = [
         _list_orders,
     ),
     Handler(
-        "checkpoint",
-        """Return {is_checkpoint} for the encoded BlockHeader `header` with this `parent` and `commitment_interval_ms`.
+        "signed_height",
+        """Return {is_signed_height} for the encoded BlockHeader `header` with this `parent` and
+        `commitment_interval_ms`.
         `has_outcomes` says whether the block decides an outcome (E2).""",
-        _run_checkpoint,
-        _list_checkpoints,
+        _run_signed_height,
+        _list_signed_heights,
     ),
 ]

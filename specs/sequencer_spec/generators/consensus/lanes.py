@@ -1,4 +1,4 @@
-"""Cases for lanes (L1-L8), delivery (O1-O3) and the signing of checkpoints (E2)."""
+"""Cases for lanes (L1-L8), delivery (O1-O3) and the signing of commitments (E2)."""
 
 from dataclasses import replace
 

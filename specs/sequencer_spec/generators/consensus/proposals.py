@@ -103,7 +103,7 @@ def _add_cuts(suite: Suite) -> None:
     s = suite.negative("A leader whose delivery lags proposes its parent's cut", "O1.1", leads=3, max_delivery_lag=1)
     s.commit(s.batch(s.a)).commit().push(s.batch(s.b)).expect_after(500, PROPOSES).expect_block(2)
 
-    name = "A leader with too many uncertified checkpoints proposes its parent's cut"
+    name = "A leader with too many uncertified signed heights proposes its parent's cut"
     s = suite.negative(name, "E2.5", leads=2, max_uncertified_commitments=1)
     s.commit(time_ms=s.root.time_ms + 200).push(s.batch(s.b)).expect_after(500, PROPOSES).expect_block(1)
 

@@ -227,14 +227,14 @@ class Scenario:
 
     def submit(self, *sequences: int) -> Scenario:
         """Submit Alice's bundles with these sequence numbers."""
-        bundles = [samples.make_bundle(chain_id=self.genesis.chain_id, sequence=number) for number in sequences]
+        bundles = [samples.make_bundle(network_id=self.genesis.network_id, sequence=number) for number in sequences]
         return self.step({"submit": [to_hex(encode(samples.sign_bundle(bundle))) for bundle in bundles]})
 
     def restart(self) -> Scenario:
         """Restart at a point where implementations cannot differ in what they have stored."""
         validator, disk = self.run.validator, self.run.disk
         assert all(each in disk.certificates.values() for each in validator.list_certificates(0, validator.view.number))
-        assert validator.finalized_view == validator.chain[max(validator.certifier.checkpoints, default=0)].view
+        assert validator.finalized_view == validator.chain[max(validator.certifier.signed_heights, default=0)].view
         return self.step({"restart": True})
 
     def wait(self, duration_ms: int) -> Scenario:

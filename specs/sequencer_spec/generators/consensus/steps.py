@@ -87,7 +87,7 @@ def name_batch(batch: Batch) -> Json:
 
 def write_message(message: object) -> str:
     """Return the JSON form of [number, body]."""
-    numbers = {kind: number for channel in messages.MESSAGES.values() for number, kind in channel.items()}
+    numbers = {kind: number for stream in messages.MESSAGES.values() for number, kind in stream.items()}
     return to_hex(encode((numbers[type(message)], message)))
 
 
@@ -101,7 +101,7 @@ def make_first_hello(genesis: Genesis) -> messages.Hello:
     """Return the HELLO of a validator that starts for the first time."""
     have = messages.Have((), (0,) * len(genesis.validators), ())
     return messages.Hello(
-        messages.PROTOCOL_VERSION, genesis.chain_id, EPOCH, 1, 0, 0, genesis.header.digest, (), (), have
+        messages.PROTOCOL_VERSION, genesis.network_id, EPOCH, 1, 0, 0, genesis.header.digest, (), (), have
     )
 
 

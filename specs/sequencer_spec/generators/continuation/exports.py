@@ -236,7 +236,7 @@ def _list_geneses() -> Iterator[Case]:
         return _make_case(name, rules, n, export, refused=refused, continuation=replace(new, **changes))
 
     yield case("new L1 keys and another quota", "U3.2 U3.3 U5.3", "", rollups=(replace(alpha, state_quota=9_000), evm))
-    named: dict[str, Any] = {"chain_id": fill(9), "height": 2, "commitment": fill(9), "state_hash": fill(9)}
+    named: dict[str, Any] = {"network_id": fill(9), "height": 2, "commitment": fill(9), "state_hash": fill(9)}
     for field, value in (named | {"supplies": (("usd", 101),)}).items():
         other = replace(predecessor, **{field: value})
         yield case(f"a predecessor that differs in {field}", "U3.2", "predecessor", predecessor=other)

@@ -102,7 +102,7 @@ def _list_checkpoints() -> Iterator[Case]:
         ("The checkpoint of the first epoch anchors epoch 0", 5, "1"),
         ("The first epoch is subtracted from a later checkpoint", 7, "3"),
     ):
-        item = certify(genesis.chain_id, InboxBody(0, 4, fill(4), (checkpoint(epoch, 90),), ()), ("v0", "v1", "v2"))
+        item = certify(genesis.network_id, InboxBody(0, 4, fill(4), (checkpoint(epoch, 90),), ()), ("v0", "v1", "v2"))
         given = {"genesis": to_wire(genesis), "inherited_state": to_hex(data), "items": [to_hex(item)]}
         system = _run(given)["states"]["0"]
         assert (system["inbox_count"], system.get("anchored_epochs")) == ("5", anchored)

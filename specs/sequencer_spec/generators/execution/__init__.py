@@ -59,7 +59,7 @@ HANDLERS = [
         ("staking", "Stakes, registrations, elections, slashing and unbonding.", staking.STAKING),
         ("claims", "Exit addresses, withdrawals and the claims of closing blocks.", claims.CLAIMS),
         ("messages", "Cross-rollup messages and reserves.", accounting.MESSAGES),
-        ("inbox", "Segments of the L1 inbox, deposits and forced items.", inbox.INBOX),
+        ("inbox", "Ranges of the L1 inbox, deposits and forced items.", inbox.INBOX),
         ("directory", "The registration of rollups and the keys of executors.", directory.DIRECTORY),
         ("epochs", "Closing blocks, and what carries over to the next epoch.", epochs.EPOCHS),
     )

@@ -85,7 +85,7 @@ def _(s: Scenario) -> None:
     s.bundle(put(GAMMA))
 
 
-@FEES.case("a channel and a send need room for their prepaid bytes", "A3.3 A28.1", room=108 + 222)
+@FEES.case("a nonce key and a send need room for their prepaid bytes", "A3.3 A28.1", room=108 + 222)
 def _(s: Scenario) -> None:
     s.bundle(send(), expect="STATE_FULL")
     s.bundle(leg(ALPHA))
@@ -134,7 +134,7 @@ def _(s: Scenario) -> None:
 def _(s: Scenario) -> None:
     s.yes(s.bundle(send(DELTA)))
     s.bundle(pay(CAROL, 1))
-    s.bundle(leg(ALPHA), channel=1)
+    s.bundle(leg(ALPHA), nonce_key=1)
     s.advance()
     s.roots(1)
     s.deliver(DELTA, 1)

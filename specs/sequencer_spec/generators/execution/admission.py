@@ -77,11 +77,11 @@ def _(s: Scenario) -> None:
     s.repeat(early)
 
 
-@ADMISSION.case("each payer and channel has its own sequence number, which costs 108 bytes", "A6.1 A28.1")
+@ADMISSION.case("each payer and nonce key has its own sequence number, which costs 108 bytes", "A6.1 A28.1")
 def _(s: Scenario) -> None:
     s.bundle(leg(ALPHA))
     s.bundle(leg(ALPHA))
-    s.bundle(leg(ALPHA), channel=15)
+    s.bundle(leg(ALPHA), nonce_key=15)
     s.bundle(leg(ALPHA), payer=BOB)
 
 
@@ -157,7 +157,7 @@ def _(s: Scenario) -> None:
 def _(s: Scenario) -> None:
     unbalanced, forward = leg(ALPHA, op("burn", "usd", 1)), put(ALPHA, value=ref(9, "value"))
     cycle = leg(DELTA, op("read", "kv/n")), put(ALPHA, value=ref(0, "value")), put(DELTA, value=ref(1, "value"))
-    s.bundle(put(ALPHA), window=(2, 1), changes={"chain_id": bytes(32)}, expect="WRONG_CHAIN")
+    s.bundle(put(ALPHA), window=(2, 1), changes={"network_id": bytes(32)}, expect="WRONG_CHAIN")
     s.bundle(leg(ALPHA, entries=[b"a"]), window=(2, 1), expect="BAD_WINDOW")
     s.bundle(leg(0, entries=[b"a"]), expect="UNKNOWN_ROLLUP")
     s.bundle(leg(0), put(99), expect="MALFORMED")
@@ -246,7 +246,7 @@ def _(s: Scenario) -> None:
 @LIMITS.case("STATE_FULL precedes PENDING_FULL", "A3.3", room=108, **limits(1))
 def _(s: Scenario) -> None:
     s.bundle(put(DELTA), expect="PENDING")
-    s.bundle(put(DELTA), channel=1, expect="STATE_FULL")
+    s.bundle(put(DELTA), nonce_key=1, expect="STATE_FULL")
 
 
 @LIMITS.case("PENDING_FULL precedes OUTBOX_FULL", "A3.3", **limits(1))

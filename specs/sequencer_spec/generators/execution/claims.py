@@ -33,7 +33,7 @@ def _(s: Scenario) -> None:
 
 @CLAIMS.case("withdrawals add up per payee and stay in the ether tree", "S10.1 S5.3", has_l1=True)
 def _(s: Scenario) -> None:
-    with s.segment():
+    with s.inbox_range():
         s.entry(deposit(ALPHA, ALICE, 100), "deposit of 100 to alice on alpha")
     s.bundle(leg(ALPHA, op("withdraw", PAYEE, 30)))
     s.bundle(leg(ALPHA, op("withdraw", PAYEE, 71)), expect="NO:alpha:INSUFFICIENT@*")
@@ -47,7 +47,7 @@ def _(s: Scenario) -> None:
 
 @CLAIMS.case("a full rollup admits a withdrawal of 0.001 ether to a new payee", "A28.5", has_l1=True, rollup_room=0)
 def _(s: Scenario) -> None:
-    with s.segment():
+    with s.inbox_range():
         s.entry(deposit(ALPHA, ALICE, 10**7), "deposit of 10000000 to alice on alpha")
     s.bundle(leg(ALPHA, op("withdraw", PAYEE, 10**6 - 1)), expect="STATE_FULL")
     s.bundle(leg(ALPHA, op("withdraw", PAYEE, 10**6)), put(ALPHA), expect="STATE_FULL")
@@ -57,17 +57,17 @@ def _(s: Scenario) -> None:
 
 @CLAIMS.case("small withdrawals may exceed the quota by a sixteenth", "A28.5", has_l1=True, rollup_room=1_200)
 def _(s: Scenario) -> None:
-    with s.segment():
+    with s.inbox_range():
         s.entry(deposit(ALPHA, ALICE, 100), "deposit of 100 to alice on alpha")
     s.bundle(put(ALPHA, value=bytes(1_000)), put(ALPHA, "kv/b", value=bytes(20)))
     s.bundle(leg(ALPHA, op("withdraw", PAYEE, 1)))
     s.bundle(leg(ALPHA, op("withdraw", b"\xa2" * 20, 1)), expect="STATE_FULL")
 
 
-@CLAIMS.case("a full system state admits an exit address and the first channel for it", "A28.5 A28.6", room=0)
+@CLAIMS.case("a full system state admits an exit address and the first nonce key for it", "A28.5 A28.6", room=0)
 def _(s: Scenario) -> None:
     s.bundle(leg(0, op("set_exit", PAYEE)))
-    s.bundle(leg(0, op("set_exit", PAYEE)), channel=1, expect="STATE_FULL")
+    s.bundle(leg(0, op("set_exit", PAYEE)), nonce_key=1, expect="STATE_FULL")
 
 
 @CLAIMS.case("a withdrawal reverts in a network without an L1", "S10.2")

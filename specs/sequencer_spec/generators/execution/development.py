@@ -162,7 +162,7 @@ def _(s: Scenario) -> None:
     _apply(s, Mine(1, 0))
     s.state.has_inbox_item = True
     _control(s, IncreaseTime(0), "BUSY")
-    with s.segment():
+    with s.inbox_range():
         s.entry(deposit(ONE, pay(ONE).sender, 10**9), "deposit to alice")
         transact(s, pay(ONE))
 
@@ -294,7 +294,7 @@ def _(s: Scenario) -> None:
 def _(s: Scenario) -> None:
     s.state.has_inbox_item = True
     _control(s, _name(pay(ONE)))
-    with s.segment():
+    with s.inbox_range():
         s.entry(deposit(ONE, pay(ONE).sender, 10**9), "deposit to alice")
     s.apply_mined("COMMIT")
 
@@ -411,7 +411,7 @@ def _(s: Scenario) -> None:
 @DEVELOPMENT.case("neither the gas limit nor the base fee stops a forced transaction", "A43.6 A43.7 A43.8", has_l1=True)
 def _(s: Scenario) -> None:
     _apply(s, EditChain(ONE, gas_limit=5_000, base_fee=MAX_BASE_FEE))
-    with s.segment():
+    with s.inbox_range():
         s.entry(deposit(ONE, pay(ONE).sender, 10**9), "deposit to alice")
         transact(s, pay(ONE))
     s.advance()

@@ -154,7 +154,7 @@ def bind(s: Scenario, *parts: Transaction | Batch, until: int = 1_000, **options
             part = pay(part.rollup, to=BATCH, data=data, gas=400_000, value=0)
         nonce = s.state.get_evm(part.chain_id or 0).get_account(part.sender).nonce
         legs.append(replace(part, nonce=nonce + [each.chain_id for each in legs].count(part.chain_id)))
-    legs = samples.bind(EvmTerms(until), *legs, chain_id=s.genesis.chain_id)
+    legs = samples.bind(EvmTerms(until), *legs, network_id=s.genesis.network_id)
     for part, signed in zip(parts, legs, strict=True):
         if isinstance(part, Batch):
             s.code_results[signed.hash] = part.result
@@ -223,7 +223,7 @@ def _(s: Scenario) -> None:
     creation = pay(ONE, to=b"", data=initcode, gas=100_000)
     for nonce, (value, expect) in enumerate(((10**18, "NO:evm-b:INSUFFICIENT@legs[1]"), (1, "COMMIT"))):
         legs = replace(creation, nonce=nonce), pay(TWO, nonce, value=value)
-        signed = samples.bind(EvmTerms(1_000), *legs, chain_id=s.genesis.chain_id)[0]
+        signed = samples.bind(EvmTerms(1_000), *legs, network_id=s.genesis.network_id)[0]
         code_hash = keccak(b"\0")
         writes: State = {f"c/{code_hash.hex()}/0": b"\0"}
         writes[f"a/{compute_contract_address(signed).hex()}"] = Account(1, 0, code_hash).to_bytes()
@@ -233,7 +233,7 @@ def _(s: Scenario) -> None:
 
 @DEVNET.case("a deposit to an EVM rollup enters its reserve and the claims", "B5.2 S2.1", has_l1=True, epoch_ms=2_000)
 def _(s: Scenario) -> None:
-    with s.segment():
+    with s.inbox_range():
         s.entry(deposit(ONE, pay(ONE).sender, 10**9), "deposit to alice")
         s.entry(deposit(TWO, BOB, 5), "deposit to an address of 32 bytes", "BAD_DESTINATION")
     transact(s, pay(ONE, value=10**15))

@@ -56,7 +56,7 @@ def set_executor(
     s: Scenario, rollup: int, seat: int, key: str, expect: str = "COMMIT", payer: bytes = BOB, owner: bytes = b""
 ) -> None:
     """Add an item that sets a key, whose proof names `owner` or else the payer."""
-    proof = sign(get_seed(key), compute_possession_bytes(s.genesis.chain_id, owner or payer, get_key(key)))
+    proof = sign(get_seed(key), compute_possession_bytes(s.genesis.network_id, owner or payer, get_key(key)))
     call = op("set_executor", encode(ExecutorKey(rollup, seat, get_key(key), proof)))
     s.bundle(leg(0, call, signer=payer), payer=payer, expect=expect)
 

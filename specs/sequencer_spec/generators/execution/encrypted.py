@@ -69,7 +69,7 @@ class Blocks:
 
     def bundle(self, *legs: Leg, **changes: Any) -> Bundle:
         """Return an ordinary bundle of Alice."""
-        return replace(Bundle(self.genesis.chain_id, ALICE, 0, 0, 1, 9999, 0, (), legs or (put(ALPHA),)), **changes)
+        return replace(Bundle(self.genesis.network_id, ALICE, 0, 0, 1, 9999, 0, (), legs or (put(ALPHA),)), **changes)
 
     def outer(self, **changes: Any) -> Bundle:
         return make_outer(self.genesis, **changes)
@@ -80,7 +80,7 @@ class Blocks:
     def encrypt(self, inner: Bundle | bytes, epochs: Sequence[int] = (0,), **changes: Any) -> Bundle:
         """Return the encrypted bundle of an item with the shortest padding. It takes a bundle's sequence number."""
         if isinstance(inner, Bundle):
-            changes = {"payer": inner.payer, "channel": inner.channel, "sequence": inner.sequence} | changes
+            changes = {"payer": inner.payer, "nonce_key": inner.nonce_key, "sequence": inner.sequence} | changes
         return encrypt_message(_to_bytes(inner) + b"\x80", self.outer(**changes), *map(self.get_recipients, epochs))
 
 
@@ -152,8 +152,8 @@ def _(b: Blocks) -> None:
     b.add(
         ("sequence 0 in the clear", b.bundle()),
         ("encrypted, sequence 1", late),
-        ("encrypted, valid from height 2", b.encrypt(b"", channel=1, valid_from=2)),
-        ("expired", b.outer(channel=1, valid_from=0, valid_until=0)),
+        ("encrypted, valid from height 2", b.encrypt(b"", nonce_key=1, valid_from=2)),
+        ("expired", b.outer(nonce_key=1, valid_from=0, valid_until=0)),
         ("carol has no fee balance", b.outer(payer=CAROL)),
         expect="COMMIT SEQUENCE_GAP NOT_YET_VALID EXPIRED UNFUNDED",
     )
@@ -205,17 +205,17 @@ def _(b: Blocks) -> None:
 
 @_case("a plaintext that fails its stateless checks is not an item", "H5.2 H8.1 H9.2", validators=1)
 def _(b: Blocks) -> None:
-    signed = _to_bytes(b.bundle(channel=2))
+    signed = _to_bytes(b.bundle(nonce_key=2))
     b.add(
         ("encrypted: a delivery", b.encrypt(b"\x93\x05")),
-        ("encrypted: a truncated bundle", b.encrypt(b"\x93\x01", channel=1)),
-        ("encrypted: a bad signature", b.encrypt(signed[:-64] + bytes(64), channel=2)),
-        ("encrypted: a system item of another channel", b.encrypt(b.bundle(leg(0, op("pay", BOB, 1))), channel=3)),
-        ("encrypted twice", b.encrypt(b.outer(channel=4))),
-        ("encrypted: another channel", b.encrypt(b.bundle(), channel=5)),
-        ("encrypted: another sequence number", b.encrypt(b.bundle(channel=6, sequence=1), sequence=0)),
+        ("encrypted: a truncated bundle", b.encrypt(b"\x93\x01", nonce_key=1)),
+        ("encrypted: a bad signature", b.encrypt(signed[:-64] + bytes(64), nonce_key=2)),
+        ("encrypted: a system item of another nonce key", b.encrypt(b.bundle(leg(0, op("pay", BOB, 1))), nonce_key=3)),
+        ("encrypted twice", b.encrypt(b.outer(nonce_key=4))),
+        ("encrypted: another nonce key", b.encrypt(b.bundle(), nonce_key=5)),
+        ("encrypted: another sequence number", b.encrypt(b.bundle(nonce_key=6, sequence=1), sequence=0)),
         ("encrypted: another payer", b.encrypt(b.bundle(), payer=BOB)),
-        ("encrypted: a valid bundle", b.encrypt(b.bundle(channel=7))),
+        ("encrypted: a valid bundle", b.encrypt(b.bundle(nonce_key=7))),
         expect="COMMIT *:UNKNOWN_KIND *:MALFORMED *:BAD_SIGNATURE"
         + " *:UNKNOWN_ROLLUP" * 2
         + " *:BAD_BINDING" * 3
@@ -285,13 +285,13 @@ def _make_genesis_with_room(room: int) -> Genesis:
     return _make_genesis(system_state_quota=limit, evm_gas_burst=1)
 
 
-@_case("a new channel needs room in the state, after gas", "H6.1", _make_genesis_with_room, room=215)
+@_case("a new nonce key needs room in the state, after gas", "H6.1", _make_genesis_with_room, room=215)
 def _(b: Blocks) -> None:
     b.add(
-        ("the first channel takes all gas", b.outer(gas=1)),
-        ("a second channel with gas", b.outer(channel=1, gas=1)),
-        ("a second channel", b.outer(channel=1)),
-        ("the first channel again", b.outer(sequence=1)),
+        ("the first nonce key takes all gas", b.outer(gas=1)),
+        ("a second nonce key with gas", b.outer(nonce_key=1, gas=1)),
+        ("a second nonce key", b.outer(nonce_key=1)),
+        ("the first nonce key again", b.outer(sequence=1)),
         expect="WRONG_RECIPIENTS GAS_FULL STATE_FULL WRONG_RECIPIENTS",
     )
 
@@ -327,9 +327,9 @@ def _(b: Blocks) -> None:
 def _(b: Blocks) -> None:
     forced = (b.outer(payer=BOB), b.bundle(put(BETA)), b.bundle(put(BETA), sequence=1))
     entries = (deposit(ALPHA, ALICE, 5), *(force(_to_bytes(each)) for each in forced))
-    segment = certify(b.genesis.chain_id, InboxBody(0, 0, bytes(32), entries, ()), ("v0", "v1", "v3"))
+    inbox_range = certify(b.genesis.network_id, InboxBody(0, 0, bytes(32), entries, ()), ("v0", "v1", "v3"))
     b.add(
-        ("a deposit | forced: an encrypted bundle | forced: sequence 0 | forced: sequence 1", segment),
+        ("a deposit | forced: an encrypted bundle | forced: sequence 0 | forced: sequence 1", inbox_range),
         ("encrypted: spends the deposit", b.encrypt(b.bundle(leg(ALPHA, op("transfer", "eth", BOB, 5))))),
         expect="NO:alpha:INSUFFICIENT* COMMIT COMMIT UNKNOWN_KIND SEQUENCE_USED COMMIT COMMIT",
     )

@@ -132,7 +132,7 @@ class Scenario:
         self._outcomes: dict[Digest, tuple[str, Height]] = {}
         self._false_verdicts: set[tuple[Digest, RollupId]] = set()
         self._outboxes: dict[tuple[RollupId, Height], tuple[bytes, ...]] = {}
-        self._segment: list[tuple[bytes, str]] | None = None
+        self._range: list[tuple[bytes, str]] | None = None
         self._roots: dict[Height, RootAttestation] = {}
 
     def advance(self, blocks: int = 1, restart: bool = False) -> None:
@@ -193,41 +193,41 @@ class Scenario:
 
     def add(self, item: bytes, text: str, expect: str = "COMMIT", at: Height | None = None) -> Digest:
         """Add any bytes as an item."""
-        if self._segment is not None:
-            self._segment.append((force(item), f"forced {text}"))
+        if self._range is not None:
+            self._range.append((force(item), f"forced {text}"))
             return self._apply(item, check_forced_item(item, self.state.genesis), text, expect, at)
         self.blocks[-1]["items"].append({"text": text, "bytes": to_hex(item)})
         return self._apply(item, check_item(item, self.state.genesis), text, expect, at)
 
     @contextmanager
-    def segment(self, **options: Any) -> Iterator[None]:
+    def inbox_range(self, **options: Any) -> Iterator[None]:
         """Add an INBOX item that holds the entries, and forces the items, that are added meanwhile.
 
-        The options are those of `certify_segment`.
+        The options are those of `certify_range`.
         """
-        self._segment = entries = list[tuple[bytes, str]]()
+        self._range = entries = list[tuple[bytes, str]]()
         yield
-        self._segment = None
-        item = self.certify_segment([entry for entry, _ in entries], **options)
+        self._range = None
+        item = self.certify_range([entry for entry, _ in entries], **options)
         self.add(item, " | ".join(text for _, text in entries))
 
     def entry(self, entry: bytes, text: str, expect: str = "COMMIT", at: Height | None = None) -> Digest:
-        """Add a deposit, a checkpoint or the freeze to the open segment."""
-        assert self._segment is not None
-        listed = ListedEntry(self.state.inbox.count + len(self._segment), entry, entry[0] == DEPOSIT)
-        self._segment.append((entry, text))
+        """Add a deposit, a checkpoint or the freeze to the open range."""
+        assert self._range is not None
+        listed = ListedEntry(self.state.inbox.count + len(self._range), entry, entry[0] == DEPOSIT)
+        self._range.append((entry, text))
         return self._apply(entry, listed, text, expect, at)
 
-    def certify_segment(
+    def certify_range(
         self, entries: Sequence[bytes], signers: Sequence[str] = ("v0", "v1", "v3"), **changes: Any
     ) -> bytes:
         """Return an INBOX item, which is the next one unless `changes` alter its body."""
         inbox = self.state.inbox
         body = InboxBody(self.state.epochs.current, inbox.count, inbox.hash, tuple(entries), ())
-        return certify(self.genesis.chain_id, replace(body, **changes), signers)
+        return certify(self.genesis.network_id, replace(body, **changes), signers)
 
     def _apply(self, item: bytes, checked: CheckedItem, text: str, expect: str, at: Height | None) -> Digest:
-        result = apply_item(self.state, item, checked, self._segment is not None)
+        result = apply_item(self.state, item, checked, self._range is not None)
         self._items[result.item_id] = item, text
         self._entries |= {entry.item_id: entry for entry in self.state.entries + self.state.decided}
         self._expected.append((result, expect, at))
@@ -246,7 +246,7 @@ class Scenario:
         self,
         *legs: Leg,
         payer: bytes = ALICE,
-        channel: int = 0,
+        nonce_key: int = 0,
         sequence: int | None = None,
         window: tuple[int, int] = (1, 9999),
         within: int | None = None,
@@ -266,9 +266,11 @@ class Scenario:
         registered = self.state.rollups.external - {each.id for each in self.genesis.rollups}
         is_external = any(DELTA <= each.rollup <= ZETA or each.rollup in registered for each in legs)
         if sequence is None:
-            sequence = self.state.sequences.get((payer, channel), 0)
+            sequence = self.state.sequences.get((payer, nonce_key), 0)
         within = 20 * is_external if within is None else within
-        bundle = Bundle(self.genesis.chain_id, payer, channel, sequence, *window, within, tuple(deps), legs, no_wait)
+        bundle = Bundle(
+            self.genesis.network_id, payer, nonce_key, sequence, *window, within, tuple(deps), legs, no_wait
+        )
         if is_external:
             legs = tuple(each if each.rollup in undeclared else self._declare(bundle, each) for each in legs)
             bundle = replace(bundle, legs=legs)
@@ -351,7 +353,7 @@ class Scenario:
         """Add a certificate. `signers` maps each executor in the bitmap to the one whose key signs in its place."""
         rollup = self.state.genesis.get_rollup(attestation.rollup)
         signers = signers or {index: index for index in range(max(rollup.executor_threshold, 1))}
-        message = compute_attestation_signing_bytes(self.genesis.chain_id, attestation)
+        message = compute_attestation_signing_bytes(self.genesis.network_id, attestation)
         signatures = tuple(sign(get_seed(f"{rollup.name}-{'abcdefgh'[key]}"), message) for key in signers.values())
         names = [str(index) + f" (with the key of {key})" * (key != index) for index, key in signers.items()]
         item = ExecutorCertificate(attestation, tuple(signers), signatures).item_bytes
@@ -424,7 +426,7 @@ def _describe_options(options: Mapping[str, Any]) -> str:
 
 
 def _describe_bundle(bundle: Bundle) -> str:
-    terms = [f"{ACCOUNTS[bundle.payer]} pays, channel {bundle.channel}, sequence {bundle.sequence}"]
+    terms = [f"{ACCOUNTS[bundle.payer]} pays, nonce key {bundle.nonce_key}, sequence {bundle.sequence}"]
     terms += [f"valid {bundle.valid_from}..{bundle.valid_until}"] * (bundle.valid_until != 9999)
     terms += [f"decide_within {bundle.decide_within}"] * bool(bundle.decide_within) + ["no_wait"] * bundle.no_wait
     terms += [f"dep {_shorten(dep)}" for dep in bundle.deps]

@@ -228,7 +228,7 @@ def _(s: Scenario) -> None:
     s.bundle(PAY, expect="GAS_FULL")
     _escape(s, PAY, expect="GAS_FULL")
     _escape(s, put(ZETA))
-    with s.segment():
+    with s.inbox_range():
         _escape(s, PAY, expect="PENDING")
     s.advance()
     _escape(s, PAY, expect="PENDING")
@@ -242,7 +242,7 @@ def _(s: Scenario) -> None:
     s.advance()
     for _ in range(4):
         s.advance()
-        with s.segment():
+        with s.inbox_range():
             for _ in range(64):
                 s.entry(deposit(DELTA, BOB, 1), "deposit")
     _escape(s, PAY)
@@ -338,7 +338,7 @@ def _(s: Scenario) -> None:
     "a withdrawal reaches the system state even if that is full", "W7.6 W9.5", has_l1=True, room=108, epoch_ms=6_000
 )
 def _(s: Scenario) -> None:
-    with s.segment():
+    with s.inbox_range():
         s.entry(deposit(DELTA, ALICE, 10**7), "deposit to alice on delta")
     for amount in (10**6, 10**6 - 1, 2 * 10**6):
         _escape(s, leg(DELTA, op("withdraw", PAYEE, amount)))
@@ -381,7 +381,7 @@ def _(s: Scenario) -> None:
     exports = [replace(THEFT, amount=1_001), replace(small, source=ALPHA), small, small, replace(THEFT, amount=1_000)]
     exports += [replace(small, destination=each) for each in (0, GAMMA, 99)]
     exports += [replace(ether, amount=6), replace(ether, to=b"\1" * 12 + bytes(20))]
-    with s.segment():
+    with s.inbox_range():
         s.entry(deposit(DELTA, ALICE, 5), "deposit to alice on delta")
     for _ in exports[1:]:
         _escape(s, leg(DELTA))
@@ -540,7 +540,7 @@ def _(s: Scenario) -> None:
 def _(s: Scenario) -> None:
     challenge = _make_challenge(s, _steal(s))
     _upload(s, challenge, SEAT_KEY)
-    with s.segment():
+    with s.inbox_range():
         _upload(s, challenge, BOB)
     s.advance(2)
     _expect(s, frauds=1, slashed=FAULTY)
@@ -625,7 +625,7 @@ def _(s: Scenario) -> None:
         _upload(s, replace(challenge, assertion=replace(truth, **changes)), expect="UPLOAD_STALE")
     data = encode(challenge)
     part = leg(0, op("upload", len(data), 0), entries=[data])
-    s.bundle(part, changes={"chain_id": fill(1)}, expect="WRONG_CHAIN")
+    s.bundle(part, changes={"network_id": fill(1)}, expect="WRONG_CHAIN")
     s.advance()
     _expect(s)
 
@@ -712,14 +712,14 @@ def _(s: Scenario) -> None:
     def withdraw(nonce: int, wei: int) -> None:
         wrappers.publish(s, pay(REMOTE, nonce, to=WITHDRAWALS_ADDRESS, value=wei, data=PAYEE.rjust(32, b"\0")))
 
-    with s.segment():
+    with s.inbox_range():
         s.entry(deposit(REMOTE, pay(REMOTE).sender, 10**9), "deposit to alice")
         s.entry(deposit(REMOTE, BOB, 5), "deposit to an address of 32 bytes", "BAD_DESTINATION")
     withdraw(0, 10**6 * GWEI)
     withdraw(1, 10**6 * GWEI + 1)
     withdraw(1, GWEI)
     s.advance()
-    with s.segment():
+    with s.inbox_range():
         s.entry(deposit(REMOTE, PAYEE, 7), "deposit to another address")
     s.advance()
     _assert(s, _get_truth(s, rollup=REMOTE))

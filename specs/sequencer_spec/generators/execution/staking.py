@@ -60,7 +60,7 @@ def register(s: Scenario, account: bytes, name: str, key: str, l1: str = "", hos
     l1_key, encryption_key = get_seed(l1 or key), get_seed(f"{l1 or key} encryption")
     host_keys: Any = tuple(map(get_key, hosts))
     keys = (get_key(key), get_address(l1_key), PrivateKey(encryption_key).public_key.to_compressed_bytes())
-    messages = list_possession_bytes(s.genesis.chain_id, account, (*keys, *host_keys))
+    messages = list_possession_bytes(s.genesis.network_id, account, (*keys, *host_keys))
     host_proofs: Any = tuple(map(sign, map(get_seed, hosts), messages[3:]))
     return Registration(
         name,
@@ -82,7 +82,7 @@ def set_keys(s: Scenario, account: bytes, name: str, key: str, fails: str = "", 
 def equivocate(s: Scenario, key: str, epoch: int, rule: int = 1) -> ConsensusOffence:
     """Return two conflicting signatures of the key with this name."""
     first, second = (
-        (digest, sign(get_seed(key), compute_signing_bytes(s.genesis.chain_id, epoch, kind, 7, digest)))
+        (digest, sign(get_seed(key), compute_signing_bytes(s.genesis.network_id, epoch, kind, 7, digest)))
         for kind, digest in zip(EQUIVOCATIONS[rule], (fill(0), fill(1)), strict=True)
     )
     return ConsensusOffence(get_key(key), rule, epoch, 7, first, second)

@@ -58,7 +58,7 @@ def _prove(s: Scenario, *rollups: RollupId, is_from_genesis: bool = False) -> Va
     parts, transitions = [], []
     for number in rollups or (DELTA,):
         rollup = s.state.proven[number]
-        state = ValidityState.from_genesis(s.genesis.chain_id, number, dict(rollup.rollup.state))
+        state = ValidityState.from_genesis(s.genesis.network_id, number, dict(rollup.rollup.state))
         first_segment, first = 0 if is_from_genesis else rollup.final, state.compute_digest()
         for index, segment in enumerate(rollup.segments[: rollup.closed]):
             first = state.compute_digest() if index == first_segment else first
@@ -226,7 +226,7 @@ def _(s: Scenario) -> None:
 
 @VALIDITY.case("a deposit is a credit, and a withdrawal leaves once it is proven", "Z3.2 Z6.3", has_l1=True)
 def _(s: Scenario) -> None:
-    with s.segment():
+    with s.inbox_range():
         s.entry(deposit(DELTA, ALICE, 3_000_000), "deposit")
         s.entry(deposit(DELTA, BOB, 2**62), "deposit that no balance can hold")
     _escape(s, *[leg(DELTA, op("withdraw", BOB[:20], 2_000_000))] * 2)
@@ -244,7 +244,7 @@ def _(s: Scenario) -> None:
 @VALIDITY.case("1,024 steps that are not final admit only escapes", "Z8.2", has_l1=True, executes=None)
 def _(s: Scenario) -> None:
     for count in (*[64] * 15, 63):
-        with s.segment():
+        with s.inbox_range():
             for _ in range(count):
                 s.entry(deposit(DELTA, BOB, 1), "deposit")
         s.advance()

@@ -103,7 +103,7 @@ def _bind(
     """Return the legs of a wrapper. Their gas leaves out deliveries to the client rollup."""
     extra = compute_extra([(index, part) for index, part in enumerate(parts) if isinstance(part, Leg)])
     transactions = [part for part in parts if isinstance(part, Transaction)]
-    marker = MARKER_ADDRESS, (compute_binding(s.genesis.chain_id, EvmTerms(until), transactions, extra),)
+    marker = MARKER_ADDRESS, (compute_binding(s.genesis.network_id, EvmTerms(until), transactions, extra),)
     legs = []
     for index, part in enumerate(parts):
         if isinstance(part, Transaction):
@@ -335,7 +335,7 @@ def _(s: Scenario) -> None:
 
 @WRAPPERS.case("a wrapper can be forced unless it is mixed or declares too much gas", "A36", has_l1=True)
 def _(s: Scenario) -> None:
-    with s.segment():
+    with s.inbox_range():
         publish(s, pay(REMOTE))
         publish(s, pay(REMOTE, 1, gas=500_001), expect="OVERSIZE")
         wrap(s, pay(ONE), put(ALPHA), expect="UNKNOWN_ROLLUP")

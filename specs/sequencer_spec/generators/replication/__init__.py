@@ -1,4 +1,4 @@
-"""The vectors for sync, the change of epochs, decryption shares and inbox segments."""
+"""The vectors for sync, the change of epochs, decryption shares and inbox ranges."""
 
 from sequencer_spec.generators.case import Handler
 from sequencer_spec.generators.replication import followers, members

@@ -1,4 +1,4 @@
-"""Cases for a validator: connections, the end of an epoch, decryption shares and inbox segments."""
+"""Cases for a validator: connections, the end of an epoch, decryption shares and inbox ranges."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ from sequencer_spec.generators.samples import fill, get_decryption_key, sign_dig
 from sequencer_spec.hashing import ZERO_DIGEST
 from sequencer_spec.peer_messages import PROTOCOL_VERSION
 from sequencer_spec.signatures import SignatureKind
-from sequencer_spec.types.inbox import InboxBody, SegmentVote, extend_hash
+from sequencer_spec.types.inbox import InboxBody, RangeVote, extend_hash
 from sequencer_spec.types.vote import VoteKind
 
 
 def list_cases() -> list[Case]:
     """Return the cases of `member_steps`."""
-    groups = (_connect, _change_epochs, _sign_for_l1, _release_shares, _sync_shares, _sign_segments)
+    groups = (_connect, _change_epochs, _sign_for_l1, _release_shares, _sync_shares, _sign_ranges)
     return collect_cases(group() for group in groups)
 
 
@@ -38,7 +38,7 @@ def _connect() -> Rows:
     for subject, changes in (
         ("an earlier version", {"version": PROTOCOL_VERSION - 1}),
         ("a later version", {"version": PROTOCOL_VERSION + 1}),
-        ("another chain id", {"chain_id": fill(9)}),
+        ("another network id", {"network_id": fill(9)}),
     ):
         s = _start(n).step(connect=1).hello(1, **changes).expect(banned=[1])
         yield f"A HELLO with {subject} bans its sender", "messages#hello.2", s
@@ -190,19 +190,19 @@ def _read(s: Scenario, entries: Sequence[bytes], start: int = 0) -> Scenario:
     return s.step(l1=blocks[start:])
 
 
-def _sign_segments() -> Rows:
-    n, observe = Network(has_l1=True, epoch_ms=2_000), "segment_vote"
+def _sign_ranges() -> Rows:
+    n, observe = Network(has_l1=True, epoch_ms=2_000), "range_vote"
     entries, others = ([checkpoint(epoch, height) for epoch in range(33)] for height in (1, 2))
     body = InboxBody(0, 0, ZERO_DIGEST, (entries[0],), ())
-    first, closing = n.extend(certify(n.genesis.chain_id, body, ("v0", "v1", "v2"))), n.extend()
+    first, closing = n.extend(certify(n.genesis.network_id, body, ("v0", "v1", "v2"))), n.extend()
 
-    s = _read(_start(n, observe), entries[:2]).expect("segment_vote 0 1 * to 0 1 2", "segment_vote 0 2 * to 0 1 2")
-    s.finalize(first).step(connect=2).expect("segment_vote 0 2 * to 2").hello(2).finalize(closing)
+    s = _read(_start(n, observe), entries[:2]).expect("range_vote 0 1 * to 0 1 2", "range_vote 0 2 * to 0 1 2")
+    s.finalize(first).step(connect=2).expect("range_vote 0 2 * to 2").hello(2).finalize(closing)
     s.receive(0, n.certify_height(2)).receive(0, n.make_l1_vote(0)).receive(1, n.make_l1_vote(1))
-    s.expect("segment_vote 1 2 * to 0 1 2").hello(1, epoch=1, newest_epoch=1).expect("segment_vote 1 2 * to 1")
-    yield "Votes on unexecuted segments are repeated to new peers and signed again in a new epoch", "B4.4", s
+    s.expect("range_vote 1 2 * to 0 1 2").hello(1, epoch=1, newest_epoch=1).expect("range_vote 1 2 * to 1")
+    yield "Votes on unexecuted ranges are repeated to new peers and signed again in a new epoch", "B4.4", s
 
-    forged = SegmentVote(0, 1, body.inbox_hash, bytes(64))
+    forged = RangeVote(0, 1, body.inbox_hash, bytes(64))
     s = (
         _read(_start(n).receive(0, forged).expect(), entries[:1])
         .expect(banned=[0])
@@ -210,11 +210,11 @@ def _sign_segments() -> Rows:
         .expect(banned=[1])
     )
     s.receive(2, replace(forged, inbox_hash=fill(9))).expect()
-    yield "A forged vote bans its sender if it has the hash of the next segment", "B4.5", s
+    yield "A forged vote bans its sender if it has the hash of the next range", "B4.5", s
 
-    s = _read(_start(n, observe), entries).expect(*["segment_vote 0 *"] * 32)
+    s = _read(_start(n, observe), entries).expect(*["range_vote 0 *"] * 32)
     s.is_negative = True
-    yield "A validator holds and signs at most 32 unexecuted segments", "B4.6", s
+    yield "A validator holds and signs at most 32 unexecuted ranges", "B4.6", s
 
     for count, banned in ((32, [0]), (33, None)):
         s = _start(n)
@@ -225,8 +225,8 @@ def _sign_segments() -> Rows:
 
     s = _read(_read(_start(n, observe), entries[:1]), others[:2], 1).expect()
     _read(s, entries[:2], 1).expect().is_negative = True
-    yield "A validator that sees a finalized L1 block change signs no further segment", "B7.2", s
+    yield "A validator that sees a finalized L1 block change signs no further range", "B7.2", s
 
     s = _read(_read(_start(n, observe), others[:1]).finalize(first), entries[:2], 1).expect(height=1)
     s.is_negative = True
-    yield "A validator whose endpoint disagrees with the log signs no further segment", "B7.2", s
+    yield "A validator whose endpoint disagrees with the log signs no further range", "B7.2", s

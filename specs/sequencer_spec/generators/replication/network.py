@@ -71,7 +71,7 @@ class Network:
         """Return the bitmap and the signatures of the validators with these ids."""
         members = self.ledger.get_committee(epoch).validators
         indices = [index for index, each in enumerate(members) if each.id in signers]
-        message = compute_signing_bytes(self.genesis.chain_id, epoch, kind, number, digest)
+        message = compute_signing_bytes(self.genesis.network_id, epoch, kind, number, digest)
         return encode_signers(indices), tuple(sign(get_seed(members[index].name), message) for index in indices)
 
     def finalize(
@@ -85,7 +85,7 @@ class Network:
         payload, tip = encode(items), parent.cut[0]
         content = compute_payload_hash(payload), len(payload), len(items)
         header = replace(BatchHeader(parent.epoch, 0, tip.position + 1, tip.digest, *content), **changes)
-        return Batch(header, sign(get_seed("v0"), header.compute_signing_bytes(self.genesis.chain_id)), payload)
+        return Batch(header, sign(get_seed("v0"), header.compute_signing_bytes(self.genesis.network_id)), payload)
 
     def make_block(self, parent: BlockHeader, *batches: Batch, **changes: Any) -> FinalizedBlock:
         """Return a finalized child, which is one second younger."""
@@ -114,13 +114,13 @@ class Network:
 
     def make_item(self, *legs: Any, **changes: Any) -> bytes:
         """Return a signed bundle, by default a transfer by Alice."""
-        return samples.sign_bundle(samples.make_bundle(*legs, chain_id=self.genesis.chain_id, **changes)).item_bytes
+        return samples.sign_bundle(samples.make_bundle(*legs, network_id=self.genesis.network_id, **changes)).item_bytes
 
     def extend_encrypted(self) -> FinalizedBlock:
-        """Add a block with one encrypted transfer, which uses the height as its channel."""
-        channel, recipients = len(self.headers), get_recipients(self.genesis.committee)
-        outer = make_outer(self.genesis, channel=channel)
-        bundle = encrypt_message(pad(self.make_item(channel=channel)), outer, recipients)
+        """Add a block with one encrypted transfer, which uses the height as its nonce key."""
+        nonce_key, recipients = len(self.headers), get_recipients(self.genesis.committee)
+        outer = make_outer(self.genesis, nonce_key=nonce_key)
+        bundle = encrypt_message(pad(self.make_item(nonce_key=nonce_key)), outer, recipients)
         return self.extend(samples.sign_bundle(bundle).item_bytes)
 
     def certify(self, commitment: Commitment, signers: Sequence[int] = PEERS) -> CommitmentCertificate:

@@ -13,7 +13,7 @@ from sequencer_spec.replication import events, inbox
 from sequencer_spec.replication.node import Node, Settings
 from sequencer_spec.types.block import FinalizedBlock
 from sequencer_spec.types.commitment import CommitmentCertificate, CommitmentVote
-from sequencer_spec.types.inbox import SegmentVote
+from sequencer_spec.types.inbox import RangeVote
 from sequencer_spec.types.l1 import L1Vote
 
 DESCRIPTION = """
@@ -35,13 +35,13 @@ DESCRIPTION = """
     - `epoch`: the epoch that the node is in. `changes`: the number of epoch changes that it has stored.
     - `alarm`: true if it is raised. `banned`: the peers that the step banned, in ascending order. `evidence`: the ids
     of the evidence that the step stored. `first`: after {connect}, the type of the first message on the votes
-    channel. These four are omitted where they do not apply.
+    stream. These four are omitted where they do not apply.
     - `sent`: for each message whose type is in `observe`, the ascending list of its distinct recipients. The key is the
     type and these fields, separated by spaces: hello EPOCH; sync_request FROM_HEIGHT; sync_response HEIGHT... shares
     HEIGHT..., which names the blocks and then those whose shares it carries in any field; get_snapshot;
     get_snapshot_chunk HEIGHT INDEX; get_epoch_changes FIRST; epoch_changes EPOCH...; commitment_vote HEIGHT SIGNATURE;
     commitment_certificate HEIGHT; l1_vote EPOCH SIGNATURE; decryption_shares HEIGHT BYTES, which is their length;
-    segment_vote EPOCH END_INDEX SIGNATURE.
+    range_vote EPOCH END_INDEX SIGNATURE.
     """
 
 
@@ -126,8 +126,8 @@ def _describe(message: Any) -> tuple[Any, ...]:
             return "l1_vote", message.epoch, to_hex(message.signature)
         case messages.DecryptionShares():
             return "decryption_shares", message.height, len(message.shares)
-    assert isinstance(message, SegmentVote)
-    return "segment_vote", message.epoch, message.end_index, to_hex(message.signature)
+    assert isinstance(message, RangeVote)
+    return "range_vote", message.epoch, message.end_index, to_hex(message.signature)
 
 
 def run_steps(given: Json) -> Json:

@@ -1,4 +1,4 @@
-// A stock js-libp2p peer for test_js_libp2p.py. It echoes the bytes of a channel and answers each gossip message.
+// A stock js-libp2p peer for test_js_libp2p.py. It echoes the bytes of a stream and answers each gossip message.
 // Usage: node peer.mjs SEED_HEX PROTOCOL TOPIC [ADDRESS_TO_DIAL]. It prints its address and exits when stdin closes.
 import './polyfill.mjs'
 import { createHash } from 'node:crypto'
@@ -28,7 +28,7 @@ const { pubsub } = node.services
 pubsub.addEventListener('message', ({ detail }) => pubsub.publish(topic, Buffer.from(detail.data).reverse()))
 pubsub.subscribe(topic)
 
-// Each side of a channel sends on a stream that it opened.
+// Each side of a stream sends on a stream that it opened.
 const outgoing = Promise.withResolvers()
 node.addEventListener('connection:open', ({ detail }) => outgoing.resolve(detail.newStream(protocol)))
 await node.handle(protocol, async (incoming) => {

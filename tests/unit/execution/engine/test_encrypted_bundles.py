@@ -70,7 +70,7 @@ def replace_leg(bundle: Bundle, **fields: Any) -> Bundle:
 
 def encrypt_evm(harness: DecryptingHarness, sequence: int, gas: int = 200_000, **fields: Any) -> tuple[Bundle, bytes]:
     """Return an encrypted bundle with a transfer on each EVM rollup, and its plaintext."""
-    header = BundleHeader(harness.genesis.chain_id, ALICE, 0, sequence, 0, 2**40)
+    header = BundleHeader(harness.genesis.network_id, ALICE, 0, sequence, 0, 2**40)
     fields.setdefault("access_list", ((PLAINTEXT_MARKER_ADDRESS, (compute_plaintext_marker(header),)),))
     item = harness.encode_bundle(*(harness.make(chain, value=1, **fields) for chain in evm.ROLLUPS))
     return make_encrypted_bundle(item, header, [harness.recipients], SEED, gas), item
@@ -81,7 +81,7 @@ def list_results(block: ExecutedBlock) -> list[str]:
 
 
 def test_plaintext_runs_before_a_plain_bundle_that_was_ordered_earlier(harness: DecryptingHarness) -> None:
-    plain, secret = make_payment(harness, BALANCE, channel=1), make_payment(harness, BALANCE)
+    plain, secret = make_payment(harness, BALANCE, nonce_key=1), make_payment(harness, BALANCE)
     encrypted = harness.encrypt(secret)
     block = harness.execute(plain, encrypted)
     assert [result.item_id for result in block.results] == [secret.id, plain.id, encrypted.id]
@@ -167,7 +167,7 @@ MALFORMED: list[tuple[str, Callable[[DecryptingHarness, Bundle], Bundle]]] = [
     ("BAD_PLAINTEXT:MALFORMED", lambda h, b: encrypt_raw(h, b, pad(h.check(b)[0][:-1]))),
     ("BAD_PLAINTEXT:BAD_SIGNATURE", lambda h, b: encrypt_raw(h, b, pad(h.check(b)[0][:-8] + bytes(8)))),
     ("BAD_PLAINTEXT:BAD_BINDING", lambda h, b: encrypt_other(h, b, sequence=1)),
-    ("BAD_PLAINTEXT:BAD_BINDING", lambda h, b: encrypt_other(h, b, channel=1)),
+    ("BAD_PLAINTEXT:BAD_BINDING", lambda h, b: encrypt_other(h, b, nonce_key=1)),
     ("BAD_PLAINTEXT:BAD_BINDING", lambda h, b: encrypt_other(h, b, payer=BOB)),
     ("BAD_PLAINTEXT:UNKNOWN_ROLLUP", lambda h, b: h.encrypt(h.encrypt(b))),
     ("BAD_PLAINTEXT:UNKNOWN_ROLLUP", lambda h, b: encrypt_other(h, b, legs=(make_leg(0, Operation(PAY, (BOB, 1))),))),
@@ -293,7 +293,7 @@ def test_ethereum_bundle_without_the_marker_or_above_its_declared_gas_aborts(har
 def test_ethereum_bundle_stays_secret_while_the_gas_budget_is_spent() -> None:
     harness = DecryptingHarness(add_encryption_keys(evm.make_evm_genesis(evm_gas_burst=200_000)))
     first, second = encrypt_evm(harness, 0)[0], encrypt_evm(harness, 1)[0]
-    built_in = harness.encrypt(make_payment(harness, channel=1))
+    built_in = harness.encrypt(make_payment(harness, nonce_key=1))
     block = harness.execute(first, second, built_in)
     assert list_results(block) == ["COMMIT", "COMMIT", "COMMIT", "GAS_FULL", "COMMIT"]
     assert list_results(harness.execute(second)) == ["COMMIT", "COMMIT"]

@@ -47,7 +47,7 @@ EMPTY_ROOT = compute_root(())
 def test_genesis_commitment_has_no_parent_and_empty_roots() -> None:
     commitment = ExecutionEngine(GENESIS).commitment
     assert (commitment.height, commitment.block_digest) == (0, GENESIS.header.digest)
-    assert (commitment.parent, commitment.chain_id) == (ZERO_DIGEST, GENESIS.chain_id)
+    assert (commitment.parent, commitment.network_id) == (ZERO_DIGEST, GENESIS.network_id)
     assert commitment.batch_root == commitment.outcome_root == commitment.pending_root == EMPTY_ROOT
 
 
@@ -59,16 +59,16 @@ def test_commitment_links_to_its_parent_block_and_committee() -> None:
     assert second.commitment.validators_hash == GENESIS.committee.digest
 
 
-def test_E2_block_with_an_outcome_is_a_checkpoint_whatever_its_time() -> None:
+def test_E2_block_with_an_outcome_is_a_signed_height_whatever_its_time() -> None:
     harness = EngineHarness()
-    assert all(harness.execute(harness.make_bundle(LEG)).is_checkpoint for _ in range(5))
+    assert all(harness.execute(harness.make_bundle(LEG)).is_signed_height for _ in range(5))
 
 
-def test_E2_one_empty_block_per_commitment_interval_is_a_checkpoint() -> None:
+def test_E2_one_empty_block_per_commitment_interval_is_a_signed_height() -> None:
     """The interval is 200 ms, and the harness makes a block every 40 ms."""
     harness = EngineHarness()
-    checkpoints = [harness.execute().is_checkpoint for _ in range(10)]
-    assert checkpoints == [False, False, False, False, True] * 2
+    signed_heights = [harness.execute().is_signed_height for _ in range(10)]
+    assert signed_heights == [False, False, False, False, True] * 2
 
 
 def test_queries_do_not_see_an_unfinished_block() -> None:

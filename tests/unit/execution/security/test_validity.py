@@ -11,7 +11,7 @@ import pytest
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.security import segments
 from sequencer.execution.staking.ledger import read_stake
-from sequencer.node.prover.folding import Checkpoint, fold_backlog, make_ledger
+from sequencer.node.prover.folding import SavedFold, fold_backlog, make_ledger
 from sequencer.protocol.chain.genesis import MIN_GAS_PER_SECOND
 from sequencer.protocol.codec import decode, encode
 from sequencer.protocol.errors import DecodeError, LocalError, VerificationError
@@ -41,16 +41,16 @@ from tests.support.core.execution import (
     verify_token,
 )
 from tests.support.core.external_rollups import DELTA, EPSILON, EXECUTOR_SIGNERS, declare, yes_verdict
-from tests.support.core.inbox import L1_SENDER, add_l1, certify_segment, make_next_segment
+from tests.support.core.inbox import L1_SENDER, add_l1, certify_range, make_next_range
 from tests.support.core.validity import VALIDITY_GENESIS, ValidityLog, pay
 from tests.support.errors import raises
 from tests.support.validity import (
     AGGREGATE_PATH,
-    CHAIN_ID,
     EPSILON_STEPS,
     FIRST_STEPS,
     FOLD_PATH,
     LATER_STEPS,
+    NETWORK_ID,
 )
 from tests.support.validity import make_ledger as make_recorded_ledger
 
@@ -73,7 +73,7 @@ def list_slashed(log: ValidityLog) -> list[int]:
 def test_Z6_recorded_proofs_release_the_honest_export_and_slash_for_the_forged_one(
     monkeypatch: pytest.MonkeyPatch, restarts: bool
 ) -> None:
-    monkeypatch.setattr(payments, "make_domain", lambda _, rollup: make_domain(CHAIN_ID, rollup))
+    monkeypatch.setattr(payments, "make_domain", lambda _, rollup: make_domain(NETWORK_ID, rollup))
     log = ValidityLog()
     restart = log.restart if restarts else lambda: None
     log.escape(pay("transfer", "USD", BOB, 100), pay("send", EPSILON, "USD", UNFUNDED_ACCOUNT, 70))
@@ -231,7 +231,7 @@ def test_Z3_deposit_is_a_credit_and_a_withdrawal_reaches_the_l1_once_it_is_prove
 ) -> None:
     log, payee = ValidityLog(add_l1(VALIDITY_GENESIS)), b"\7" * 20
     deposits = (Deposit(L1_SENDER, DELTA, ALICE, gwei) for gwei in (3 * MIN_WITHDRAWAL_GWEI, AMOUNT_LIMIT))
-    item = certify_segment(log.genesis, make_next_segment(log.validator.engine, *deposits))
+    item = certify_range(log.genesis, make_next_range(log.validator.engine, *deposits))
     for node in (log.validator, log.executor):
         node.execute_items([(item, check_item(item, log.genesis.item_rules, verify_token))])
     log.escape(*[pay("withdraw", payee, 2 * MIN_WITHDRAWAL_GWEI)] * 2)
@@ -267,7 +267,7 @@ def test_Z9_executor_that_lacks_unproven_steps_serves_no_balances() -> None:
 
 
 def test_Z9_prover_continues_after_its_last_saved_batch(circuits: SimulatedCircuits) -> None:
-    log, saved = ValidityLog(), list[Checkpoint]()
+    log, saved = ValidityLog(), list[SavedFold]()
     log.escape(pay("transfer", "USD", BOB, BALANCE + 1), *[TRANSFER] * 39)
     log.escape(*[TRANSFER] * 40)
     rollup = log.genesis.get_rollup(DELTA)
@@ -286,11 +286,11 @@ def test_Z6_fold_may_start_from_the_genesis_or_a_proven_state_only(circuits: Sim
     first = log.fold(circuits)
     assert log.upload(first) == "accepted"
     log.escape(TRANSFER)
-    from_genesis, from_proven = log.fold(circuits, previous=first.checkpoint), log.fold(circuits)
+    from_genesis, from_proven = log.fold(circuits, previous=first.saved), log.fold(circuits)
     assert (from_genesis.segments.first_segment, from_proven.segments.first_segment) == (0, 1)
     assert log.upload(from_proven) == "accepted"
     log.escape(TRANSFER)
-    longer = log.fold(circuits, previous=from_genesis.checkpoint)
+    longer = log.fold(circuits, previous=from_genesis.saved)
     for stale in (
         replace(longer.segments, first_segment=3),
         replace(longer.segments, end_segment=4),
@@ -362,7 +362,7 @@ def test_Z6_mutated_uploads_change_nothing_but_the_senders_deposit_and_fee(
     log.escape(pay("send", ALPHA, "USD", BOB, BALANCE + 1), TRANSFER, replace(TRANSFER, rollup=EPSILON))
     folds = log.fold(circuits), log.fold(circuits, EPSILON)
     proof = ValidityProof(
-        tuple(each.segments for each in folds), circuits.aggregate([each.checkpoint.fold for each in folds])
+        tuple(each.segments for each in folds), circuits.aggregate([each.saved.fold for each in folds])
     )
     data, harness, sender = encode(proof), log.validator, ACCOUNTS[4]
 

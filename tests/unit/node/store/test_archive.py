@@ -95,7 +95,7 @@ def test_full_backlog_is_written_and_queries_see_the_rest(
         assert list_archived(opened) == list(range(40))
 
 
-@pytest.mark.parametrize(("height", "field"), [(0, "chain_id"), (4, "block_digest")])
+@pytest.mark.parametrize(("height", "field"), [(0, "network_id"), (4, "block_digest")])
 def test_archive_of_other_blocks_is_refused(tmp_path: Path, height: int, field: str) -> None:
     write(tmp_path, range(5))
     commitment = replace(HISTORY[height].commitment, **{field: make_digest(99)})  # type: ignore[arg-type]
@@ -151,7 +151,7 @@ def test_L7_empty_blocks_have_a_limit_of_their_own(tmp_path: Path) -> None:
         chain = ChainBuilder()
         grow(store, chain, 5, has_content=True)
         grow(store, chain, 150)
-        assert (store.reader.get_block_heights(), store.get_statistics().block_segments) == ((3, 155), 4)
+        assert (store.reader.get_block_heights(), store.get_statistics().block_files) == ((3, 155), 4)
         assert [store.reader.get_transaction(make_digest(height)[::-1]) is not None for height in (2, 3)] == [
             False,
             True,

@@ -11,7 +11,7 @@ from sequencer.node.store.encoding import decode_executed_block, encode_executed
 from sequencer.node.store.interface import StoreEffect
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.host.effects import PersistBlock, StoreCommitmentCertificate, StoreExecution
-from sequencer.protocol.host.peer_messages import MAX_SYNC_BLOCKS, Channel, SyncRequest, decode_message, encode_message
+from sequencer.protocol.host.peer_messages import MAX_SYNC_BLOCKS, Stream, SyncRequest, decode_message, encode_message
 from sequencer.protocol.items.attestation import Verdict
 from sequencer.protocol.items.outcome import ItemResult, Status
 from sequencer.protocol.results.executed import Decision, RollupVerdict, VerdictSource
@@ -124,7 +124,7 @@ def test_R2_long_run_without_finalization_is_served_as_headers_up_to_the_next_on
     response = make_blocks_response(store.load_blocks(SyncRequest(2, MAX_SYNC_BLOCKS)))
     proven = chain.blocks[1 : 3 * MAX_SYNC_BLOCKS + 1]
     assert response.blocks == tuple(replace(block, batches=()) for block in proven)
-    assert decode_message(encode_message(response), Channel.DATA) == response
+    assert decode_message(encode_message(response), Stream.DATA) == response
 
 
 def test_executed_block_round_trips_and_rejects_trailing_bytes() -> None:

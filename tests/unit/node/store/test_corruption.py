@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from sequencer.node.store.files import get_file_path
 from sequencer.node.store.node_store import NodeStore
-from sequencer.node.store.segments import get_segment_path
 from sequencer.protocol.errors import StoreError
 from sequencer.protocol.host.effects import (
     PersistBatch,
@@ -50,7 +50,7 @@ def test_L4_corrupt_unordered_batch_can_be_stored_again(tmp_path: Path) -> None:
     store = open_store(home)
     store.perform([PersistBatch(batch)])
     store.close()
-    path = get_segment_path(home / "blocks", 1)
+    path = get_file_path(home / "blocks", 1)
     data = bytearray(path.read_bytes())
     data[data.index(b"fragile")] ^= 1
     path.write_bytes(data)

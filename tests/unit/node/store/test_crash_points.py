@@ -19,10 +19,10 @@ import pytest
 from sequencer.node.store import vote_log
 from sequencer.node.store.block_store import BlockStore
 from sequencer.node.store.disk import AppendFile, Disk
+from sequencer.node.store.files import FileWriter
 from sequencer.node.store.index import BlockIndex
 from sequencer.node.store.interface import StoreEffect
 from sequencer.node.store.node_store import NodeStore, StoreOptions
-from sequencer.node.store.segments import SegmentWriter
 from sequencer.node.store.vote_log import VIEW_KINDS
 from sequencer.protocol.host.effects import (
     PersistBatch,
@@ -51,7 +51,7 @@ pytestmark = pytest.mark.slow
 HEIGHTS = 40
 CRASH_STRIDE = 43
 """The number of steps between crash points, which gives about 20 crashes of each kind."""
-OPTIONS: dict[str, Any] = {"retain_heights": 15, "retain_empty_heights": 0, "max_segment_bytes": 2_000}
+OPTIONS: dict[str, Any] = {"retain_heights": 15, "retain_empty_heights": 0, "max_file_bytes": 2_000}
 
 
 class Killed(BaseException):
@@ -106,11 +106,11 @@ def injector(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest
     instrument(AppendFile, "sync", lambda file: injector.on_synced(file.path))
     instrument(Disk, "replace", lambda disk, path, *parts: injector.on_synced(path))
     instrument(BlockIndex, "set_indexed_end")
-    instrument(SegmentWriter, "remove")
+    instrument(FileWriter, "remove")
     instrument(BlockStore, "prune")
     # The injector models durability, so real syncs would only slow the test down.
     monkeypatch.setattr(os, "fsync", lambda descriptor: None)
-    monkeypatch.setattr(vote_log, "MAX_SEGMENT_RECORDS", 12)
+    monkeypatch.setattr(vote_log, "MAX_FILE_RECORDS", 12)
     return injector
 
 

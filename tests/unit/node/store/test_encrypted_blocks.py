@@ -53,7 +53,7 @@ def test_store_of_another_version_is_refused_and_left_unchanged(tmp_path: Path, 
     (home / FORMAT_FILE).unlink()
     if content is not None:
         (home / FORMAT_FILE).write_text(content)
-    segments = {path: path.read_bytes() for path in (home / "blocks").iterdir()}
+    files = {path: path.read_bytes() for path in (home / "blocks").iterdir()}
     with pytest.raises(LocalError, match="another version of sequencer"):
         open_store(home)
-    assert {path: path.read_bytes() for path in segments} == segments
+    assert {path: path.read_bytes() for path in files} == files

@@ -68,7 +68,7 @@ def test_E5_finalization_of_a_higher_view_in_an_earlier_epoch_hides_nothing(tmp_
 
 def test_E5_unordered_batch_outlives_its_epoch_until_retention_prunes_it(tmp_path: Path) -> None:
     home, blocks, batch = make_home(tmp_path), make_chain(second=60), make_batch(0, 6)
-    with closing(open_store(home, retain_heights=20, max_segment_bytes=1_000)) as store:
+    with closing(open_store(home, retain_heights=20, max_file_bytes=1_000)) as store:
         store.perform([PersistBatch(batch), *map(PersistBlock, blocks[:20])])
         assert store.load().batches == (batch,)  # The new epoch's lane has passed its position.
         store.perform([*map(PersistBlock, blocks[20:]), StoreCommitmentCertificate(make_commitment_certificate(65, 1))])

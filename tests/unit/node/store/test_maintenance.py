@@ -64,7 +64,7 @@ def test_writes_complete_while_the_index_is_locked_and_reads_then_see_them(tmp_p
 
 
 def test_R1_crash_before_indexing_loses_no_transaction(tmp_path: Path) -> None:
-    store, chain = open_store(make_home(tmp_path), max_segment_bytes=2_000), ChainBuilder()
+    store, chain = open_store(make_home(tmp_path), max_file_bytes=2_000), ChainBuilder()
     for height in range(1, 9):
         add_block(store, chain, make_result(height))
         if height == 2:
@@ -103,7 +103,7 @@ def test_R1_admitted_items_are_reported_only_for_the_executed_block(tmp_path: Pa
     assert not get_admitted_items(chain.grow()[0].header)
 
 
-def test_L7_segments_stay_within_retain_bytes_and_hold_each_payload_once(tmp_path: Path) -> None:
+def test_L7_files_stay_within_retain_bytes_and_hold_each_payload_once(tmp_path: Path) -> None:
     store, chain = open_store(make_home(tmp_path), retain_bytes=400_000), ChainBuilder()
     for height in range(1, 61):
         add_block(store, chain, payload=b"x" * 20_000)
@@ -145,7 +145,7 @@ def test_L7_concurrent_pruning_loses_no_recent_block_or_unordered_batch(tmp_path
 
 
 def test_unordered_batches_are_not_copied_repeatedly_while_the_chain_is_stalled(tmp_path: Path) -> None:
-    store, chain = open_store(make_home(tmp_path), retain_heights=1, max_segment_bytes=1_000), ChainBuilder()
+    store, chain = open_store(make_home(tmp_path), retain_heights=1, max_file_bytes=1_000), ChainBuilder()
     for _ in range(4):
         add_block(store, chain)
         add_certified_snapshot(store, chain)

@@ -11,9 +11,9 @@ import pytest
 
 from sequencer.node.store.disk import Disk, Durability
 from sequencer.node.store.encoding import FrameKind, encode_frame
+from sequencer.node.store.files import get_file_path
 from sequencer.node.store.index import BlockIndex
 from sequencer.node.store.node_store import NodeStore
-from sequencer.node.store.segments import get_segment_path
 from sequencer.node.store.vote_log import VoteLog
 from sequencer.protocol.chain.evidence import Evidence, SignedDigest, find_equivocation
 from sequencer.protocol.errors import InvariantViolation, LocalError, StoreError
@@ -249,7 +249,7 @@ def test_corrupt_snapshot_falls_back_to_the_older_one(tmp_path: Path) -> None:
     assert len(list((home / "snapshots").iterdir())) == 2
 
 
-def test_deleted_index_is_rebuilt_from_the_segments(tmp_path: Path) -> None:
+def test_deleted_index_is_rebuilt_from_the_files(tmp_path: Path) -> None:
     home, chain = make_home(tmp_path), ChainBuilder()
     chain.grow(3)
     result = ItemResult(0, make_digest(77), Status.COMMIT, "", 5)
@@ -269,7 +269,7 @@ def test_deleted_index_is_rebuilt_from_the_segments(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("intact_bytes", [0, 3 * 4_096], ids=["everywhere", "after three pages"])
-def test_corrupt_index_is_rebuilt_from_the_segments(tmp_path: Path, intact_bytes: int) -> None:
+def test_corrupt_index_is_rebuilt_from_the_files(tmp_path: Path, intact_bytes: int) -> None:
     """SQLite opens a file whose first pages are intact, so only an integrity check detects the second case."""
     home, chain = make_home(tmp_path), ChainBuilder()
     chain.grow(2)
@@ -285,13 +285,13 @@ def test_corrupt_index_is_rebuilt_from_the_segments(tmp_path: Path, intact_bytes
     assert store.get_statistics().counters == {"index_unreadable": 1}
 
 
-def test_torn_segment_retains_earlier_blocks_and_accepts_new_ones(tmp_path: Path) -> None:
+def test_torn_file_retains_earlier_blocks_and_accepts_new_ones(tmp_path: Path) -> None:
     home, chain = make_home(tmp_path), ChainBuilder()
     chain.grow(3)
     store = open_store(home)
     perform_chain(store, chain)
     store.close()
-    path = get_segment_path(home / "blocks", 1)
+    path = get_file_path(home / "blocks", 1)
     executed_bytes = len(path.read_bytes()) // 3 // 3
     path.write_bytes(path.read_bytes()[: -executed_bytes * 2])
 
@@ -343,9 +343,9 @@ def test_recovered_blocks_are_read_lazily(tmp_path: Path) -> None:
         next(blocks)
 
 
-def test_pruning_deletes_old_segments_but_retains_unordered_batches(tmp_path: Path) -> None:
+def test_pruning_deletes_old_files_but_retains_unordered_batches(tmp_path: Path) -> None:
     home, chain = make_home(tmp_path), ChainBuilder()
-    store = open_store(home, retain_heights=40, max_segment_bytes=20_000)
+    store = open_store(home, retain_heights=40, max_file_bytes=20_000)
     unordered = make_batch(1, 1)
     store.perform([PersistBatch(unordered)])
     for _ in range(200):
@@ -361,22 +361,22 @@ def test_pruning_deletes_old_segments_but_retains_unordered_batches(tmp_path: Pa
     for path in home.glob("index.sqlite*"):
         path.unlink()
 
-    store = open_store(home, retain_heights=40, max_segment_bytes=20_000)
+    store = open_store(home, retain_heights=40, max_file_bytes=20_000)
 
     assert store.load().batches == (unordered,)
-    assert not get_segment_path(home / "blocks", 1).exists()
+    assert not get_file_path(home / "blocks", 1).exists()
     assert len(list((home / "blocks").iterdir())) <= 10
     assert store.reader.get_block_heights()[1] == 200
 
 
-def test_index_that_references_a_deleted_segment_is_rebuilt(tmp_path: Path) -> None:
+def test_index_that_references_a_deleted_file_is_rebuilt(tmp_path: Path) -> None:
     home, chain = make_home(tmp_path), ChainBuilder()
-    store = open_store(home, max_segment_bytes=2_000)
+    store = open_store(home, max_file_bytes=2_000)
     chain.grow(20)
     perform_chain(store, chain)
     store.save_snapshot(make_snapshot(chain.blocks[9], b"state"))
     store.close()
-    get_segment_path(home / "blocks", 1).unlink()
+    get_file_path(home / "blocks", 1).unlink()
 
     store = open_store(home)
 
@@ -384,19 +384,19 @@ def test_index_that_references_a_deleted_segment_is_rebuilt(tmp_path: Path) -> N
     assert [block.header.height for block in store.load().blocks] == list(range(11, 21))
 
 
-def test_segment_orphaned_by_a_crash_is_deleted_at_startup(tmp_path: Path) -> None:
+def test_file_orphaned_by_a_crash_is_deleted_at_startup(tmp_path: Path) -> None:
     home, chain = make_home(tmp_path), ChainBuilder()
-    store = open_store(home, max_segment_bytes=2_000)
+    store = open_store(home, max_file_bytes=2_000)
     chain.grow(20)
     perform_chain(store, chain)
     store.close()
     with closing(BlockIndex(home / "index.sqlite")) as index:
-        index.delete_segment(1)
+        index.delete_file(1)
 
-    store = open_store(home, max_segment_bytes=2_000)
+    store = open_store(home, max_file_bytes=2_000)
 
-    assert not get_segment_path(home / "blocks", 1).exists()
-    assert store.get_statistics().counters == {"segments_orphaned": 1}
+    assert not get_file_path(home / "blocks", 1).exists()
+    assert store.get_statistics().counters == {"files_orphaned": 1}
 
 
 def test_storing_a_block_again_repairs_its_corrupt_batch(tmp_path: Path) -> None:
@@ -405,7 +405,7 @@ def test_storing_a_block_again_repairs_its_corrupt_batch(tmp_path: Path) -> None
     store = open_store(home)
     perform_chain(store, chain)
     store.close()
-    path = get_segment_path(home / "blocks", 1)
+    path = get_file_path(home / "blocks", 1)
     data = bytearray(path.read_bytes())
     data[data.index(chain.blocks[1].batches[0].payload)] ^= 1
     path.write_bytes(data)
@@ -503,19 +503,19 @@ def test_batch_that_fails_to_sync_is_not_indexed_and_its_vote_is_not_written(tmp
 
 
 @pytest.mark.parametrize("fault", ["version", "length"])
-def test_index_of_another_version_or_beyond_the_segments_is_rebuilt(tmp_path: Path, fault: str) -> None:
+def test_index_of_another_version_or_beyond_the_files_is_rebuilt(tmp_path: Path, fault: str) -> None:
     home, chain = make_home(tmp_path), ChainBuilder()
     with closing(open_store(home)) as store:
         store.perform([PersistBlock(chain.grow()[0])])
-    segment = get_segment_path(home / "blocks", 1)
-    first_block = segment.read_bytes()
+    file = get_file_path(home / "blocks", 1)
+    first_block = file.read_bytes()
     with closing(open_store(home)) as store:
         store.perform([PersistBlock(chain.grow()[0])])
     if fault == "version":
         with closing(sqlite3.connect(home / "index.sqlite")) as database:
             database.execute("PRAGMA user_version = 1")
     else:
-        segment.write_bytes(first_block)
+        file.write_bytes(first_block)
     with closing(open_store(home)) as store:
         assert any(name.startswith("index_") for name in store.get_statistics().counters)
         assert store.reader.get_block_heights() == (1, 2 if fault == "version" else 1)
@@ -526,14 +526,14 @@ def test_R1_padding_left_by_a_crash_is_not_corruption_and_hides_no_lost_block(
     tmp_path: Path, is_last_block_lost: bool
 ) -> None:
     home, chain = make_home(tmp_path), ChainBuilder()
-    segment = home / "blocks" / "00000001.seg"
+    file = home / "blocks" / "00000001.seg"
     with closing(NodeStore(home, Disk())) as store:
         store.perform([VOTE, PersistBlock(chain.grow()[0])])
-        first = segment.read_bytes()
+        first = file.read_bytes()
         store.perform([PersistBlock(chain.grow()[0])])
-        crashed = {path: path.read_bytes() for path in (segment, *(home / "votes").iterdir())}
+        crashed = {path: path.read_bytes() for path in (file, *(home / "votes").iterdir())}
     assert all(len(data) > path.stat().st_size for path, data in crashed.items())
-    for path, data in (crashed | ({segment: first} if is_last_block_lost else {})).items():
+    for path, data in (crashed | ({file: first} if is_last_block_lost else {})).items():
         path.write_bytes(data)
 
     with closing(NodeStore(home, Disk())) as store:
@@ -553,9 +553,9 @@ def test_R1_last_frame_that_ends_with_many_zeros_is_not_taken_for_padding(tmp_pa
     assert frame.endswith(bytes(12))
     with closing(NodeStore(home, Disk())) as store:
         store.perform([PersistBatch(make_batch(1, 1))])
-    segment = get_segment_path(home / "blocks", 1)
-    frames = segment.read_bytes() + frame
-    segment.write_bytes(frames + bytes(1_000))
+    file = get_file_path(home / "blocks", 1)
+    frames = file.read_bytes() + frame
+    file.write_bytes(frames + bytes(1_000))
     for _ in range(2):
         NodeStore(home, Disk()).close()
-        assert segment.read_bytes() == frames
+        assert file.read_bytes() == frames

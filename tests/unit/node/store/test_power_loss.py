@@ -51,7 +51,7 @@ class DiskModel:
             self._durable[inode][offset : offset + len(data)] = data
 
     def lose_power(self, home: Path) -> None:
-        """Reset the logs and block segments to their durable content."""
+        """Reset the logs and block files to their durable content."""
         for path in [*home.rglob("*.log"), *home.rglob("*.seg")]:
             path.write_bytes(self._durable[path.stat().st_ino])
 

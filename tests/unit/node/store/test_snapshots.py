@@ -275,7 +275,7 @@ def grow_pruned(store: NodeStore, *, is_certified: bool) -> None:
         store.maintain()
 
 
-def test_L7_blocks_and_segments_below_a_certified_snapshot_are_pruned(tmp_path: Path) -> None:
+def test_L7_blocks_and_files_below_a_certified_snapshot_are_pruned(tmp_path: Path) -> None:
     store = open_store(make_home(tmp_path), retain_heights=40)
     grow_pruned(store, is_certified=True)
     oldest, newest = store.reader.get_block_heights()

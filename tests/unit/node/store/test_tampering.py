@@ -32,7 +32,7 @@ RESULT = ItemResult(0, make_digest(42), Status.COMMIT, "", 7)
 
 
 def fill_store(home: Path) -> NodeStore:
-    store = open_store(home, max_segment_bytes=100)
+    store = open_store(home, max_file_bytes=100)
     for block in ChainBuilder().grow(2):
         certificate = StoreCommitmentCertificate(make_commitment_certificate(block.header.height))
         store.perform([PersistBlock(block), StoreExecution(make_executed(block, RESULT)), certificate])
@@ -49,12 +49,12 @@ def alter(home: Path, statement: str) -> None:
     "statement",
     [
         "UPDATE transactions SET stage = 0 WHERE height = 1",
-        "UPDATE executed SET segment = 3 - segment",
+        "UPDATE executed SET file = 3 - file",
         "UPDATE blocks SET offset = 'text'",
         "UPDATE meta SET first = 99",
         "INSERT INTO certificates VALUES (9, 1, 0, 9)",
         "DROP TABLE runs",
-        *(f"DELETE FROM {table}" for table in ("transactions", "segments", "batches", "checksum")),
+        *(f"DELETE FROM {table}" for table in ("transactions", "files", "batches", "checksum")),
     ],
 )
 def test_altered_index_is_reported_and_rebuilt_once(tmp_path: Path, statement: str) -> None:

@@ -59,7 +59,7 @@ def test_crash_loses_only_unsynced_records(tmp_path: Path) -> None:
 @pytest.mark.parametrize("missing_bytes", range(1, VOTE_FRAME_BYTES))
 def test_D1_torn_record_is_truncated_and_the_log_stays_writable(tmp_path: Path, missing_bytes: int) -> None:
     make_log(tmp_path, views=3).close()
-    path = vote_log.get_segment_path(tmp_path / "votes", 1)
+    path = vote_log.get_file_path(tmp_path / "votes", 1)
     path.write_bytes(path.read_bytes()[:-missing_bytes])
 
     log = open_vote_log(tmp_path / "votes", Disk())
@@ -77,7 +77,7 @@ def test_D1_corruption_within_the_last_write_is_treated_as_a_torn_tail(tmp_path:
         log.append(make_vote(NOTARIZE, view))
     log.sync()
     log.close()
-    path = vote_log.get_segment_path(tmp_path / "votes", 1)
+    path = vote_log.get_file_path(tmp_path / "votes", 1)
     corrupt = bytearray(path.read_bytes())
     corrupt[durable_bytes + lost : durable_bytes + lost + 20] = b"?" * 20
     path.write_bytes(corrupt)
@@ -94,7 +94,7 @@ def test_D1_any_corrupt_byte_before_the_last_write_makes_the_log_unusable(tmp_pa
     log.append(make_vote(NOTARIZE, 3))
     log.sync()
     log.close()
-    path = vote_log.get_segment_path(tmp_path / "votes", 1)
+    path = vote_log.get_file_path(tmp_path / "votes", 1)
     original = path.read_bytes()
     for offset in range(durable_bytes):
         corrupt = bytearray(original)
@@ -110,7 +110,7 @@ def test_D1_corruption_in_a_sealed_tail_makes_the_log_unusable(tmp_path: Path) -
     log = open_vote_log(tmp_path / "votes", Disk())
     log.seal_tail()
     log.close()
-    path = vote_log.get_segment_path(tmp_path / "votes", 1)
+    path = vote_log.get_file_path(tmp_path / "votes", 1)
     corrupt = bytearray(path.read_bytes())
     corrupt[-2 * VOTE_FRAME_BYTES] ^= 0x10
     path.write_bytes(corrupt)
@@ -174,7 +174,7 @@ def test_V11_nullify_after_notarize_is_allowed(tmp_path: Path) -> None:
 def test_C4_rotation_retains_votes_from_the_mark_onwards_and_own_batches_and_commitments(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(vote_log, "MAX_SEGMENT_RECORDS", 10)
+    monkeypatch.setattr(vote_log, "MAX_FILE_RECORDS", 10)
     log = make_log(tmp_path, views=10)
     log.append(make_vote(RecordKind.OWN_BATCH, 1))
     log.append(make_vote(RecordKind.COMMITMENT, 1))
@@ -204,13 +204,13 @@ def test_L4_rotation_retains_only_haves_above_the_finalized_cut() -> None:
     assert [record.number for record in vote_log.select_live_records(records, mark)] == numbers[1:]
 
 
-def test_crash_during_rotation_recovers_from_the_new_segment(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(vote_log, "MAX_SEGMENT_RECORDS", 4)
+def test_crash_during_rotation_recovers_from_the_new_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(vote_log, "MAX_FILE_RECORDS", 4)
     log = make_log(tmp_path, views=4)
-    old = vote_log.get_segment_path(tmp_path / "votes", 1).read_bytes()
+    old = vote_log.get_file_path(tmp_path / "votes", 1).read_bytes()
     log.rotate_if_full(FinalizedMark(0, 2, 1, make_digest(2), None))
     log.close()
-    vote_log.get_segment_path(tmp_path / "votes", 1).write_bytes(old)
+    vote_log.get_file_path(tmp_path / "votes", 1).write_bytes(old)
 
     reopened = open_vote_log(tmp_path / "votes", Disk())
 
@@ -221,7 +221,7 @@ def test_crash_during_rotation_recovers_from_the_new_segment(tmp_path: Path, mon
 def test_R1_headers_and_certificates_survive_rotation_and_restart(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(vote_log, "MAX_SEGMENT_RECORDS", 4)
+    monkeypatch.setattr(vote_log, "MAX_FILE_RECORDS", 4)
     headers = [block.header for block in ChainBuilder().grow(3)]
     log = make_log(tmp_path)
     certificates = [
@@ -240,11 +240,11 @@ def test_R1_headers_and_certificates_survive_rotation_and_restart(
     assert reopened.mark.header == headers[1]
 
 
-def test_full_segment_is_not_rotated_without_a_newer_mark(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(vote_log, "MAX_SEGMENT_RECORDS", 4)
+def test_full_file_is_not_rotated_without_a_newer_mark(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(vote_log, "MAX_FILE_RECORDS", 4)
     log = make_log(tmp_path, views=4)
     log.rotate_if_full(make_genesis_mark(GENESIS.digest))
-    assert log.position.segment == 1
+    assert log.position.file == 1
 
 
 def test_failed_sync_raises_store_error_that_names_the_file(tmp_path: Path) -> None:

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from sequencer.node.store.encoding import encode_vote_record
-from sequencer.node.store.vote_log import MAX_SEGMENT_RECORDS, get_segment_path
+from sequencer.node.store.vote_log import MAX_FILE_RECORDS, get_file_path
 from sequencer.protocol.host.effects import PersistBlock, PersistVote
 from sequencer.protocol.host.recovery import RecordKind
 from sequencer.testing.simulation.mutants.catalogue import VOTE_LOG_EDITS
@@ -24,14 +24,14 @@ def vote(home: Path) -> None:
 
 
 def vote_before_rotation(home: Path) -> None:
-    filler = [PersistVote(make_vote(RecordKind.COMMITMENT, height)) for height in range(MAX_SEGMENT_RECORDS)]
+    filler = [PersistVote(make_vote(RecordKind.COMMITMENT, height)) for height in range(MAX_FILE_RECORDS)]
     with closing(open_store(home)) as store:
         store.perform([PersistVote(VOTE), *filler, PersistBlock(ChainBuilder().grow()[0])])
-    assert get_segment_path(home / "votes", 2).exists()
+    assert get_file_path(home / "votes", 2).exists()
 
 
 def vote_after_a_torn_write(home: Path) -> None:
-    with get_segment_path(home / "votes", 1).open("ab") as log:
+    with get_file_path(home / "votes", 1).open("ab") as log:
         log.write(encode_vote_record(VOTE)[:20])
     vote(home)
 

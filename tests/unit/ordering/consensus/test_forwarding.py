@@ -117,7 +117,7 @@ def test_F3_nullify_vote_carries_an_entry_certificate_that_advances_the_receiver
     assert receiver.core.view == 2
 
 
-def test_G2_signing_bytes_of_a_vote_depend_on_the_chain_id() -> None:
+def test_G2_signing_bytes_of_a_vote_depend_on_the_network_id() -> None:
     assert sign_vote(0, NOTARIZE, 1, FIRST.digest).compute_signing_bytes(CHAIN) != sign_vote(
         0, NOTARIZE, 1, FIRST.digest
     ).compute_signing_bytes(ZERO)

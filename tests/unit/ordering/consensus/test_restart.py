@@ -106,11 +106,11 @@ def test_D1_observer_follows_finality_and_signs_nothing() -> None:
     genesis = make_genesis()
     signers = SigningCommittee(genesis)
     core = Consensus(
-        signers.chain_id,
+        signers.network_id,
         signers.committee,
         genesis.parameters,
         0,
-        VoteSigner(signers.chain_id, 0, None, ()),
+        VoteSigner(signers.network_id, 0, None, ()),
         VERIFY,
         FakeLanes(),
         Anchor(signers.root, signers.root, None),
@@ -127,9 +127,9 @@ def test_D1_observer_follows_finality_and_signs_nothing() -> None:
 
 def make_single_validator(log: tuple[VoteRecord, ...] = ()) -> Consensus:
     genesis = make_genesis((1,))
-    signer = VoteSigner(genesis.chain_id, 0, make_signer(0), log)
+    signer = VoteSigner(genesis.network_id, 0, make_signer(0), log)
     anchor = Anchor(genesis.header, genesis.header, None)
-    core = Consensus(genesis.chain_id, genesis.committee, genesis.parameters, 0, signer, VERIFY, FakeLanes(), anchor)
+    core = Consensus(genesis.network_id, genesis.committee, genesis.parameters, 0, signer, VERIFY, FakeLanes(), anchor)
     core.start(core_at(0))
     return core
 
@@ -147,10 +147,10 @@ def test_R1_single_validator_rebuilds_its_certificates_after_a_restart() -> None
     records = [e for e in core.output.effects.drain() if isinstance(e, PersistVote)]
     headers = tuple(e.header for e in records if e.header is not None)
     genesis = make_genesis((1,))
-    signer = VoteSigner(genesis.chain_id, 0, make_signer(0), [e.record for e in records])
+    signer = VoteSigner(genesis.network_id, 0, make_signer(0), [e.record for e in records])
     anchor = Anchor(genesis.header, genesis.header, None, headers)
     restarted = Consensus(
-        genesis.chain_id, genesis.committee, genesis.parameters, 0, signer, VERIFY, FakeLanes(), anchor
+        genesis.network_id, genesis.committee, genesis.parameters, 0, signer, VERIFY, FakeLanes(), anchor
     )
     restarted.start(core_at(0))
     restarted.on_timer(core_at(restarted.get_timer() or 0))

@@ -55,7 +55,7 @@ def test_L1_batch_holds_items_in_arrival_order() -> None:
 def test_L1_first_batch_has_position_1_and_the_owners_signature() -> None:
     header, signature = (batch := get_batches(LanesHarness().build())[0]).header, batch.signature
     assert (header.lane, header.position, header.parent, header.item_count) == (0, 1, bytes(32), 1)
-    assert VERIFY(make_signer(0).public_key, header.compute_signing_bytes(SIGNERS.chain_id), signature)
+    assert VERIFY(make_signer(0).public_key, header.compute_signing_bytes(SIGNERS.network_id), signature)
 
 
 def test_L1_reaching_the_target_size_builds_a_batch_immediately() -> None:

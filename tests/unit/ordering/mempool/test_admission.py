@@ -98,10 +98,10 @@ def test_A6_sequence_more_than_16_ahead_is_rejected() -> None:
     assert (get_reason(pool, sequence=16), get_reason(pool, sequence=17)) == (None, Reason.QUEUE_FULL)
 
 
-def test_A6_gap_in_one_channel_does_not_block_another() -> None:
+def test_A6_gap_in_one_nonce_key_does_not_block_another() -> None:
     pool = MempoolHarness()
-    pool.submit(make_bundle(1, channel=0))
-    other = make_bundle(0, channel=1)
+    pool.submit(make_bundle(1, nonce_key=0))
+    other = make_bundle(0, nonce_key=1)
     pool.submit(other)
     assert pool.in_lane == [other.id]
 
@@ -129,10 +129,10 @@ def test_A17_fee_balance_must_cover_pending_predecessors() -> None:
     assert (get_reason(pool, sequence=0), get_reason(pool, sequence=1)) == (None, Reason.UNFUNDED)
 
 
-def test_A17_fee_balance_must_cover_pending_transactions_in_other_channels() -> None:
+def test_A17_fee_balance_must_cover_pending_transactions_in_other_nonce_keys() -> None:
     pool = MempoolHarness()
     pool.accounts.fee_balances[ALICE] = 2 * FEE - 1
-    assert (get_reason(pool, channel=3), get_reason(pool, channel=4)) == (None, Reason.UNFUNDED)
+    assert (get_reason(pool, nonce_key=3), get_reason(pool, nonce_key=4)) == (None, Reason.UNFUNDED)
 
 
 @pytest.mark.parametrize("missing", [0, 1])
@@ -221,7 +221,7 @@ def test_large_transaction_evicts_several_small_ones(monkeypatch: pytest.MonkeyP
     assert (pool.in_lane, pool.mempool.size) == ([large.id], 1)
 
 
-def test_transaction_that_fills_a_gap_evicts_from_other_channels_first(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_transaction_that_fills_a_gap_evicts_from_other_nonce_keys_first(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(queues, "MAX_ENTRIES", 2)
     pool, successor, other = MempoolHarness(), make_bundle(1), make_bundle(1, BOB)
     pool.submit(successor, other)
@@ -289,15 +289,15 @@ def test_A17_incremental_fee_reservations_match_a_full_recount(seed: int) -> Non
     rng, reservations = random.Random(seed), FeeReservations(PARAMETERS)
     held: dict[tuple[int, int], Bundle] = {}
     for _ in range(300):
-        bundle = make_bundle(rng.randrange(6), channel=rng.randrange(3), decide_within=rng.randrange(1, 9)).bundle
-        slot = (bundle.channel, bundle.sequence)
+        bundle = make_bundle(rng.randrange(6), nonce_key=rng.randrange(3), decide_within=rng.randrange(1, 9)).bundle
+        slot = (bundle.nonce_key, bundle.sequence)
         if slot in held and rng.random() < 0.5:
             del held[slot]
         else:
             held[slot] = bundle
-        nonce = (bundle.payer, bundle.channel), bundle.sequence
+        nonce = (bundle.payer, bundle.nonce_key), bundle.sequence
         reservations.update(nonce, SignedBundle(held[slot], ()) if slot in held else None)
-        before = [other for key, other in held.items() if key[0] != bundle.channel or key[1] < bundle.sequence]
+        before = [other for key, other in held.items() if key[0] != bundle.nonce_key or key[1] < bundle.sequence]
         assert reservations.compute_pending_fees(*nonce) == sum(map(compute_cost, before))
 
 

@@ -37,7 +37,7 @@ class Node(DecryptingHarness):
 
     def encrypt_transfer(self, sequence: int, gas: int) -> tuple[ClientItem, ClientItem]:
         """Return a checked encrypted bundle and its plaintext."""
-        header = BundleHeader(self.genesis.chain_id, ALICE, 0, sequence, 0, 2**40)
+        header = BundleHeader(self.genesis.network_id, ALICE, 0, sequence, 0, 2**40)
         access_list = ((PLAINTEXT_MARKER_ADDRESS, (compute_plaintext_marker(header),)),)
         item = evm.encode_plain(self.make(value=1, access_list=access_list))
         bundle = make_encrypted_bundle(item, header, [self.recipients], SEED, gas)
@@ -46,9 +46,11 @@ class Node(DecryptingHarness):
         assert isinstance(inner, ClientItem)
         return outer, inner
 
-    def encrypt_junk(self, channel: int, gas: int) -> ClientItem:
+    def encrypt_junk(self, nonce_key: int, gas: int) -> ClientItem:
         """Return a checked encrypted bundle that declares gas and has no plaintext that could spend any."""
-        header = BundleHeader(self.genesis.chain_id, (ALICE, BOB, CAROL)[channel // 16], channel % 16, 0, 0, 2**40)
+        header = BundleHeader(
+            self.genesis.network_id, (ALICE, BOB, CAROL)[nonce_key // 16], nonce_key % 16, 0, 0, 2**40
+        )
         checked = self.check(make_encrypted_bundle(b"", header, [self.recipients], SEED, gas))[1]
         assert isinstance(checked, ClientItem)
         return checked
@@ -95,7 +97,7 @@ def test_O11_decrypted_transaction_replaces_a_pending_one_with_its_nonce() -> No
 
 def test_O11_declared_gas_that_nobody_pays_for_does_not_hold_up_plain_transactions() -> None:
     node = Node()
-    node.add(*(node.encrypt_junk(channel, MAX_ITEM_GAS) for channel in range(20)))
+    node.add(*(node.encrypt_junk(nonce_key, MAX_ITEM_GAS) for nonce_key in range(20)))
     plain = [node.make_plain(gas=node.engine.get_available_gas(0) // 4) for _ in range(3)]
     node.add(*plain)
     for each in plain:
@@ -105,15 +107,15 @@ def test_O11_declared_gas_that_nobody_pays_for_does_not_hold_up_plain_transactio
 def test_O11_plain_transactions_do_not_hold_up_encrypted_ones() -> None:
     node = Node()
     node.add(*(node.make_plain(gas=MAX_ITEM_GAS) for _ in range(3)))
-    node.add(*(node.encrypt_junk(channel, node.engine.get_available_gas(0) // 8) for channel in range(3)))
+    node.add(*(node.encrypt_junk(nonce_key, node.engine.get_available_gas(0) // 8) for nonce_key in range(3)))
     assert [len(node.execute_lane()) for _ in range(3)] == [3, 2, 1]
 
 
-def test_O11_block_does_not_revisit_every_waiting_channel(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_O11_block_does_not_revisit_every_waiting_nonce_key(monkeypatch: pytest.MonkeyPatch) -> None:
     """Bundles that wait for both gas and a place in the backlog must not change lists after every block."""
     node, visits, unpark = Node(), [], TransactionQueues.unpark
-    node.add(*(node.encrypt_junk(channel, MAX_ITEM_GAS) for channel in range(32)))
-    node.add(*(node.encrypt_junk(channel, 0) for channel in range(32, 47)))
+    node.add(*(node.encrypt_junk(nonce_key, MAX_ITEM_GAS) for nonce_key in range(32)))
+    node.add(*(node.encrypt_junk(nonce_key, 0) for nonce_key in range(32, 47)))
 
     def count(*arguments: Any) -> Any:
         visits.append(arguments)

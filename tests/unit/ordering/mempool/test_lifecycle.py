@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from sequencer.ordering.mempool.ranking import compute_channel_rank, compute_rank
+from sequencer.ordering.mempool.ranking import compute_nonce_key_rank, compute_rank
 from sequencer.ordering.mempool.tables import MAX_DROPPED_TXS, DroppedTx, DroppedTxs, DropReason
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.outcome import Reason, Rejection
@@ -17,8 +17,8 @@ RANK_MS = PARAMETERS.rank_delay_ms
 
 def find_ranked(rank: int, payer: bytes = ALICE) -> SignedBundle:
     """Return a bundle for which validator 0 has this rank."""
-    candidates = (make_bundle(0, payer, channel) for channel in range(16))
-    return next(bundle for bundle in candidates if compute_channel_rank(bundle.nonces[0][0], 0, 4) == rank)
+    candidates = (make_bundle(0, payer, nonce_key) for nonce_key in range(16))
+    return next(bundle for bundle in candidates if compute_nonce_key_rank(bundle.nonces[0][0], 0, 4) == rank)
 
 
 # Execution
@@ -208,9 +208,9 @@ def test_full_node_evicts_the_successors_of_a_dropped_transaction(monkeypatch: p
     pool.accounts.unfunded = {make_bundle(0).id}
     pool.advance_to(GOSSIP_MS)
     pool.advance_to(2 * GOSSIP_MS)
-    for channel in range(2):
-        pool.submit(make_bundle(payer=BOB, channel=channel))
-    assert pool.mempool.contains(make_bundle(payer=BOB, channel=1).id)
+    for nonce_key in range(2):
+        pool.submit(make_bundle(payer=BOB, nonce_key=nonce_key))
+    assert pool.mempool.contains(make_bundle(payer=BOB, nonce_key=1).id)
 
 
 def test_executed_transaction_is_not_gossiped() -> None:

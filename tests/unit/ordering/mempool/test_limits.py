@@ -55,7 +55,9 @@ def test_A15_decoding_stops_at_the_first_leg_with_too_many_references() -> None:
 
 def test_O8_payer_cannot_pin_memory_behind_gaps_but_can_fill_them() -> None:
     pool = MempoolHarness()
-    results = pool.submit(*(with_legs(make_bundle(1, channel=channel), LEGS["arguments"]) for channel in range(16)))
+    results = pool.submit(
+        *(with_legs(make_bundle(1, nonce_key=nonce_key), LEGS["arguments"]) for nonce_key in range(16))
+    )
     assert {result.rejection and result.rejection.path for result in results} == {None, "item.body.payer"}
     assert pool.mempool.get_bounds()["mempool_bytes"][0] <= queues.MAX_BYTES_TO_PARK
     pool.submit(with_legs(make_bundle(0), LEGS["arguments"]))

@@ -12,7 +12,7 @@ from sequencer.ordering.mempool.queues import MAX_SUCCESSORS
 from sequencer.ordering.mempool.screening import ItemScreen, ScreenedItems
 from sequencer.ordering.mempool.window import INITIAL_LIMIT, TARGET_QUEUE_MS, AdmissionWindow, BlockShare
 from tests.support.core.committee import PARAMETERS, at
-from tests.support.core.mempool import ALICE, BOB, CHAIN_ID, MempoolHarness, make_bundle
+from tests.support.core.mempool import ALICE, BOB, NETWORK_ID, MempoolHarness, make_bundle
 
 BLOCK_MS = 100
 
@@ -85,12 +85,12 @@ def test_O6_unused_window_does_not_grow() -> None:
 
 def test_O6_prefix_counts_bytes_and_ends_at_the_first_unknown_item_that_does_not_fit() -> None:
     large = bytes(60_000)
-    screen, window = ItemScreen(CHAIN_ID, {b"known"}, lambda *_: None), AdmissionWindow(20)
+    screen, window = ItemScreen(NETWORK_ID, {b"known"}, lambda *_: None), AdmissionWindow(20)
     screened = screen.reserve([large, large, b"known", b"small", b"known"], window)
     assert (len(screened.items), screened.excess, window.used) == (3, 2, 30)
 
 
-def test_O6_contiguous_sequences_are_not_limited_per_channel() -> None:
+def test_O6_contiguous_sequences_are_not_limited_per_nonce_key() -> None:
     pool, bundles = MempoolHarness(), [make_bundle(sequence) for sequence in range(500)]
     pool.submit(*bundles)
     assert pool.in_lane == [bundle.id for bundle in bundles]

@@ -14,13 +14,13 @@ from sequencer.protocol.crypto.signatures import Ed25519Signer, verify_ed25519
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.state.state_tree import build_tree
 
-CHAIN_ID, TRUE, FALSE = (bytes([number]) * 32 for number in range(3))
+NETWORK_ID, TRUE, FALSE = (bytes([number]) * 32 for number in range(3))
 *MEMBERS, OUTSIDER = (Ed25519Signer(bytes([number]) * 32) for number in range(4))
-REQUIRED = StateRequirement(CHAIN_ID, 1, 10, 20, None, ExecutorSet(tuple(each.public_key for each in MEMBERS)))
+REQUIRED = StateRequirement(NETWORK_ID, 1, 10, 20, None, ExecutorSet(tuple(each.public_key for each in MEMBERS)))
 
 
 def offer(signer: Ed25519Signer, height: int = 20, root: bytes = TRUE, rollup: int = 1) -> StateOffer:
-    return StateOffer.sign(CHAIN_ID, rollup, height, root, signer)
+    return StateOffer.sign(NETWORK_ID, rollup, height, root, signer)
 
 
 def test_A49_root_that_a_threshold_has_signed_since_the_last_change_is_accepted() -> None:

@@ -80,7 +80,7 @@ def test_Z4_fold_is_refused_with_a_hidden_or_invented_void(void_steps: list[int]
 
 def test_Z5_fold_is_refused_for_another_rollup_network_or_start() -> None:
     assert_fold_is_refused(make_transition(EPSILON, (), FIRST_STEPS))
-    assert_fold_is_refused(make_transition(DELTA, (), FIRST_STEPS, chain_id=bytes(32)))
+    assert_fold_is_refused(make_transition(DELTA, (), FIRST_STEPS, network_id=bytes(32)))
     assert_fold_is_refused(make_transition(DELTA, FIRST_STEPS, FIRST_STEPS))
 
 

@@ -73,8 +73,8 @@ def gamma() -> AttesterHarness:
     return AttesterHarness()
 
 
-def order_at_checkpoint(gamma: AttesterHarness) -> list[ExecutorVote]:
-    """Order an alpha bundle in a checkpoint block and return the resulting votes."""
+def order_at_signed_height(gamma: AttesterHarness) -> list[ExecutorVote]:
+    """Order an alpha bundle at a signed height and return the resulting votes."""
     bundle = gamma.chain.sign(put(ALPHA, "x"))
     return gamma.on_block(gamma.chain.add(bundle.item_bytes, step_ms=60_000))
 
@@ -152,20 +152,20 @@ def test_A14_changing_predictions_produce_a_limited_number_of_votes_per_block(ga
     assert signer._vote(verdicts[-1]) is not None
 
 
-def test_A11_local_roots_are_signed_at_a_checkpoint(gamma: AttesterHarness) -> None:
-    (root,) = get_roots(order_at_checkpoint(gamma))
+def test_A11_local_roots_are_signed_at_a_signed_height(gamma: AttesterHarness) -> None:
+    (root,) = get_roots(order_at_signed_height(gamma))
     entry = gamma.engine.get_local_entry(GAMMA)
     assert entry is not None
     assert (root.height, root.state_root) == (1, entry.state_root)
 
 
 def test_A11_idle_rollup_stops_signing_roots_once_they_are_certified(gamma: AttesterHarness) -> None:
-    order_at_checkpoint(gamma)
+    order_at_signed_height(gamma)
     lost, root = (get_roots(votes)[0] for votes in gamma.run_empty(2, step_ms=60_000))
     assert (lost.height, root.height) == (2, 3)
     assert get_roots(gamma.on_block(gamma.chain.certify(root))) == []
     assert [get_roots(votes) for votes in gamma.run_empty(3, step_ms=60_000)] == [[], [], []]
-    assert len(get_roots(order_at_checkpoint(gamma))) == 1
+    assert len(get_roots(order_at_signed_height(gamma))) == 1
 
 
 def test_A11_idle_rollup_signs_its_roots_again_before_they_expire(gamma: AttesterHarness) -> None:

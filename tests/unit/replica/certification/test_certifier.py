@@ -1,4 +1,4 @@
-"""Validators sign checkpoint commitments, assemble certificates and stop signing if their results diverge."""
+"""Validators sign commitments, assemble certificates and stop signing if their results diverge."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from itertools import pairwise
 
 import pytest
 
-from sequencer.node.store.vote_log import MAX_CARRIED_PER_KIND, MAX_SEGMENT_RECORDS
+from sequencer.node.store.vote_log import MAX_CARRIED_PER_KIND, MAX_FILE_RECORDS
 from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate, CommitmentVote
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.errors import InvariantViolation, PeerError
@@ -35,13 +35,13 @@ from tests.support.core.committee import (
 GROUP = SigningCommittee()
 
 
-def make_executed(height: int, is_checkpoint: bool = True, label: str = "") -> ExecutedBlock:
+def make_executed(height: int, is_signed_height: bool = True, label: str = "") -> ExecutedBlock:
     """Return an executed block. Different labels give different commitments at one height."""
     header = replace(GROUP.root, height=height, view=height)
     root = name_digest(f"{height} {label}")
     roots = (ZERO_DIGEST, root, root, root, root, root)
-    commitment = Commitment(GROUP.chain_id, 0, height, header.digest, header.time_ms, *roots)
-    return ExecutedBlock(header, commitment, is_checkpoint, (), (), (), ())
+    commitment = Commitment(GROUP.network_id, 0, height, header.digest, header.time_ms, *roots)
+    return ExecutedBlock(header, commitment, is_signed_height, (), (), (), ())
 
 
 def get_digest(height: int, label: str = "") -> Digest:
@@ -58,7 +58,7 @@ class CertifierHarness:
         certificate: CommitmentCertificate | None = None,
     ) -> None:
         self.core = CommitmentCertifier(
-            GROUP.chain_id,
+            GROUP.network_id,
             GROUP.committee,
             PARAMETERS,
             0,
@@ -69,9 +69,9 @@ class CertifierHarness:
         )
         self.effects: list[out.Effect] = []
 
-    def execute(self, *heights: int, is_checkpoint: bool = True, label: str = "") -> CertifierHarness:
+    def execute(self, *heights: int, is_signed_height: bool = True, label: str = "") -> CertifierHarness:
         for height in heights:
-            self.core.on_executed(make_executed(height, is_checkpoint, label))
+            self.core.on_executed(make_executed(height, is_signed_height, label))
         return self.drain()
 
     def vote(self, peer: int, height: int, label: str = "") -> CertifierHarness:
@@ -99,15 +99,15 @@ class CertifierHarness:
         return [e.certificate.height for e in self.effects if isinstance(e, out.StoreCommitmentCertificate)]
 
 
-def test_E2_checkpoint_vote_is_persisted_before_it_is_broadcast() -> None:
+def test_E2_signed_height_vote_is_persisted_before_it_is_broadcast() -> None:
     effects = CertifierHarness().execute(1).effects
     assert [type(effect) for effect in effects] == [out.PersistVote, out.Broadcast]
     assert isinstance(effects[0], out.PersistVote)
     assert effects[0].record == replace(effects[0].record, kind=RecordKind.COMMITMENT, number=1, digest=get_digest(1))
 
 
-def test_E2_block_that_is_not_a_checkpoint_is_not_signed() -> None:
-    assert CertifierHarness().execute(1, is_checkpoint=False).effects == []
+def test_E2_block_that_is_not_a_signed_height_is_not_signed() -> None:
+    assert CertifierHarness().execute(1, is_signed_height=False).effects == []
 
 
 def test_E2_quorum_of_votes_forms_a_certificate() -> None:
@@ -182,19 +182,19 @@ def test_E2_votes_below_the_certified_height_are_ignored() -> None:
 
 
 @pytest.mark.parametrize("certified", [1, 2])
-def test_E2_recently_certified_checkpoint_is_still_signed(certified: int) -> None:
+def test_E2_recently_certified_signed_height_is_still_signed(certified: int) -> None:
     """A peer from which a Byzantine signer withheld its vote needs this one for a quorum."""
     harness = CertifierHarness().certificate(GROUP.commitment_certificate(certified, get_digest(certified), (1, 2, 3)))
     assert (harness.execute(1).voted, harness.stored) == ([1], [])
     assert [type(effect) for effect in harness.effects] == [out.PersistVote, out.Broadcast]
 
 
-def test_E2_checkpoint_far_below_the_certified_height_is_not_signed() -> None:
+def test_E2_signed_height_far_below_the_certified_height_is_not_signed() -> None:
     harness = CertifierHarness().certificate(GROUP.commitment_certificate(100, get_digest(100), (1, 2, 3)))
     assert harness.execute(*range(1, 102)).voted == list(range(101 - PARAMETERS.max_delivery_lag, 102))
 
 
-def test_E2_halt_starts_after_32_uncertified_checkpoints_and_ends_with_a_certificate() -> None:
+def test_E2_halt_starts_after_32_uncertified_signed_heights_and_ends_with_a_certificate() -> None:
     harness = CertifierHarness().execute(*range(1, 32))
     before = harness.core.is_halted
     during = harness.execute(32).core.is_halted
@@ -247,7 +247,7 @@ def test_F5_reconnected_peer_gets_the_certificate_and_the_latest_uncertified_vot
 
 def test_F5_vote_whose_digest_was_pruned_is_not_resent(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(certifier, "MAX_OWN_DIGESTS", 50)
-    harness = CertifierHarness().execute(1).execute(*range(2, 60), is_checkpoint=False).execute(60)
+    harness = CertifierHarness().execute(1).execute(*range(2, 60), is_signed_height=False).execute(60)
     harness.core.send_recent(3)
     sent = [effect.message for effect in harness.drain().effects if isinstance(effect, out.Send)]
     assert [message.height for message in sent if isinstance(message, CommitmentVote)] == [60]
@@ -318,7 +318,7 @@ def test_I11_digests_loaded_from_the_vote_log_are_limited(monkeypatch: pytest.Mo
 
 def test_I11_signed_digest_limit_matches_the_vote_log_limits() -> None:
     """Consensus cannot import the store, so this test keeps the constants consistent."""
-    assert certifier.MAX_LOGGED_DIGESTS == certifier.MAX_OWN_DIGESTS + MAX_CARRIED_PER_KIND + MAX_SEGMENT_RECORDS
+    assert certifier.MAX_LOGGED_DIGESTS == certifier.MAX_OWN_DIGESTS + MAX_CARRIED_PER_KIND + MAX_FILE_RECORDS
 
 
 @pytest.mark.parametrize(("label", "voted"), [("", [2]), ("other", [])])

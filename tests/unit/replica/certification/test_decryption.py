@@ -353,7 +353,7 @@ def test_O11_gossiped_burst_is_ordered_once() -> None:
     assert Counter(each.status for each in list_results(cluster)) == {Status.COMMIT: 100}
 
 
-def test_O11_plain_and_encrypted_bundles_of_one_channel_are_ordered_once() -> None:
+def test_O11_plain_and_encrypted_bundles_of_one_nonce_key_are_ordered_once() -> None:
     cluster = ReplicaCluster(GENESIS)
     bundles = [encrypt(sequence) if sequence % 2 else make_bundle(GENESIS, sequence) for sequence in range(24)]
     cluster.submit(0, *bundles)

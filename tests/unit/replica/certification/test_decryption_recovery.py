@@ -171,14 +171,14 @@ def test_H8_block_with_plaintexts_inbox_entries_and_forged_items_replays_from_th
         cluster.start(index, keys=(PrivateKeys(make_signer(index), L1_KEYS[index], get_decryption_key(index)),))
     cluster.is_dropped = lambda _, __, message: isinstance(message, Proposal)  # Everything goes into one block.
     # Every lane starts with a forged item, so one has position 0, which the results give to an admitted plaintext.
-    forged, plain = [forge(make_bundle(genesis, 0, 1, channel)) for channel in range(4)], make_bundle(genesis, 0, 2)
+    forged, plain = [forge(make_bundle(genesis, 0, 1, nonce_key)) for nonce_key in range(4)], make_bundle(genesis, 0, 2)
     for lane, bundle in enumerate(forged):
         cluster.replicas[lane].add_to_lane(bundle, at(0))
     cluster.submit(0, encrypt(0, genesis=genesis), encrypt(1, genesis=genesis), plain)
     forced = [make_bundle(genesis, 0, 3), forge(make_bundle(genesis, 1, 3))]
-    segment = make_block(deposit(1), *(ForcedItem(L1_SENDER, each.item_bytes) for each in forced))
+    inbox_range = make_block(deposit(1), *(ForcedItem(L1_SENDER, each.item_bytes) for each in forced))
     for index in range(4):
-        cluster.handle(index, events.L1EntriesFinalized(segment))
+        cluster.handle(index, events.L1EntriesFinalized(inbox_range))
     cluster.run(200)
     cluster.is_dropped = lambda *_: False
     run_to_sequence(cluster, 2)

@@ -361,7 +361,7 @@ def test_signed_proposal_digest_verifies_and_equivocation_evidence_is_small() ->
     proposal = GROUP.propose(GROUP.child(GROUP.root))
     leader = GROUP.committee.get_leader(1)
     signed = make_signed_proposal_digest(leader, proposal.header, proposal.signature)
-    assert signed.has_valid_signature(GROUP.chain_id, GROUP.committee, VERIFY)
+    assert signed.has_valid_signature(GROUP.network_id, GROUP.committee, VERIFY)
     assert len(encode_evidence(make_equivocation(5))) < 300
 
 

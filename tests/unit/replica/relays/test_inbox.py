@@ -11,10 +11,10 @@ from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.host import effects as out
 from sequencer.protocol.host import events
 from sequencer.protocol.items.evm_bundle import EvmBundle
-from sequencer.protocol.items.inbox import FORCED_ONLY_HEIGHT, Deposit, Entry, ForcedItem, Segment, SegmentVote
+from sequencer.protocol.items.inbox import FORCED_ONLY_HEIGHT, Deposit, Entry, ForcedItem, InboxRange, RangeVote
 from sequencer.protocol.items.item import SignedBundle, check_item
 from sequencer.protocol.private_keys import PrivateKeys
-from sequencer.replica.relays.inbox_relay import MAX_SEGMENTS
+from sequencer.replica.relays.inbox_relay import MAX_RANGES
 from tests.support.core import evm
 from tests.support.core.committee import PARAMETERS, TOKEN_SCHEME, VERIFY, at, make_genesis, make_payer, make_signer
 from tests.support.core.inbox import L1_KEYS, L1_SENDER, add_l1
@@ -39,7 +39,7 @@ class BridgeCluster(ReplicaCluster):
         recovery = self.disks[index].recover() if index in self.disks else None
         self.start(index, recovery, keys=(PrivateKeys(make_signer(index), L1_KEYS[index]),))
 
-    def finalize(self, block: Segment, readers: Iterable[int] = range(4)) -> None:
+    def finalize(self, block: InboxRange, readers: Iterable[int] = range(4)) -> None:
         for index in readers:
             self.handle(index, events.L1EntriesFinalized(block))
 
@@ -61,16 +61,16 @@ class BridgeCluster(ReplicaCluster):
         assert is_executed(self, bundle.id)
 
 
-def make_block(*entries: Entry, after: Segment | None = None) -> Segment:
+def make_block(*entries: Entry, after: InboxRange | None = None) -> InboxRange:
     start = (0, ZERO_DIGEST) if after is None else (after.end_index, after.inbox_hash)
-    return Segment(*start, tuple(entry.to_bytes() for entry in entries))
+    return InboxRange(*start, tuple(entry.to_bytes() for entry in entries))
 
 
 def deposit(gwei: int) -> Deposit:
     return Deposit(L1_SENDER, 1, RECIPIENT, gwei)
 
 
-def test_B4_block_of_several_segments_is_credited_once_although_one_validator_cannot_read_the_l1() -> None:
+def test_B4_block_of_several_ranges_is_credited_once_although_one_validator_cannot_read_the_l1() -> None:
     cluster, block = BridgeCluster(), make_block(*[deposit(1)] * 150)
     cluster.finalize(block, (0, 1, 2))
     cluster.run_to_balance(150)
@@ -85,7 +85,7 @@ def test_B4_block_of_several_segments_is_credited_once_although_one_validator_ca
 
 def test_B4_votes_are_resent_after_a_reconnection_a_restart_and_an_epoch_change() -> None:
     cluster, first = BridgeCluster(), make_block(deposit(1))
-    cluster.is_dropped = lambda _source, _target, message: isinstance(message, SegmentVote) and message.epoch == 0
+    cluster.is_dropped = lambda _source, _target, message: isinstance(message, RangeVote) and message.epoch == 0
     cluster.finalize(first)
     cluster.run(1_500)
     assert cluster.balances == {0}
@@ -114,17 +114,17 @@ def test_B4_minority_cannot_invent_a_deposit_and_learns_that_its_l1_differs() ->
 def test_B4_vote_with_an_invalid_signature_bans_its_sender() -> None:
     cluster, block = BridgeCluster(), make_block(deposit(5))
     cluster.finalize(block, (0,))
-    effects = cluster.handle(0, events.MessageReceived(1, SegmentVote(0, 1, block.inbox_hash, bytes(64))))
+    effects = cluster.handle(0, events.MessageReceived(1, RangeVote(0, 1, block.inbox_hash, bytes(64))))
     assert [effect.peer for effect in effects if isinstance(effect, out.BanPeer)] == [1]
 
 
-def test_B4_segments_and_votes_stay_bounded() -> None:
+def test_B4_ranges_and_votes_stay_bounded() -> None:
     cluster = BridgeCluster()
-    cluster.finalize(make_block(*[deposit(1)] * (64 * MAX_SEGMENTS + 1)), (0,))
+    cluster.finalize(make_block(*[deposit(1)] * (64 * MAX_RANGES + 1)), (0,))
     for index in range(1_000):
-        cluster.handle(0, events.MessageReceived(1, SegmentVote(0, index, ZERO_DIGEST, bytes(64))))
+        cluster.handle(0, events.MessageReceived(1, RangeVote(0, index, ZERO_DIGEST, bytes(64))))
     bounds = cluster.replicas[0].get_bounds(at(0))
-    assert (bounds["inbox_segments"][0], bounds["inbox_votes"][0]) == (MAX_SEGMENTS, 2 * MAX_SEGMENTS)
+    assert (bounds["inbox_ranges"][0], bounds["inbox_votes"][0]) == (MAX_RANGES, 2 * MAX_RANGES)
 
 
 def test_B7_changed_finalized_block_stops_the_bridge_but_not_ordering() -> None:
@@ -158,9 +158,9 @@ def test_B8_forced_bundle_executes_although_every_mempool_refuses_it() -> None:
 
 def test_B4_one_item_carries_the_entries_of_many_l1_blocks() -> None:
     cluster, block = BridgeCluster(), None
-    for _ in range(MAX_SEGMENTS):
+    for _ in range(MAX_RANGES):
         cluster.finalize(block := make_block(deposit(1), after=block))
-    cluster.run_to_balance(MAX_SEGMENTS)
+    cluster.run_to_balance(MAX_RANGES)
     # The first item may leave as soon as the first block has its votes.
     assert sum(bool(each.block.decisions) for each in cluster.find(0, out.StoreExecution)) <= 2
 
@@ -189,7 +189,7 @@ class SlowEvmCluster(BridgeCluster):
         self.finalize(self.block)
         self.run(30_000, lambda: all(each.inbox.executed_count for each in self.replicas.values()))
         self._nonce = 0
-        self._blocks: list[Segment] = []
+        self._blocks: list[InboxRange] = []
 
     def _post(self, index: int, delay_ms: int, event: events.Event) -> None:
         is_slow = isinstance(event, events.Continued) and self.replicas[index].engine.is_running_evm

@@ -66,7 +66,7 @@ def run_sync(
 
 def make_sync(rotation: PeerRotation | None = None) -> BlockSync:
     """Return a block sync with validators 1 and 2 as peers."""
-    sync = BlockSync(GROUP.chain_id, GROUP.committee, VERIFY, rotation)
+    sync = BlockSync(GROUP.network_id, GROUP.committee, VERIFY, rotation)
     for peer in (1, 2):
         sync.on_connected(peer)
         sync.on_peer_height(peer, RUN_BLOCKS)
@@ -74,7 +74,7 @@ def make_sync(rotation: PeerRotation | None = None) -> BlockSync:
 
 
 @pytest.mark.parametrize("rotation", [None, PeerRotation()])
-def test_R2_long_range_is_synced_in_about_two_requests_per_segment(rotation: PeerRotation | None) -> None:
+def test_R2_long_range_is_synced_in_about_two_requests_per_range(rotation: PeerRotation | None) -> None:
     assert run_sync(make_sync(rotation), 2 * RUN_BLOCKS // MAX_SYNC_BLOCKS + 3) == RUN
 
 

@@ -40,7 +40,7 @@ BLOCKS = make_blocks()
 
 def make_sync(*heights: int) -> BlockSync:
     """Return a block sync to which validator i + 1 has reported `heights[i]`."""
-    sync = BlockSync(GROUP.chain_id, GROUP.committee, VERIFY)
+    sync = BlockSync(GROUP.network_id, GROUP.committee, VERIFY)
     for index, height in enumerate(heights):
         sync.on_peer_height(index + 1, height)
     return sync
@@ -377,7 +377,7 @@ def test_R2_empty_response_from_unpruned_peer_does_not_start_state_sync() -> Non
 
 
 def test_R2_full_node_requests_snapshot_offers_once_before_blocks() -> None:
-    sync = BlockSync(GROUP.chain_id, GROUP.committee, VERIFY, PeerRotation())
+    sync = BlockSync(GROUP.network_id, GROUP.committee, VERIFY, PeerRotation())
     assert sync.get_snapshot_need(0, 100, knows_heights=False) is SnapshotNeed.FAR_BEHIND
     assert sync.get_snapshot_need(0, 100, knows_heights=True) is SnapshotNeed.NONE
 

@@ -26,7 +26,7 @@ from tests.support.core.snapshots import make_chain
 GROUP = SigningCommittee()
 OLD_KEYS, NEW_KEYS = (0, 1, 2), (4, 5, 6)
 NEXT = make_committee(
-    GROUP.chain_id, 1, tuple(Validator(f"v{each}", make_signer(each).public_key, 1, each) for each in NEW_KEYS)
+    GROUP.network_id, 1, tuple(Validator(f"v{each}", make_signer(each).public_key, 1, each) for each in NEW_KEYS)
 )
 FIRST = GROUP.child(GROUP.root)
 CLOSING = replace(GROUP.child(FIRST), flags=FLAG_CLOSING)
@@ -67,7 +67,7 @@ def respond(
     blocks: tuple[FinalizedBlock, ...], change: EpochChange | None = None, head: BlockHeader = GROUP.root
 ) -> tuple[FinalizedBlock, ...]:
     """Return the verified blocks of the response to a request from above `head`."""
-    sync = BlockSync(GROUP.chain_id, GROUP.committee, VERIFY)
+    sync = BlockSync(GROUP.network_id, GROUP.committee, VERIFY)
     if head.epoch:
         sync.rebind(NEXT)
     sync.on_peer_height(1, 100)
@@ -131,7 +131,7 @@ def test_E6_server_sends_a_closing_block_without_finalization_only_with_its_proo
 def offer_from_next_epoch(keys: tuple[int, ...]) -> tuple[StateSync, CommitteeFollower]:
     """Return a state sync at the genesis to which its only peer has offered a snapshot of epoch 1."""
     follower = CommitteeFollower(GROUP.genesis, VERIFY)
-    sync = StateSync(GROUP.chain_id, GROUP.committee, VERIFY, 100, None, follower)
+    sync = StateSync(GROUP.network_id, GROUP.committee, VERIFY, 100, None, follower)
     sync.on_connected(4)
     assert poll(sync, 0) + poll(sync, 1_000)
     manifest = SnapshotManifest(OPENING, 1, compute_chunk_digests(b"x"), certify(OPENING, NEXT, keys))

@@ -62,7 +62,7 @@ def test_E6_claim_is_discarded_when_the_peer_has_no_proof() -> None:
 
 
 def test_E6_claim_that_overtakes_an_outdated_response_is_kept() -> None:
-    """HELLO and the response travel on different channels, and the peer will not repeat its claim."""
+    """HELLO and the response travel on different streams, and the peer will not repeat its claim."""
     sync = make_sync(1)
     assert poll(sync, 0) == (1, 0)
     sync.on_claim(1, 2)

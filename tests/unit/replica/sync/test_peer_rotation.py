@@ -14,7 +14,7 @@ GROUP = SigningCommittee()
 
 def make_follower(*peers: int) -> BlockSync:
     """Return the block sync of a full node that is connected to `peers`."""
-    sync = BlockSync(GROUP.chain_id, GROUP.committee, VERIFY, PeerRotation())
+    sync = BlockSync(GROUP.network_id, GROUP.committee, VERIFY, PeerRotation())
     for peer in peers:
         sync.on_connected(peer)
     return sync

@@ -59,7 +59,7 @@ class SyncHarness:
     ) -> None:
         self.snapshots = dict(snapshots)
         self.need = need
-        self.sync = StateSync(GROUP.chain_id, GROUP.committee, VERIFY, RETAIN, 0)
+        self.sync = StateSync(GROUP.network_id, GROUP.committee, VERIFY, RETAIN, 0)
         self.now_ms = 0
         self.requested: list[Send] = []
         self.errors: dict[int, str] = {}
@@ -117,7 +117,7 @@ def test_R2_open_requests_are_limited_per_peer_and_in_total() -> None:
     group = SigningCommittee(make_genesis(powers=(1,) * 16))
     data = bytes(SNAPSHOT_CHUNK_BYTES * 20)
     manifest = make_manifest(group, data, signers=range(16))
-    sync = StateSync(group.chain_id, group.committee, VERIFY, RETAIN, 0)
+    sync = StateSync(group.network_id, group.committee, VERIFY, RETAIN, 0)
     for peer in range(1, 16):
         sync.on_connected(peer)
     sync.poll(0, SnapshotNeed.BLOCKS_PRUNED, at(0))
@@ -197,7 +197,7 @@ def test_R2_invalid_manifest_marks_its_sender_faulty(manifest: SnapshotManifest)
 
 
 def test_R2_unsolicited_offer_is_not_verified() -> None:
-    sync = StateSync(GROUP.chain_id, GROUP.committee, VERIFY, RETAIN, 0)
+    sync = StateSync(GROUP.network_id, GROUP.committee, VERIFY, RETAIN, 0)
     sync.on_connected(1)
     sync.on_offer(1, SnapshotOffer(5, 9, INVALID_MANIFESTS["weak_certificate"]), at(0))
     assert sync.get_faulty_peers() == {}
@@ -313,7 +313,7 @@ def begin_largest(need: SnapshotNeed, *providers: int) -> StateSync:
     count = MAX_SNAPSHOT_CHUNKS
     chunks = (compute_chunk_digest(CHUNK),) * count
     manifest = replace(make_manifest(GROUP, CHUNK, height=RETAIN), size=count * SNAPSHOT_CHUNK_BYTES, chunks=chunks)
-    sync = StateSync(GROUP.chain_id, GROUP.committee, VERIFY, RETAIN, 0)
+    sync = StateSync(GROUP.network_id, GROUP.committee, VERIFY, RETAIN, 0)
     for peer in (1, 2, 3):
         sync.on_connected(peer)
     sync.poll(0, need, at(CONNECT_WAIT_MS))

@@ -55,7 +55,7 @@ def test_received_vote_conflicts_with_a_logged_one_and_a_partial_line_is_ignored
 def test_signature_is_invalid_for_another_position() -> None:
     network = generate_network(CONFIG)
     key = network.keys[1].key_sets[0].consensus
-    message = compute_signing_bytes(network.genesis.chain_id, 0, SignatureKind.BATCH_HEADER, 3, A)
+    message = compute_signing_bytes(network.genesis.network_id, 0, SignatureKind.BATCH_HEADER, 3, A)
     genuine, forged = (SignedRecord("val1", RecordKind.OWN_BATCH, position, A) for position in (3, 4))
     audit = VoteAudit(network.genesis)
     audit.received = dict.fromkeys([genuine, forged], Ed25519Signer(key).sign(message))

@@ -23,13 +23,13 @@ from sequencer.vm.builtin.amm import make_reserve_key
 CONFIG = DevnetConfig(4, DEFAULT_ROLLUPS, 42)
 
 
-def test_same_seed_gives_the_same_chain_id() -> None:
-    assert generate_network(CONFIG).genesis.chain_id == generate_network(CONFIG).genesis.chain_id
+def test_same_seed_gives_the_same_network_id() -> None:
+    assert generate_network(CONFIG).genesis.network_id == generate_network(CONFIG).genesis.network_id
 
 
 @pytest.mark.parametrize("other", [replace(CONFIG, seed=43), replace(CONFIG, seed=None), replace(CONFIG, validators=5)])
-def test_different_seed_or_parameters_change_the_chain_id(other: DevnetConfig) -> None:
-    assert generate_network(other).genesis.chain_id != generate_network(CONFIG).genesis.chain_id
+def test_different_seed_or_parameters_change_the_network_id(other: DevnetConfig) -> None:
+    assert generate_network(other).genesis.network_id != generate_network(CONFIG).genesis.network_id
 
 
 def test_genesis_funds_every_account_and_pool() -> None:

@@ -15,7 +15,7 @@ from sequencer.testing.devnet import ready
 READY: dict[str, Any] = {
     "rpc": "http://127.0.0.1:8600",
     "dashboard": "http://127.0.0.1:8700/dashboard",
-    "chain_id": "0x" + "ab" * 32,
+    "network_id": "0x" + "ab" * 32,
     "profile": "development",
     "is_exposed": False,
     "genesis": "/x/genesis.bin",

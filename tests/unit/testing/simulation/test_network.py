@@ -48,7 +48,7 @@ def make_data_message(number: int) -> SyncRequest:
     return SyncRequest(number, 1)
 
 
-def test_open_connection_delivers_each_channel_in_order_and_independently() -> None:
+def test_open_connection_delivers_each_stream_in_order_and_independently() -> None:
     scheduler, network, endpoints = make_network(1)
     for number in range(40):
         network.send(0, 1, make_vote_message(number))

@@ -48,7 +48,9 @@ async def _send_entry(node: RpcBackend, backend: EvmBackend, entry: Control | Pa
     """Submit one item, and return its abort reason. That is `BUSY` if another node has taken its sequence number."""
     payer, leg = CONTROLLER.public_key, controls.make_control_leg(CONTROLLER.public_key, entry)
     valid_until = 2**62 + secrets.randbits(62)  # Equal controls from two nodes must not have the same id.
-    bundle = Bundle(node.genesis.chain_id, payer, 0, backend.get_pending_sequence(payer), 0, valid_until, 0, (), (leg,))
+    bundle = Bundle(
+        node.genesis.network_id, payer, 0, backend.get_pending_sequence(payer), 0, valid_until, 0, (), (leg,)
+    )
     item = SignedBundle(bundle, (CONTROLLER.sign(bundle.signing_bytes),))
     (submitted,) = await node.submit_items((item.item_bytes,))
     if (rejection := submitted.rejection) is not None:

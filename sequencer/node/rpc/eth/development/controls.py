@@ -155,9 +155,9 @@ class Controls:
             self._miner.waiting.drop(lambda each: chain.rollup.id in each.rollups)
 
     async def drop_from_sender(self, chain: Chain, params: AddressParams) -> None:
-        channel = make_evm_account(chain.rollup.id, params.address), 0
+        nonce_key = make_evm_account(chain.rollup.id, params.address), 0
         async with self._miner.take_turn():
-            self._miner.waiting.drop(lambda each: channel in dict(each.nonces))
+            self._miner.waiting.drop(lambda each: nonce_key in dict(each.nonces))
 
     async def set_base_fee(self, chain: Chain, params: api.ValueParams) -> None:
         await self._apply(controls.EditChain(chain.rollup.id, base_fee=_check_limit(params.value, MAX_BASE_FEE)))
@@ -215,7 +215,7 @@ class Controls:
         return {
             "clientVersion": CLIENT_VERSION,
             "chainId": chain.rollup.chain_id,
-            "instanceId": keccak(chain.genesis.chain_id + self._miner.settings.reset_count.to_bytes(8)),
+            "instanceId": keccak(chain.genesis.network_id + self._miner.settings.reset_count.to_bytes(8)),
             "latestBlockNumber": head.number,
             "latestBlockHash": head.hash,
         }

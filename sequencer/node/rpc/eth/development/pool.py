@@ -19,9 +19,9 @@ class DevelopmentPool(MempoolView):
         self._miner = miner
 
     def _find_gap(self, address: bytes) -> int:
-        nonce, channel = super()._find_gap(address), (make_evm_account(self._rollup, address), 0)
+        nonce, nonce_key = super()._find_gap(address), (make_evm_account(self._rollup, address), 0)
         waiting = self._miner.waiting.by_nonce
-        while (channel, nonce) in waiting:
+        while (nonce_key, nonce) in waiting:
             nonce += 1
         return nonce
 

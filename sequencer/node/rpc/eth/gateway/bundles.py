@@ -12,12 +12,12 @@ from sequencer.api import ethereum as api
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.node.rpc.backend import RpcBackend, UnavailableError
 from sequencer.node.rpc.eth.chain import make_error, require
-from sequencer.node.rpc.eth.gateway.payer import PLAIN_CHANNEL, Payer
+from sequencer.node.rpc.eth.gateway.payer import PLAIN_NONCE_KEY, Payer
 from sequencer.node.rpc.eth.gateway.simulation import Simulation, SourceFinder, parse_leg, simulate
 from sequencer.protocol.errors import DecodeError, SequencerError
 from sequencer.protocol.ethereum import admission
 from sequencer.protocol.ethereum.transaction import Transaction
-from sequencer.protocol.items.bundle import MAX_CHANNEL, Leg
+from sequencer.protocol.items.bundle import MAX_NONCE_KEY, Leg
 from sequencer.protocol.items.evm_bundle import compute_evm_bundle_id
 from sequencer.protocol.items.outcome import Rejection, Status
 from sequencer.protocol.items.wrapper import MAX_VALID_UNTIL, check_wrapper, make_legs
@@ -59,7 +59,7 @@ class BundleTable:
         self.reserved: set[tuple[int | None, bytes, int]] = set()
         """The chain id, the sender and the nonce of each of their legs."""
         self._node, self._payer, self._find_source = node, payer, find_source
-        self._channels = cycle(range(PLAIN_CHANNEL + 1, MAX_CHANNEL + 1))
+        self._nonce_keys = cycle(range(PLAIN_NONCE_KEY + 1, MAX_NONCE_KEY + 1))
 
     async def submit(self, bundle: api.RawBundle) -> Digest:
         """Wrap a bundle unless it is in flight, and return its hash. Raise like a `ChainSource`, or `DecodeError`."""
@@ -92,7 +92,7 @@ class BundleTable:
         for index, transaction in enumerate(transactions):
             self._find_source(transaction.chain_id, f"$.bundle.txs[{index}].chainId")
         legs = self._make_legs(Submission(transactions, bundle.valid_until), Simulation())
-        wrapper = check_wrapper(self._payer.build(legs, MAX_CHANNEL), self._node.genesis.item_rules)
+        wrapper = check_wrapper(self._payer.build(legs, MAX_NONCE_KEY), self._node.genesis.item_rules)
         if isinstance(wrapper, Rejection):
             raise RpcError(
                 ErrorCode.SERVER_ERROR, wrapper.detail, {"reason": wrapper.reason.value, "path": wrapper.path}
@@ -126,7 +126,7 @@ class BundleTable:
             for transaction, leg in zip(submission.transactions, legs, strict=True):
                 self._payer.charge_bundle(transaction.sender, leg.gas)
             with trio.CancelScope(shield=True):  # Every wrapper that is paid for must count against its senders.
-                submission.wrapper_id = await self._payer.send(legs, next(self._channels))
+                submission.wrapper_id = await self._payer.send(legs, next(self._nonce_keys))
         finally:
             if not submission.wrapper_id:
                 self._remove(bundle_hash)

@@ -23,8 +23,8 @@ from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS
 from sequencer.protocol.primitives import Digest
 from sequencer.sdk.builder import DEFAULT_DECIDE_WITHIN, DEFAULT_VALID_HEIGHTS
 
-PLAIN_CHANNEL = 0
-"""Plain wrappers share a channel, which keeps them in order. Bundles use the others."""
+PLAIN_NONCE_KEY = 0
+"""Plain wrappers share a nonce key, which keeps them in order. Bundles use the others."""
 GAS_BURST, GAS_SHARE = 4 * MAX_WRAPPER_GAS, 8
 """Each sender's bucket of declared gas, which refills by an eighth of the rollup's rate."""
 ABORT_BURST, ABORTS_PER_SECOND = 64, 0.5
@@ -61,26 +61,26 @@ class Payer:
         message = f"{to_hex(sender)} {problem}; retry in {delay:.1f} s, or pay for the wrapper yourself"
         raise RpcError(ErrorCode.LIMIT_EXCEEDED, message, {"limit": limit, "retry_after_ms": int(1_000 * delay) + 1})
 
-    def build(self, legs: tuple[Leg, ...], channel: int) -> Bundle:
-        """Return the wrapper that would be the channel's next."""
+    def build(self, legs: tuple[Leg, ...], nonce_key: int) -> Bundle:
+        """Return the wrapper that would be the nonce key's next."""
         genesis, height = self._node.genesis, self._node.get_executed_state().height
-        within = 0 if channel == PLAIN_CHANNEL else max(DEFAULT_DECIDE_WITHIN, genesis.item_rules.min_decide_within)
-        sequence = self._backend.get_pending_sequence(self.address, channel)
+        within = 0 if nonce_key == PLAIN_NONCE_KEY else max(DEFAULT_DECIDE_WITHIN, genesis.item_rules.min_decide_within)
+        sequence = self._backend.get_pending_sequence(self.address, nonce_key)
         window = height, height + DEFAULT_VALID_HEIGHTS
-        return Bundle(genesis.chain_id, self.address, channel, sequence, *window, within, (), legs)
+        return Bundle(genesis.network_id, self.address, nonce_key, sequence, *window, within, (), legs)
 
-    def check_funds(self, legs: tuple[Leg, ...], channel: int) -> None:
+    def check_funds(self, legs: tuple[Leg, ...], nonce_key: int) -> None:
         """Raise `RpcError` unless the fee balance covers a wrapper with these legs."""
-        fee = compute_max_fee(self.build(legs, channel), self._node.genesis.parameters)
+        fee = compute_max_fee(self.build(legs, nonce_key), self._node.genesis.parameters)
         if (balance := self._node.get_executed_state().get_fee_balance(self.address)) < fee:
             problem = f"the gateway {to_hex(self.address)} is UNFUNDED: it has {balance} fee units but needs {fee}"
             raise make_error(f"{problem}; fund it with `sequencer account pay`, or use another executor")
 
-    async def send(self, legs: tuple[Leg, ...], channel: int) -> Digest:
+    async def send(self, legs: tuple[Leg, ...], nonce_key: int) -> Digest:
         """Submit a wrapper and return its id, or raise `RpcError` or `UnavailableError`."""
         with without_cpu_waits():
-            async with self._locks[channel]:
-                wrapper = self.build(legs, channel)
+            async with self._locks[nonce_key]:
+                wrapper = self.build(legs, nonce_key)
                 item = SignedBundle(wrapper, (self._signer.sign(wrapper.signing_bytes),)).item_bytes
                 (result,) = await self._node.submit_items([item])
         if (rejection := result.rejection) is None:

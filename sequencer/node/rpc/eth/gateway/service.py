@@ -14,7 +14,7 @@ from sequencer.node.rpc.eth.backend import EvmBackend
 from sequencer.node.rpc.eth.chain import make_error
 from sequencer.node.rpc.eth.gateway.bundles import BundleTable
 from sequencer.node.rpc.eth.gateway.index import WrapperIndex
-from sequencer.node.rpc.eth.gateway.payer import PLAIN_CHANNEL, Payer
+from sequencer.node.rpc.eth.gateway.payer import PLAIN_NONCE_KEY, Payer
 from sequencer.node.rpc.eth.gateway.simulation import SourceFinder
 from sequencer.node.rpc.eth.gateway.transactions import ENTRY_HEADER_BYTES, MAX_PAYLOAD_BYTES, Entry, TransactionPool
 from sequencer.node.rpc.eth.scheduling import ExecutionSlots, run_sliced
@@ -108,9 +108,9 @@ class Gateway:
         if self._problem is not None and self._pool.entries:
             raise make_error(self._problem)
         legs = (make_plain_leg(self.rollup.id, [transaction], self._payer.address),)
-        self._payer.check_funds(legs, PLAIN_CHANNEL)
+        self._payer.check_funds(legs, PLAIN_NONCE_KEY)
         if self.rollup.is_secured:
-            await self._check_step(self._payer.build(legs, PLAIN_CHANNEL))
+            await self._check_step(self._payer.build(legs, PLAIN_NONCE_KEY))
         base_fee, account = await self.source.get_base_fee(), await self.source.read_account(transaction.sender)
         self._pool.add(transaction, account, base_fee, trio.current_time())
         self._wakeup.set()
@@ -202,7 +202,7 @@ class Gateway:
             return False
         leg = make_plain_leg(self.rollup.id, [each.transaction for each in entries], self._payer.address)
         try:
-            self._wrappers[await self._payer.send((leg,), PLAIN_CHANNEL)] = entries
+            self._wrappers[await self._payer.send((leg,), PLAIN_NONCE_KEY)] = entries
         except _FAILURES as error:
             self._pool.settle(entries, False, trio.current_time())
             self._problem = str(error) if "UNFUNDED" in str(error) else None

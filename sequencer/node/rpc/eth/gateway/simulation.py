@@ -152,7 +152,7 @@ async def simulate_bundle(node: RpcBackend, find_source: SourceFinder, bundle: a
             open_legs.append(index)
     _check_gas(leg.min_gas if index in open_legs else leg.gas for index, leg in enumerate(legs))
     if bundle.valid_until is not None and all(leg.raw for leg in legs):
-        _refuse_leg(check_markers(legs, compute_binding(node.genesis.chain_id, bundle.valid_until, NO_EXTRA, legs)))
+        _refuse_leg(check_markers(legs, compute_binding(node.genesis.network_id, bundle.valid_until, NO_EXTRA, legs)))
     if bundle.valid_until:
         require(admission.check_expiry(bundle.valid_until, node.get_executed_state().time_ms // 1_000))
     await _check_senders(bundle, legs, open_legs, find_source)

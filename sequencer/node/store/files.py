@@ -1,6 +1,6 @@
-"""The block store's *segments*, which are numbered append-only files of checksummed records (*frames*).
+"""The block store's numbered append-only files of checksummed records (*frames*).
 
-Only the newest segment, the active one, is written. Older segments are immutable until pruning deletes them.
+Only the newest file, the active one, is written. Older files are immutable until pruning deletes them.
 """
 
 from __future__ import annotations
@@ -21,35 +21,35 @@ from sequencer.node.store.disk import (
 )
 from sequencer.node.store.encoding import CHECKSUM_BYTES, Frame, read_frame, scan_frames
 
-MAX_OPEN_SEGMENTS = 8
+MAX_OPEN_FILES = 8
 """The number of descriptors that one reader caches."""
-MAX_SEGMENT_BYTES = 64 << 20
-"""The size at which a segment is rotated. The last write may exceed it."""
+MAX_FILE_BYTES = 64 << 20
+"""The size at which a file is rotated. The last write may exceed it."""
 
 
 class FrameLocation(NamedTuple):
-    """A frame's segment number and its byte range in that segment."""
+    """A frame's file number and its byte range in that file."""
 
-    segment: int
+    file: int
     offset: int
     length: int
 
 
-class SegmentWriter:
-    """Appends frames to the active segment. This class is not thread-safe."""
+class FileWriter:
+    """Appends frames to the active file. This class is not thread-safe."""
 
-    def __init__(self, directory: Path, disk: Disk, max_segment_bytes: int = MAX_SEGMENT_BYTES) -> None:
+    def __init__(self, directory: Path, disk: Disk, max_file_bytes: int = MAX_FILE_BYTES) -> None:
         self._directory = directory
         self._disk = disk
-        self._max_segment_bytes = max_segment_bytes
+        self._max_file_bytes = max_file_bytes
         with wrap_os_errors("create", directory):
             directory.mkdir(parents=True, exist_ok=True)
-        self.number = max(list_segments(directory), default=1)
-        """The number of the active segment."""
+        self.number = max(list_files(directory), default=1)
+        """The number of the active file."""
         # The node will acknowledge the batches in this file, so they must be durable (D2, L4).
-        disk.rewrite(get_segment_path(directory, self.number))
-        self._file = AppendFile(get_segment_path(directory, self.number), disk, is_padded=True)
-        self._created, self._removed = len(list_segments(directory)), 0
+        disk.rewrite(get_file_path(directory, self.number))
+        self._file = AppendFile(get_file_path(directory, self.number), disk, is_padded=True)
+        self._created, self._removed = len(list_files(directory)), 0
         self._buffer: list[bytes] = []
         self._end = self._file.size
 
@@ -77,7 +77,7 @@ class SegmentWriter:
         return FrameLocation(self.number, self._end, 0)
 
     def write(self, sync: bool) -> None:
-        """Write the buffered frames, and make the segment durable if `sync` is set."""
+        """Write the buffered frames, and make the file durable if `sync` is set."""
         if self._buffer:
             self._file.write(b"".join(self._buffer))
             self._buffer.clear()
@@ -85,33 +85,33 @@ class SegmentWriter:
             self._file.sync()
 
     def rotate_if_full(self, force: bool = False) -> bool:
-        """Start a new segment if this one is full or `force` is set, and return whether that happened.
+        """Start a new file if this one is full or `force` is set, and return whether that happened.
 
-        The buffer must be empty. The old segment is synced, and an empty segment is never rotated.
+        The buffer must be empty. The old file is synced, and an empty file is never rotated.
         """
-        if self._end < self._max_segment_bytes and not (force and self._end):
+        if self._end < self._max_file_bytes and not (force and self._end):
             return False
         self._file.sync()
         self._file.close()
         self.number += 1
         self._created += 1
-        self._file = AppendFile(get_segment_path(self._directory, self.number), self._disk, is_padded=True)
+        self._file = AppendFile(get_file_path(self._directory, self.number), self._disk, is_padded=True)
         self._end = 0
         return True
 
     def truncate(self, size: int) -> None:
-        """Truncate the active segment to `size` bytes."""
+        """Truncate the active file to `size` bytes."""
         self._file.truncate(size)
         self._end = size
 
     def remove(self, number: int) -> None:
-        """Delete a segment other than the active one."""
-        remove_file(get_segment_path(self._directory, number))
+        """Delete a file other than the active one."""
+        remove_file(get_file_path(self._directory, number))
         self._removed += 1
 
     @property
     def count(self) -> int:
-        """The number of segments. Listing them would take long on an archive node."""
+        """The number of files. Listing them would take long on an archive node."""
         return self._created - self._removed
 
     def close(self) -> None:
@@ -119,7 +119,7 @@ class SegmentWriter:
         self._file.close()
 
 
-class SegmentReader:
+class FileReader:
     """Reads frames by location and caches file descriptors. This class is not thread-safe."""
 
     def __init__(self, directory: Path) -> None:
@@ -127,20 +127,20 @@ class SegmentReader:
         self._descriptors: dict[int, int] = {}
 
     def read(self, location: FrameLocation) -> Frame | None:
-        """Return the frame, or None if it is corrupt or its segment was deleted."""
-        descriptor = self._open(location.segment)
+        """Return the frame, or None if it is corrupt or its file was deleted."""
+        descriptor = self._open(location.file)
         if descriptor is None:
             return None
-        with wrap_os_errors("read", get_segment_path(self._directory, location.segment)):
+        with wrap_os_errors("read", get_file_path(self._directory, location.file)):
             data = try_read(lambda: os.pread(descriptor, location.length, location.offset))
         frame = None if data is None else read_frame(data, 0)
         return frame if frame is not None and frame.length == location.length else None
 
     def _open(self, number: int) -> int | None:
         if number not in self._descriptors:
-            if len(self._descriptors) >= MAX_OPEN_SEGMENTS:
+            if len(self._descriptors) >= MAX_OPEN_FILES:
                 os.close(self._descriptors.pop(next(iter(self._descriptors))))
-            path = get_segment_path(self._directory, number)
+            path = get_file_path(self._directory, number)
             with wrap_os_errors("open", path):
                 try:
                     self._descriptors[number] = os.open(path, os.O_RDONLY)
@@ -149,7 +149,7 @@ class SegmentReader:
         return self._descriptors[number]
 
     def close_except(self, numbers: set[int]) -> None:
-        """Close all other segments, because a deleted file occupies disk space while it is open."""
+        """Close all other files, because a deleted file occupies disk space while it is open."""
         for number in sorted(set(self._descriptors) - numbers):
             os.close(self._descriptors.pop(number))
 
@@ -158,9 +158,9 @@ class SegmentReader:
         self.close_except(set())
 
 
-def read_segment_from(directory: Path, number: int, offset: int) -> tuple[list[Frame], int]:
-    """Return a segment's frames from `offset` up to the first corruption, and the file's size without final zeros."""
-    path = get_segment_path(directory, number)
+def read_file_from(directory: Path, number: int, offset: int) -> tuple[list[Frame], int]:
+    """Return a file's frames from `offset` up to the first corruption, and the file's size without final zeros."""
+    path = get_file_path(directory, number)
     with wrap_os_errors("read", path), path.open("rb") as file:
         size = os.fstat(file.fileno()).st_size
         data = read_until_bad_sector(file.fileno(), offset)
@@ -169,19 +169,19 @@ def read_segment_from(directory: Path, number: int, offset: int) -> tuple[list[F
     return [Frame(frame.offset + offset, frame.kind, frame.body) for frame in scan_frames(data)], size
 
 
-def list_segments(directory: Path) -> list[int]:
-    """Return the numbers of the segments on disk in ascending order."""
+def list_files(directory: Path) -> list[int]:
+    """Return the numbers of the files on disk in ascending order."""
     return sorted(int(path.stem) for path in directory.glob("[0-9]" * 8 + ".seg"))
 
 
-def get_segment_path(directory: Path, number: int) -> Path:
-    """Return the path of a segment."""
+def get_file_path(directory: Path, number: int) -> Path:
+    """Return the path of a file."""
     return directory / f"{number:08d}.seg"
 
 
-def iterate_segments_from(directory: Path, start: FrameLocation) -> Iterator[tuple[int, list[Frame], int]]:
-    """Yield (number, frames, size without final zeros) for each segment from `start` on."""
-    for number in list_segments(directory):
-        if number >= start.segment:
-            offset = start.offset if number == start.segment else 0
-            yield (number, *read_segment_from(directory, number, offset))
+def iterate_files_from(directory: Path, start: FrameLocation) -> Iterator[tuple[int, list[Frame], int]]:
+    """Yield (number, frames, size without final zeros) for each file from `start` on."""
+    for number in list_files(directory):
+        if number >= start.file:
+            offset = start.offset if number == start.file else 0
+            yield (number, *read_file_from(directory, number, offset))

@@ -85,7 +85,7 @@ async def _run_steps(given: Json) -> Json:
 
     script, closed_at = _Script(), None
     connection = NegotiatedConnection("peer", Muxer(script, is_initiator=False))
-    session = Session(connection, given["channel"], "", Counter())
+    session = Session(connection, given["stream"], "", Counter())
     async with trio.open_nursery() as nursery:
         nursery.start_soon(connection.run)
         deliver = partial(nursery.start_soon, session.deliver, "peer", script)
@@ -112,8 +112,8 @@ async def _run_steps(given: Json) -> Json:
     }
 
 
-def _run_channel(given: Json) -> Json:
+def _run_session(given: Json) -> Json:
     return trio.run(_run_steps, given, clock=MockClock())
 
 
-HANDLERS = {"channel_steps": _run_channel}
+HANDLERS = {"session_steps": _run_session}
