@@ -111,7 +111,7 @@ async def run(devnet: Devnet, log: Callable[[str], object]) -> dict[str, object]
 def main(is_json: bool = False, uses_geth: bool = False) -> int:
     """Run the example and return its exit status."""
     log: Callable[[str], object] = (lambda line: None) if is_json else partial(print, flush=True)
-    external = f"{EXTERNAL}:{'client' if uses_geth else 'evm'}:executors=1"
+    external = f"{EXTERNAL}:{'geth' if uses_geth else 'evm'}:executors=1"
     with Devnet(validators=1, rollups=f"{external},{EMBEDDED}:evm,{BUILT_IN}:transfer,{DATA}:data") as devnet:
         result = trio.run(run, devnet, log)
     if is_json:

@@ -21,9 +21,9 @@ from sequencer.api.results.bridge import BridgeStatusResponse
 from sequencer.api.results.rollups import DirectoryResponse, GenesisResponse, RollupInfo
 from sequencer.api.results.state import (
     AccountResponse,
-    ClientBlocksResponse,
     DevAccount,
     EntriesResponse,
+    GethBlocksResponse,
     ProofResponse,
     RollupStateResponse,
     StateResponse,
@@ -173,7 +173,7 @@ class RollupStateParams(StrictStruct, frozen=True):
     """The position of the first byte. Without it, the response has no data."""
 
 
-class ClientBlocksParams(StrictStruct, frozen=True):
+class GethBlocksParams(StrictStruct, frozen=True):
     """Selects an inclusive range of an execution client's blocks."""
 
     first: U64
@@ -343,7 +343,7 @@ GET_STATE = Method("seq_getState", StateParams, StateResponse, _STATE_ERRORS)
 """Returns the value of a state key without a proof, by default at the latest height."""
 GET_ROLLUP_STATE = Method("seq_getRollupState", RollupStateParams, RollupStateResponse, (ErrorCode.NOT_FOUND,))
 """Returns the whole state of the rollup that the node executes, in parts, so that another executor can recover."""
-GET_CLIENT_BLOCKS = Method("seq_getClientBlocks", ClientBlocksParams, ClientBlocksResponse, (ErrorCode.NOT_FOUND,))
+GET_GETH_BLOCKS = Method("seq_getGethBlocks", GethBlocksParams, GethBlocksResponse, (ErrorCode.NOT_FOUND,))
 """Returns blocks of the node's execution client from the newest to the oldest, so that another executor can recover."""
 GET_ACCOUNT = Method("seq_getAccount", AccountParams, AccountResponse)
 """Returns a payer's fee balance and sequence numbers."""

@@ -47,8 +47,8 @@ def export_home(home: Home, height: Height | None = None) -> Export:
         LocalError: The node is running, cannot prove the block, or has a rollup whose state it does not hold.
     """
     if client := next((rollup.name for rollup in home.genesis.rollups if rollup.has_execution_client), None):
-        problem = f"{client} has the VM client, whose state is outside the node, so the network cannot be exported"
-        raise HomeError(home.path, problem, "client_rollup")
+        problem = f"{client} has the VM geth, whose state is outside the node, so the network cannot be exported"
+        raise HomeError(home.path, problem, "geth_rollup")
     config = make_replica_config(home)
     with closing(open_store(home)) as store:
         loaded, reader = store.load(), store.reader

@@ -37,7 +37,7 @@ class Problem(enum.StrEnum):
     MISSING_KEY = enum.auto()
     JAILED = enum.auto()
     FROZEN = enum.auto()
-    CLIENT_UNAVAILABLE = enum.auto()
+    GETH_UNAVAILABLE = enum.auto()
     NOT_WATCHING = enum.auto()
     NO_PEERS = enum.auto()
     NO_QUORUM = enum.auto()
@@ -180,7 +180,7 @@ def _check_duties(statistics: ReplicaStatistics) -> Iterator[tuple[Problem, str]
         yield Problem.WRONG_KEY, statistics.key_mismatch
     if statistics.executor is not None and statistics.executor.is_frozen:
         yield Problem.FROZEN, "a certified result contradicts this executor's own, so it no longer attests"
-    elif statistics.executor is not None and statistics.executor.client_error is not None:
-        yield Problem.CLIENT_UNAVAILABLE, f"the execution client is not ready: {statistics.executor.client_error}"
+    elif statistics.executor is not None and statistics.executor.geth_error is not None:
+        yield Problem.GETH_UNAVAILABLE, f"the execution client is not ready: {statistics.executor.geth_error}"
     if statistics.executor is not None and statistics.executor.watcher_error is not None:
         yield Problem.NOT_WATCHING, statistics.executor.watcher_error

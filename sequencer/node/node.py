@@ -29,7 +29,7 @@ from p2p.network import Network, NetworkConfig
 from p2p.protocols import StreamName
 from sequencer.execution.engine.commitments import matches_commitment
 from sequencer.node.bridge.service import BridgeService
-from sequencer.node.executor.client_runner import check_client, run_client
+from sequencer.node.executor.geth_runner import check_geth, run_geth
 from sequencer.node.executor.payloads import PAYLOADS_FILE, read_page
 from sequencer.node.executor.state_transfer import StateFetcher, StateServer
 from sequencer.node.file_limit import count_reserved_descriptors, fit_rpc_connections
@@ -138,7 +138,7 @@ async def run_node(
     """
     check_validator_keys(home)
     check_storage(home.path)
-    check_client(home)
+    check_geth(home)
     rpc = _fit_file_limit(home, is_validator=home.keys.is_validator)
     store = await trio.to_thread.run_sync(open_store, home, hooks.sync_file)
     with ExitStack() as stack:
@@ -298,7 +298,7 @@ async def _run_services(
         locate=directory.locate,
         get_peer_name=router.get_name,
         archive=store.archive,
-        read_client_blocks=partial(read_page, home.path / PAYLOADS_FILE),
+        read_geth_blocks=partial(read_page, home.path / PAYLOADS_FILE),
         offer_state=None if identity is None else StateServer(genesis.network_id, identity, store).get,
     )
     evm = NodeEvmBackend(replica, publisher, store.reader, store.archive, hooks.get_time_ns, hooks.on_console)
@@ -342,10 +342,10 @@ async def _run_executor(home: Home, driver: Driver, log: FilteringBoundLogger) -
         return
     role = ExecutorRole(home.config.executor.rollup, make_gateway_signer(home.keys))
     log.info("gateway_account", payer="0x" + role.gateway_signer.public_key.hex())
-    if (rollup := check_client(home)) is None:
+    if (rollup := check_geth(home)) is None:
         yield role
         return
-    async with run_client(home, rollup, driver, log) as client:
+    async with run_geth(home, rollup, driver, log) as client:
         yield replace(role, client=client.geth.call)
 
 

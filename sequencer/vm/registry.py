@@ -8,15 +8,15 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from functools import partial
 
-from sequencer.protocol.chain.genesis import CLIENT_VM, DATA_VM, EVM_VM, Genesis, Rollup, RollupKind
+from sequencer.protocol.chain.genesis import DATA_VM, EVM_VM, GETH_VM, Genesis, Rollup, RollupKind
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.items.bundle import WITHDRAW
 from sequencer.protocol.primitives import RollupId
 from sequencer.vm.builtin import amm, key_value, transfer, withdrawal
 from sequencer.vm.builtin.interpreter import BuiltinVM
-from sequencer.vm.client.vm import make_client_factory
 from sequencer.vm.definition import VMDefinition
 from sequencer.vm.evm.factory import make_rollup_factory
+from sequencer.vm.geth.vm import make_geth_factory
 from sequencer.vm.interface import VMFactory
 from sequencer.vm.plugin import CheckedVM, TableVM, check_operations
 from sequencer.vm.steps.function import StepFunction
@@ -25,7 +25,7 @@ from sequencer.vm.steps.vm import StepVM
 _LEDGER_OPERATIONS = {**key_value.OPERATIONS, **transfer.OPERATIONS, **withdrawal.OPERATIONS}
 BUILTIN_VMS: Mapping[str, VMDefinition] = {
     "amm": VMDefinition(operations={**_LEDGER_OPERATIONS, **amm.OPERATIONS}),
-    CLIENT_VM: VMDefinition(make_factory=make_client_factory),
+    GETH_VM: VMDefinition(make_factory=make_geth_factory),
     DATA_VM: VMDefinition(),  # Validators order the entries of a data leg and never interpret them (A22).
     EVM_VM: VMDefinition(make_factory=make_rollup_factory),
     "key_value": VMDefinition(operations=key_value.OPERATIONS),

@@ -158,7 +158,7 @@ def decode_transaction(
 ) -> Transaction:
     """Return the transaction with its sender, or raise `DecodeError` if it fails step 1 of A29.
 
-    Client rollups omit the checks that are specific to Osaka (A36). A development network may impersonate, and
+    Geth rollups omit the checks that are specific to Osaka (A36). A development network may impersonate, and
     limits the initcode only at admission (A43).
     """
     kind, body = (raw[0], raw[1:]) if raw[:1] in (b"\1", b"\2", b"\4") else (0, raw)

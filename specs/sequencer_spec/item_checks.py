@@ -32,7 +32,7 @@ from sequencer_spec.types.control import (
 from sequencer_spec.types.cross_rollup import MessageDelivery
 from sequencer_spec.types.directory import ExecutorKey, RollupRequest
 from sequencer_spec.types.encryption import compute_plaintext_marker, get_declared_gas
-from sequencer_spec.types.genesis import CLIENT_VM, DATA_VM, EVM_VM, Genesis, Security
+from sequencer_spec.types.genesis import DATA_VM, EVM_VM, GETH_VM, Genesis, Security
 from sequencer_spec.types.item import CertifiedRange, CheckedEntry, CheckedItem, EvmBundle, SignedBundle
 from sequencer_spec.types.outcome import Reason, Rejection
 from sequencer_spec.types.primitives import MAX_ITEM_BYTES, MAX_LEGS, MAX_VALUE_BYTES, Digest, RollupId
@@ -222,7 +222,7 @@ def check_bundle(bundle: Bundle, genesis: Genesis) -> None:
         _check_encrypted_bundle(bundle.legs[0], genesis.parameters.evm_max_item_gas)
     else:
         for leg in bundle.legs:
-            check((vms.get(leg.rollup) in (EVM_VM, CLIENT_VM)) == bool(leg.gas), Reason.UNKNOWN_ROLLUP)
+            check((vms.get(leg.rollup) in (EVM_VM, GETH_VM)) == bool(leg.gas), Reason.UNKNOWN_ROLLUP)
             check(vms.get(leg.rollup) == DATA_VM or leg.gas or not leg.entries, Reason.UNKNOWN_ROLLUP)
     if any(leg.gas for leg in bundle.legs):
         _check_wrapper(bundle, genesis)
@@ -381,7 +381,7 @@ def _check_bound_wrapper(bundle: Bundle, wrapped: Sequence[wrappers.WrappedTrans
         arriving = [each for each in waiting if each.chain_id == rollup.chain_id]
         waiting = [each for each in waiting if each not in arriving] + [message for _, message in messages]
         courier_gas = sum(map(wrappers.compute_delivery_gas, arriving)) + wrappers.PERMIT_GAS * bool(messages)
-        gas = transaction.gas + courier_gas * (rollup.vm == CLIENT_VM)
+        gas = transaction.gas + courier_gas * (rollup.vm == GETH_VM)
         window, access = TimeWindow(0, 1_000 * valid_until + 999), None if rollup.executors else ()
         found = leg.signer, leg.conditions, leg.access, leg.gas
         check(found == (bundle.payer, (window,), access, gas), Reason.MALFORMED)

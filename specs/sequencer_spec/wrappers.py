@@ -15,7 +15,7 @@ from sequencer_spec.types.primitives import Digest, RollupId
 
 MAX_WRAPPER_GAS = 8_000_000
 PERMIT_GAS = 50_000
-"""What a leg that sends messages adds to the declared gas of a client rollup."""
+"""What a leg that sends messages adds to the declared gas of a geth rollup."""
 COURIER_KEY = keccak(b"sequencer courier")
 COURIER = get_address(COURIER_KEY)
 _decode_transaction = lru_cache(1_024)(decode_transaction)
@@ -55,5 +55,5 @@ def compute_extra(legs: list[tuple[int, Leg]]) -> Digest:
 
 
 def compute_delivery_gas(message: Message) -> int:
-    """Return what a message adds to the declared gas of a client rollup."""
+    """Return what a message adds to the declared gas of a geth rollup."""
     return 70_000 + 25_000 * -(-len(message.payload) // 32)

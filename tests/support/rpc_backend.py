@@ -162,7 +162,7 @@ class InMemoryBackend:
     async def get_rollup_state(self, height: int) -> None:
         return None
 
-    async def get_client_blocks(self, first: int, last: int) -> list[bytes]:
+    async def get_geth_blocks(self, first: int, last: int) -> list[bytes]:
         return []
 
     async def list_entries(self, height: int, rollup: int, prefix: str) -> StateListing:

@@ -41,7 +41,7 @@ class RollupStateResponse(Struct, frozen=True):
     data: Hex
 
 
-class ClientBlocksResponse(Struct, frozen=True):
+class GethBlocksResponse(Struct, frozen=True):
     """Encoded blocks of an execution client, in descending order (A37)."""
 
     blocks: tuple[Hex, ...]

@@ -33,7 +33,7 @@ WaitFlag = Annotated[bool, Option("--wait", help="Return only once the epoch has
 def register(
     name: Name,
     vm: Annotated[
-        str, Option("--vm", metavar="VM", help="data, transfer, key_value, amm, evm, client or an installed plug-in.")
+        str, Option("--vm", metavar="VM", help="data, transfer, key_value, amm, evm, geth or an installed plug-in.")
     ],
     key: Annotated[str, Option("--key", metavar="ACCOUNT", help="The account that pays the deposit, which is burned.")],
     executors: Annotated[
@@ -62,20 +62,20 @@ def register(
     """Add a rollup to the network.
 
     A rollup without seats is embedded and starts with the next epoch. One with seats starts with the first epoch in
-    which `set-executor` has given each of them a key. The VMs evm and client, and plug-ins, need seats.
+    which `set-executor` has given each of them a key. The VMs evm and geth, and plug-ins, need seats.
     """
     from sequencer.cli.commands.stake import get_signer, send_operation
     from sequencer.cli.sending.evm import parse_address
     from sequencer.cli.sending.wallet import run_with_wallet
     from sequencer.protocol.chain.directory import QUOTA_UNIT, RollupRequest
-    from sequencer.protocol.chain.genesis import CLIENT_VM, DATA_VM, EVM_VM
+    from sequencer.protocol.chain.genesis import DATA_VM, EVM_VM, GETH_VM
     from sequencer.protocol.codec import convert
     from sequencer.sdk.builder import BundleBuilder
     from sequencer.testing.devnet.genesis.rollups import DEFAULT_GAS_PER_SECOND
     from sequencer.vm.discovery import load_vm
     from sequencer.vm.registry import BUILTIN_VMS
 
-    is_ethereum = vm in (EVM_VM, CLIENT_VM)
+    is_ethereum = vm in (EVM_VM, GETH_VM)
     if is_ethereum and fund is None:
         raise CommandError(f"--vm {vm} needs --fund ADDRESS, because nobody could pay for gas otherwise")
     if wait and (executors or seat):
@@ -267,19 +267,19 @@ def print_genesis(
 ) -> None:
     """Print the genesis.json with which `geth init` prepares an executor's own geth."""
     from sequencer.api.keys import read_passphrase
-    from sequencer.node.executor.client_genesis import make_client_genesis
     from sequencer.node.executor.geth import list_required_flags
+    from sequencer.node.executor.geth_genesis import make_geth_genesis
     from sequencer.node.home.home import read_home
-    from sequencer.vm.client.vm import get_block_gas_limit
+    from sequencer.vm.geth.vm import get_block_gas_limit
 
     node = read_home(home, read_passphrase(passphrase_file))
     rollup = node.genesis.get_rollup_by_name(node.config.executor.rollup) if node.keys.executor else None
     if rollup is None or not rollup.has_execution_client:
-        raise CommandError(f"--home {home}: pass the home of an executor whose rollup has the VM client")
+        raise CommandError(f"--home {home}: pass the home of an executor whose rollup has the VM geth")
     if flags:
         print(*list_required_flags(get_block_gas_limit(rollup)))
     else:
-        print_json(make_client_genesis(node.genesis, rollup))
+        print_json(make_geth_genesis(node.genesis, rollup))
 
 
 @app.command("list")

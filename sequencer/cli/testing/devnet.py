@@ -220,7 +220,7 @@ def devnet(
         import trio
 
         from sequencer.cli.testing.reporters import JsonReporter, TextReporter
-        from sequencer.node.executor.client_runner import check_client
+        from sequencer.node.executor.geth_runner import check_geth
         from sequencer.protocol.chain.genesis import EVM_VM
         from sequencer.protocol.native import LOAD_ERROR
         from sequencer.testing.devnet.directory import (
@@ -326,7 +326,7 @@ def devnet(
             genesis = homes[0].genesis
             load_node_vms(genesis, genesis.item_rules.executor_sets)  # Report a bad plug-in once, not for each node.
             for entry in homes:
-                check_client(entry)
+                check_geth(entry)
             assign_seats(homes, commands)
             if not stop.is_set:
                 children = [fork_node(entry.config.name, entry.path, _run_child) for entry in homes]

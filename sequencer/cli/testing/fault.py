@@ -28,9 +28,9 @@ def kill(node: Node, ready_file: ReadyFile = None, as_json: JsonFlag = False) ->
 
 
 @app.command()
-def kill_client(node: Node, ready_file: ReadyFile = None, as_json: JsonFlag = False) -> None:
+def kill_geth(node: Node, ready_file: ReadyFile = None, as_json: JsonFlag = False) -> None:
     """Crash an executor's geth, which the executor then starts again."""
-    _run("kill_client", ready_file, as_json, node=node)
+    _run("kill_geth", ready_file, as_json, node=node)
 
 
 @app.command()

@@ -93,7 +93,7 @@ class Auditor:
         self._roots[height] = RootAttestation(entry.namespace, height, entry.resolved_height, *roots).digest
         self._roots.pop(height - AUDITED_HEIGHTS, None)
 
-    def on_certificate(self, certificate: ExecutorCertificate, has_client: bool = False) -> None:
+    def on_certificate(self, certificate: ExecutorCertificate, has_geth: bool = False) -> None:
         """Check admitted roots, or keep an admitted verdict until its bundle is decided.
 
         If the rollup has an execution client, the receipt root is a block hash that the engine does not know (A38).
@@ -102,7 +102,7 @@ class Auditor:
             case VerdictAttestation():
                 self._verdicts.setdefault(attestation.bundle_id, {})[attestation.assumption] = certificate
             case RootAttestation():
-                if has_client:
+                if has_geth:
                     self._keep(attestation.receipt_root, certificate)
                     attestation = structs.replace(attestation, receipt_root=ZERO_DIGEST)
                 if self._roots.get(attestation.height) not in (None, attestation.digest):

@@ -26,8 +26,8 @@ from sequencer.vm.builtin.context import OperationTable
 from sequencer.vm.evaluation import Evaluation
 from sequencer.vm.interface import BlockContext, VMFactory
 
-CLIENT_GRACE_MS = 2_000
-"""The grace period of a client rollup is at least this long, because a verdict may wait for a new block (A13)."""
+GETH_GRACE_MS = 2_000
+"""The grace period of a geth rollup is at least this long, because a verdict may wait for a new block (A13)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +60,7 @@ class ExecutionConfig:
     """The parameters of each rollup that has a gas rate of its own (A36)."""
     directory_operations: OperationTable = field(default_factory=dict)
     """The system operations that register rollups and set executors' keys (A51, A52)."""
-    client_rollups: Collection[RollupId] = ()
+    geth_rollups: Collection[RollupId] = ()
     """The rollups that an execution client runs (A38)."""
     security: SecurityConfig = NO_SECURED_ROLLUPS
     is_forced: bool = False
@@ -142,7 +142,7 @@ def list_rollups_to_suspend(item: PendingItem, block: BlockContext, config: Exec
     return [
         each.rollup
         for each in late
-        if each.rollup not in config.client_rollups or block.time_ms - (each.known_ms or 0) >= CLIENT_GRACE_MS
+        if each.rollup not in config.geth_rollups or block.time_ms - (each.known_ms or 0) >= GETH_GRACE_MS
     ]
 
 

@@ -27,14 +27,14 @@ from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.host.events import ExecutionClientResponded
 from sequencer.protocol.host.execution_api import (
     RECENT_HASHES,
-    ClientAccount,
-    ClientAccounts,
-    ClientHead,
     ExecutionCall,
     ExecutionCallError,
     ExecutionCallResult,
     FetchBlocks,
-    OpenClient,
+    GethAccount,
+    GethAccounts,
+    GethHead,
+    OpenGeth,
     ReadAccounts,
     SealBlock,
     SimulateBlock,
@@ -85,13 +85,13 @@ class ExecutionClient:
     async def run(self, respond: Callable[[ExecutionClientResponded], None]) -> None:
         """Run until cancelled. Raise `StoreError` if a block cannot be stored."""
         delay, reported = 0.0, ""
-        probe_seconds = math.inf  # The first call opens the client, and comes only once the rollup has started.
+        probe_seconds = math.inf  # The first call opens geth, and comes only once the rollup has started.
         while True:
             call: ExecutionCall | None = None
             with trio.move_on_after(probe_seconds):
                 call = await self._calls.receive()
             probe_seconds = PROBE_SECONDS
-            if isinstance(call, OpenClient):
+            if isinstance(call, OpenGeth):
                 await trio.sleep(delay)
             result = await self.perform(call)
             if isinstance(result, ExecutionCallError):
@@ -99,7 +99,7 @@ class ExecutionClient:
                 if result.message != reported:
                     self._log.warning("execution_client_failed", reason=result.message)
                 reported = result.message
-            elif not isinstance(call, OpenClient | ReadAccounts):  # These succeed between the attempts at a block.
+            elif not isinstance(call, OpenGeth | ReadAccounts):  # These succeed between the attempts at a block.
                 delay, reported = 0.0, ""
             if result is not None:
                 respond(ExecutionClientResponded(call, result))
@@ -108,7 +108,7 @@ class ExecutionClient:
         """Return the result of a call. Without one, check that geth still has its head."""
         try:
             match call:
-                case OpenClient():
+                case OpenGeth():
                     if self._process is not None:
                         await self._process.start()
                     await self._check_identity()
@@ -147,7 +147,7 @@ class ExecutionClient:
             raise LocalError("executor.engine_url has no Engine API; set it to geth's --authrpc.port") from None
         if (client["code"], client["version"].partition("-")[0]) != ("GE", GETH_VERSION):
             found = f"{client['name']} {client['version']}"
-            raise LocalError(f"the client is {found}, not geth {GETH_VERSION}; install that with `{INSTALL_COMMAND}`")
+            raise LocalError(f"geth is {found}, not geth {GETH_VERSION}; install that with `{INSTALL_COMMAND}`")
         (expected,) = await trio.to_thread.run_sync(self._store.list_hashes, 0, 0)
         for endpoint in (geth.engine, geth.rpc):
             calls = [("eth_getBlockByNumber", ["0x0", False]), ("eth_config", list[Any]())]
@@ -170,7 +170,7 @@ class ExecutionClient:
         except UnreachableError:
             raise LocalError("geth refuses large requests; restart it with --rpc.http-body-limit 128") from None
 
-    async def _restore(self) -> ClientHead:
+    async def _restore(self) -> GethHead:
         """Import the stored blocks that geth lacks. After a crash, only its latest block tells which those are."""
         latest, last = await self._geth.rpc.call("eth_getHeaderByNumber", ["latest"]), self._store.last_number
         number = int(latest["number"], 16)
@@ -185,23 +185,23 @@ class ExecutionClient:
         hashes = await trio.to_thread.run_sync(self._store.list_hashes, last + 1 - RECENT_HASHES, last)
         return await self._read_head(hashes, needs_receipts=True)
 
-    async def _read_head(self, hashes: Sequence[Digest], needs_receipts: bool) -> ClientHead:
+    async def _read_head(self, hashes: Sequence[Digest], needs_receipts: bool) -> GethHead:
         header = await self._geth.rpc.call("eth_getHeaderByNumber", ["latest"])
         if header["hash"] != to_hex(hashes[-1]):
             raise LocalError("geth lacks a block that it has imported; give rpc_url and engine_url of the same geth")
         found = await self._geth.rpc.call("eth_getBlockReceipts", [hashes[-1]]) if needs_receipts else []
         receipts = tuple(read_result(read_hex(each["transactionHash"], "hash"), each) for each in found)
         base_fee, used, limit = (int(header[name], 16) for name in ("baseFeePerGas", "gasUsed", "gasLimit"))
-        return ClientHead(int(header["number"], 16), tuple(hashes), adjust_base_fee(base_fee, used, limit), receipts)
+        return GethHead(int(header["number"], 16), tuple(hashes), adjust_base_fee(base_fee, used, limit), receipts)
 
-    async def _read_accounts(self, head: Digest, addresses: Sequence[bytes]) -> ClientAccounts:
+    async def _read_accounts(self, head: Digest, addresses: Sequence[bytes]) -> GethAccounts:
         accounts = {}
         for start in range(0, len(addresses), ACCOUNTS_PER_BATCH):
             part = addresses[start : start + ACCOUNTS_PER_BATCH]
             values = await self._geth.rpc.call_batch([(name, [a, head]) for a in part for name in _ACCOUNT_METHODS])
             for address, nonce, balance, code in zip(part, values[::3], values[1::3], values[2::3], strict=True):
-                accounts[address] = ClientAccount(int(nonce, 16), int(balance, 16), bool(read_hex(code, "code")))
-        return ClientAccounts(accounts)
+                accounts[address] = GethAccount(int(nonce, 16), int(balance, 16), bool(read_hex(code, "code")))
+        return GethAccounts(accounts)
 
     async def _simulate(self, head: Digest, timestamp: int, transactions: Sequence[Transaction]) -> SimulatedBlock:
         """geth's gas cap silently lowers gas limits, so a further block of each request shows that there is none."""
@@ -220,7 +220,7 @@ class ExecutionClient:
         results = zip(transactions, simulated["calls"], strict=True)
         return SimulatedBlock(tuple(read_result(transaction.hash, result) for transaction, result in results))
 
-    async def _seal(self, call: SealBlock) -> ClientHead:
+    async def _seal(self, call: SealBlock) -> GethHead:
         payload = await self._build(call)
         block_hash = payload.compute_hash()
         await trio.to_thread.run_sync(self._store.append, payload, block_hash)

@@ -15,7 +15,7 @@ from sequencer.api.errors import ErrorCode, RevertError, RpcError
 from sequencer.protocol.ethereum.block import MAX_REVERT_DATA_BYTES, Log
 from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS
 from sequencer.protocol.ethereum.transaction import DYNAMIC_FEE, Transaction
-from sequencer.protocol.host.execution_api import ClientReceipt
+from sequencer.protocol.host.execution_api import GethReceipt
 from sequencer.sdk.errors import ResponseError, UnreachableError
 from sequencer.sdk.transport import Endpoint, Params, RpcCaller
 
@@ -123,7 +123,7 @@ def format_call(transaction: Transaction, is_exact: bool) -> dict[str, Any]:
     return call | {"maxFeePerGas": max_fee, "maxPriorityFeePerGas": hex(transaction.max_priority_fee_per_gas)}
 
 
-def read_result(transaction_hash: bytes, result: dict[str, Any]) -> ClientReceipt:
+def read_result(transaction_hash: bytes, result: dict[str, Any]) -> GethReceipt:
     """Decode a receipt, or the result of a simulated call. Only the logs of the mailbox are kept."""
     if result["status"] not in ("0x0", "0x1"):
         raise ValueError(f"unknown status {result['status']}")
@@ -132,7 +132,7 @@ def read_result(transaction_hash: bytes, result: dict[str, Any]) -> ClientReceip
     if message.startswith("execution reverted"):
         revert_data = bytes.fromhex(error.get("data", "0x")[2 : 2 + 2 * MAX_REVERT_DATA_BYTES])
     logs = tuple(_read_logs(result["logs"] or ()))
-    return ClientReceipt(transaction_hash, result["status"] == "0x1", logs, revert_data, message[:256])
+    return GethReceipt(transaction_hash, result["status"] == "0x1", logs, revert_data, message[:256])
 
 
 def _read_logs(logs: Iterable[dict[str, Any]]) -> Iterable[Log]:

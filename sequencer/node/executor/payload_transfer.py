@@ -1,4 +1,4 @@
-"""Download the blocks of a client rollup from its other executors, and check them against a certified hash (A37)."""
+"""Download the blocks of a geth rollup from its other executors, and check them against a certified hash (A37)."""
 
 from __future__ import annotations
 

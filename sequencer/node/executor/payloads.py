@@ -1,4 +1,4 @@
-"""The sealed blocks of a client rollup, which an executor stores before its client imports them (A37).
+"""The sealed blocks of a geth rollup, which an executor stores before its geth imports them (A37).
 
 geth loses its recent blocks when it is killed, and the sequencer may have pruned their items by then.
 """
@@ -15,8 +15,8 @@ from typing import Annotated, Any
 from msgspec import Meta
 
 from sequencer.api.encoding import read_hex, to_hex
-from sequencer.node.executor.client_genesis import compute_cancun_hash
 from sequencer.node.executor.geth import ZERO_ADDRESS, ZERO_HASH
+from sequencer.node.executor.geth_genesis import compute_cancun_hash
 from sequencer.protocol.codec import U64, WireStruct, decode, encode
 from sequencer.protocol.errors import StoreError
 from sequencer.protocol.ethereum.block import BLOOM_BYTES, Header

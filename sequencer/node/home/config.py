@@ -158,7 +158,7 @@ class ExecutionConfig:
     behaviour: str = ""
     """On a devnet, "false-attestations" or "forged-exports" makes the executor Byzantine."""
     rpc_url: str = ""
-    """For a rollup of the VM "client", the URL of geth's HTTP port. Nobody else may be able to reach it. If this is
+    """For a rollup of the VM "geth", the URL of geth's HTTP port. Nobody else may be able to reach it. If this is
     empty, the node runs geth from PATH itself.
     """
     engine_url: str = ""

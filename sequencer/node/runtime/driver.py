@@ -143,7 +143,7 @@ class Driver:
         coalesce: Callable[[], AbstractContextManager[None]],
         get_time_ns: Callable[[], int] = time.time_ns,
     ) -> None:
-        self.call_client: Callable[[ExecutionCall], None] | None = None
+        self.call_geth: Callable[[ExecutionCall], None] | None = None
         """Must be set before `run` if the replica has an execution client."""
         self.fetch_rollup_state: Callable[[StateRequirement], Awaitable[StateTree | str]] | None = None
         """Must be set before `run` on an executor."""
@@ -282,8 +282,8 @@ class Driver:
             case PublishExecutorVotes(votes):
                 self._sink.publish_votes(votes)
             case CallExecutionClient(call):  # A client must not finalize a block that this node could still lose.
-                assert self.call_client is not None
-                self.call_client(call)
+                assert self.call_geth is not None
+                self.call_geth(call)
             case RespondToSubmission(request, submissions):
                 self._respond(request, submissions)
             case LoadForPeer():

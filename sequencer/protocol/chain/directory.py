@@ -20,9 +20,9 @@ from typing import Annotated, NamedTuple, TypeAlias
 from msgspec import Meta, structs
 
 from sequencer.protocol.chain.genesis import (
-    CLIENT_VM,
     DATA_VM,
     EVM_VM,
+    GETH_VM,
     MAX_CHAIN_ID,
     MAX_EXECUTORS,
     MAX_GAS_PER_SECOND,
@@ -92,7 +92,7 @@ class RollupRequest(WireStruct, frozen=True):
     @property
     def is_ethereum(self) -> bool:
         """Whether the rollup executes Ethereum transactions."""
-        return self.vm in (EVM_VM, CLIENT_VM)
+        return self.vm in (EVM_VM, GETH_VM)
 
     def validate(self) -> None:
         is_builtin = self.is_ethereum or self.vm in (DATA_VM, *OPERATION_VMS)

@@ -59,7 +59,7 @@ DATA_VM = "data"
 """The VM of a data rollup, which orders opaque entries without executing them (A22)."""
 EVM_VM = "evm"
 """The VM that executes Ethereum transactions in this program, on validators or on executors."""
-CLIENT_VM = "client"
+GETH_VM = "geth"
 """The VM of an external rollup whose executors run an Ethereum client."""
 PAYMENT_VM = "transfer"
 """The only VM whose execution a validity proof covers."""
@@ -160,7 +160,7 @@ class LegFormat(enum.Enum):
     """Opaque entries, which nobody executes."""
 
 
-_LEG_FORMATS = {DATA_VM: LegFormat.DATA, EVM_VM: LegFormat.ETHEREUM, CLIENT_VM: LegFormat.ETHEREUM}
+_LEG_FORMATS = {DATA_VM: LegFormat.DATA, EVM_VM: LegFormat.ETHEREUM, GETH_VM: LegFormat.ETHEREUM}
 
 
 class Plugin(WireStruct, frozen=True):
@@ -202,12 +202,12 @@ class Rollup(WireStruct, frozen=True):
             raise DecodeError("executors", "must be non-empty for an external rollup and empty for an embedded one")
         if self.vm == DATA_VM and self.executors:
             raise DecodeError("executors", "must be empty for a data rollup, which has nothing to execute")
-        if bool(self.chain_id) != (self.vm in (EVM_VM, CLIENT_VM)):
-            raise DecodeError("chain_id", f"must be positive for the VMs {EVM_VM} and {CLIENT_VM}, and 0 for others")
-        if self.vm == CLIENT_VM and not self.executors:
-            raise DecodeError("executors", f"must be non-empty for the VM {CLIENT_VM}, which validators cannot run")
-        if self.is_secured and (not self.executors or self.vm == CLIENT_VM):
-            raise DecodeError("security", f"needs executors and a VM that validators can run, which {CLIENT_VM} is not")
+        if bool(self.chain_id) != (self.vm in (EVM_VM, GETH_VM)):
+            raise DecodeError("chain_id", f"must be positive for the VMs {EVM_VM} and {GETH_VM}, and 0 for others")
+        if self.vm == GETH_VM and not self.executors:
+            raise DecodeError("executors", f"must be non-empty for the VM {GETH_VM}, which validators cannot run")
+        if self.is_secured and (not self.executors or self.vm == GETH_VM):
+            raise DecodeError("security", f"needs executors and a VM that validators can run, which {GETH_VM} is not")
         if self.security is Security.VALIDITY and (self.vm != PAYMENT_VM or self.plugin is not None):
             raise DecodeError("security", f"validity needs the VM {PAYMENT_VM}; use optimistic for any other")
         has_gas_rate = self.is_external_ethereum or self.is_secured
@@ -261,7 +261,7 @@ class Rollup(WireStruct, frozen=True):
     @property
     def has_execution_client(self) -> bool:
         """Whether the rollup's executors run its Ethereum transactions in another program."""
-        return self.vm == CLIENT_VM
+        return self.vm == GETH_VM
 
     def apply_gas_rate(self, parameters: Parameters) -> Parameters:
         """Return the parameters that govern this rollup's gas budget and base fee (A34, A36, A42)."""
@@ -322,7 +322,7 @@ class ItemRules:
     """The embedded rollups that accept opaque entries (A22)."""
     evm_rollups: Mapping[int, RollupId] = field(default_factory=dict)
     """The embedded EVM rollups by chain id."""
-    client_rollups: Mapping[int, RollupId] = field(default_factory=dict)
+    geth_rollups: Mapping[int, RollupId] = field(default_factory=dict)
     """The external rollups that an execution client runs, by chain id (A37)."""
     l1: L1Config | None = None
     max_item_gas: int = Parameters().evm_max_item_gas

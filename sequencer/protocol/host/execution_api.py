@@ -1,7 +1,7 @@
 """The calls that an executor makes to its execution client, and their results (A37).
 
-The replica emits a call as an effect and receives its result as an event. The client stores only sealed blocks, and
-every call but `OpenClient` and `FetchBlocks` refers to the last of them, its *head*.
+The replica emits a call as an effect and receives its result as an event. geth stores only sealed blocks, and
+every call but `OpenGeth` and `FetchBlocks` refers to the last of them, its *head*.
 """
 
 from __future__ import annotations
@@ -19,13 +19,13 @@ RECENT_HASHES = 256
 
 
 @dataclass(frozen=True, slots=True)
-class OpenClient:
-    """Check the client's settings and restore the blocks that it has lost. The result is a `ClientHead`."""
+class OpenGeth:
+    """Check geth's settings and restore the blocks that it has lost. The result is a `GethHead`."""
 
 
 @dataclass(frozen=True, slots=True)
 class FetchBlocks:
-    """Obtain the blocks up to a certified one from other executors. The result is a `ClientHead`."""
+    """Obtain the blocks up to a certified one from other executors. The result is a `GethHead`."""
 
     number: int
     hash: Digest
@@ -33,7 +33,7 @@ class FetchBlocks:
 
 @dataclass(frozen=True, slots=True)
 class ReadAccounts:
-    """Read accounts at the head. The result is `ClientAccounts`."""
+    """Read accounts at the head. The result is `GethAccounts`."""
 
     head: Digest
     addresses: tuple[bytes, ...]
@@ -50,7 +50,7 @@ class SimulateBlock:
 
 @dataclass(frozen=True, slots=True)
 class SealBlock:
-    """Build the next block from valid transactions and make it final. The result is a `ClientHead`."""
+    """Build the next block from valid transactions and make it final. The result is a `GethHead`."""
 
     head: Digest
     timestamp: int
@@ -59,7 +59,7 @@ class SealBlock:
     needs_receipts: bool
 
 
-class ClientReceipt(NamedTuple):
+class GethReceipt(NamedTuple):
     """The result of one transaction."""
 
     hash: Digest
@@ -72,7 +72,7 @@ class ClientReceipt(NamedTuple):
     """Why a simulated transaction failed. It only serves explanations."""
 
 
-class ClientAccount(NamedTuple):
+class GethAccount(NamedTuple):
     """What decides whether an account's transactions are valid."""
 
     nonce: int
@@ -81,14 +81,14 @@ class ClientAccount(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class ClientHead:
-    """The client's last block."""
+class GethHead:
+    """geth's last block."""
 
     number: int
     hashes: tuple[Digest, ...]
     """Those of up to `RECENT_HASHES` consecutive blocks, of which this is the last."""
     next_base_fee: int
-    receipts: tuple[ClientReceipt, ...]
+    receipts: tuple[GethReceipt, ...]
     """They may be omitted if `SealBlock` does not need them."""
 
     @property
@@ -97,32 +97,32 @@ class ClientHead:
 
 
 @dataclass(frozen=True, slots=True)
-class ClientAccounts:
+class GethAccounts:
     """The requested accounts by address."""
 
-    accounts: Mapping[bytes, ClientAccount]
+    accounts: Mapping[bytes, GethAccount]
 
 
 @dataclass(frozen=True, slots=True)
 class SimulatedBlock:
     """One receipt per transaction."""
 
-    receipts: tuple[ClientReceipt, ...]
+    receipts: tuple[GethReceipt, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class ExecutionCallError:
-    """The call failed or timed out. This says nothing about the transactions, and the client must be opened again."""
+    """The call failed or timed out. This says nothing about the transactions, and geth must be opened again."""
 
     message: str
 
 
-ExecutionCall: TypeAlias = OpenClient | FetchBlocks | ReadAccounts | SimulateBlock | SealBlock
-ExecutionCallResult: TypeAlias = ClientHead | ClientAccounts | SimulatedBlock | ExecutionCallError
+ExecutionCall: TypeAlias = OpenGeth | FetchBlocks | ReadAccounts | SimulateBlock | SealBlock
+ExecutionCallResult: TypeAlias = GethHead | GethAccounts | SimulatedBlock | ExecutionCallError
 
 
 def adjust_base_fee(base_fee: int, gas_used: int, gas_limit: int) -> int:
-    """Return the base fee of the child of a client's block (EIP-1559)."""
+    """Return the base fee of the child of geth's block (EIP-1559)."""
     target = gas_limit // 2
     change = base_fee * abs(gas_used - target) // target // 8
     return base_fee + max(1, change) if gas_used > target else base_fee - change

@@ -71,9 +71,9 @@ class AttestationExchange:
         return None if self._attester is None else self._attester.get_status()
 
     @property
-    def client(self) -> ExecutionSession | None:
+    def geth(self) -> ExecutionSession | None:
         """The session with this executor's execution client, if it has one."""
-        return None if self._attester is None else self._attester.client
+        return None if self._attester is None else self._attester.geth
 
     def on_execution_response(self, response: ExecutionClientResponded) -> None:
         """Process a response of the execution client."""
@@ -87,7 +87,7 @@ class AttestationExchange:
         return {
             **self._pool.get_bounds(),
             "certificate_candidates": (self._inclusion.size, MAX_CANDIDATES),
-            "client_results": (self.client.cached_results if self.client else 0, undecided * MAX_VOTES_PER_BUNDLE),
+            "geth_results": (self.geth.cached_results if self.geth else 0, undecided * MAX_VOTES_PER_BUNDLE),
             "bundles_voted": (voted, undecided),
             "speculative_runs": (runs, undecided * len(self._genesis.rollups)),
         }
@@ -127,7 +127,7 @@ class AttestationExchange:
             self._follow_directory()
 
     def poll(self, lag: int, now: Instant) -> list[PublishExecutorVotes | PublishItems | CallExecutionClient]:
-        """Put due certificates in this validator's lane and return the votes to gossip and any call to the client.
+        """Put due certificates in this validator's lane and return the votes to gossip and any call to geth.
 
         `lag` is the number of unexecuted finalized blocks. An executor that lags too far does not vote, because the
         bundles it sees as pending have probably been decided. It still challenges, since attacks can make it lag (W13).
@@ -141,7 +141,7 @@ class AttestationExchange:
         watcher = None if self._attester is None else self._attester.watcher
         if watcher is not None and self._identity is not None and self._identity.is_watching:
             effects.extend(watcher.poll(self._engine.height + lag))
-        if self.client is not None and (call := self.client.poll()) is not None:
+        if self.geth is not None and (call := self.geth.poll()) is not None:
             effects.append(CallExecutionClient(call))
         candidates = self._pool.drain_new_candidates()
         if self._state_changed:

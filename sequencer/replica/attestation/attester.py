@@ -84,7 +84,7 @@ class ExecutorStatus:
     """Whether the executor has stopped attesting because the log contradicts its own result (A12)."""
     dispute: str | None = None
     """Names the latest false verdict, which is the cause of any freeze, or else false roots, and the signers."""
-    client_error: str | None = None
+    geth_error: str | None = None
     """Why the rollup's execution client is unavailable, until it has caught up (A37)."""
     watcher_error: str | None = None
     """Why this node cannot challenge or assert on an optimistic rollup (W13)."""
@@ -110,13 +110,13 @@ class Attester:
         self._genesis = genesis
         self._engine = engine
         self._speculation = Speculation(engine, identity.rollup)
-        has_client = identity.rollup in genesis.item_rules.client_rollups.values()
-        self.client = ExecutionSession(engine, identity.rollup) if has_client else None
+        has_geth = identity.rollup in genesis.item_rules.geth_rollups.values()
+        self.geth = ExecutionSession(engine, identity.rollup) if has_geth else None
         """Set if an execution client runs the rollup."""
         is_optimistic = genesis.item_rules.securities.get(identity.rollup) is Security.OPTIMISTIC
         self.watcher = Watcher(identity.rollup, identity.signer) if is_optimistic else None
         self._awaited_roots: deque[tuple[int, RootAttestation]] = deque(maxlen=MAX_ROOTS_AGE_HEIGHTS)
-        """Roots that lack the hash of the client's block with this number (A38)."""
+        """Roots that lack the hash of geth's block with this number (A38)."""
         self._signed: dict[Digest, _LatestVote] = {}
         self._due: dict[AttestationKind, Attestation] = {}
         """The latest roots, heartbeat and assertion that are waiting to be signed."""
@@ -147,7 +147,7 @@ class Attester:
         rollup, engine = self._identity.rollup, self._engine
         verdicts = [each for each in engine.disputes if isinstance(each.certificate.attestation, VerdictAttestation)]
         disputes = verdicts or engine.disputes
-        contradiction = None if self.client is None else self.client.contradiction
+        contradiction = None if self.geth is None else self.geth.contradiction
         return ExecutorStatus(
             rollup,
             self._identity.index,
@@ -155,7 +155,7 @@ class Attester:
             engine.is_suspended(rollup),
             not self._can_attest(),
             disputes[-1].describe(self._genesis) if disputes else contradiction,
-            None if self.client is None else self.client.problem,
+            None if self.geth is None else self.geth.problem,
             None if self.watcher is None else self.watcher.problem,
         )
 
@@ -168,8 +168,8 @@ class Attester:
         """Switch to the engine that was rebuilt after state sync (R2)."""
         self._engine = engine
         self._speculation = Speculation(engine, self._identity.rollup)
-        if self.client is not None:
-            self.client.rebind(engine)
+        if self.geth is not None:
+            self.geth.rebind(engine)
         self._state_changed = True
 
     def on_connected(self) -> None:
@@ -179,8 +179,8 @@ class Attester:
 
     def on_execution_response(self, response: ExecutionClientResponded) -> None:
         """Pass on the execution client's response, which may enable further votes."""
-        assert self.client is not None
-        self.client.on_response(response)
+        assert self.geth is not None
+        self.geth.on_response(response)
         self._state_changed = True
 
     def on_executed(self, executed: ExecutedBlock, items: Iterable[CheckedItem]) -> None:
@@ -191,10 +191,10 @@ class Attester:
         """
         for decision in executed.decisions:
             self._signed.pop(decision.item_id, None)
-        if self.client is not None:
-            sealed = self.client.sealed_number
-            self.client.on_executed()
-            if self.client.sealed_number > sealed:
+        if self.geth is not None:
+            sealed = self.geth.sealed_number
+            self.geth.on_executed()
+            if self.geth.sealed_number > sealed:
                 self._activity_height = executed.header.height
         self._state_changed, self._votes_published, self._passes, self._visits = True, 0, 0, 0
         rollup, height = self._identity.rollup, executed.header.height
@@ -209,10 +209,10 @@ class Attester:
             self._due[AttestationKind.ROOT] = RootAttestation(
                 rollup, height, roots.resolved_height, roots.state_root, roots.receipt_root, roots.outbox_root
             )
-            if self.client is not None:
+            if self.geth is not None:
                 due = self._due.pop(AttestationKind.ROOT)
                 assert isinstance(due, RootAttestation)
-                self._awaited_roots.append((self.client.sealed_number, due))
+                self._awaited_roots.append((self.geth.sealed_number, due))
         if self._engine.is_suspended(rollup) and height % HEARTBEAT_HEIGHTS == 0:
             self._due[AttestationKind.HEARTBEAT] = HeartbeatAttestation(rollup, height)
         if self.watcher is not None and (assertion := self.watcher.on_executed(self._engine)) is not None:
@@ -230,9 +230,9 @@ class Attester:
         self._passes += 1
         self._visits += len(self._engine.pending)
         votes: list[ExecutorVote] = []
-        if self.client is not None:
-            self._complete_roots(self.client)
-        if self.client is None or self.client.is_ready:
+        if self.geth is not None:
+            self._complete_roots(self.geth)
+        if self.geth is None or self.geth.is_ready:
             votes.extend(map(self._sign, self._due.values()))
             self._due.clear()
         self._votes_published += len(votes)
@@ -240,18 +240,18 @@ class Attester:
             vote = self._vote(verdict)
             if vote is not None:
                 votes.append(vote)
-        if self.client is not None:
-            self.client.on_predicted(self._speculation.scratch_vm, self._speculation.statuses)
+        if self.geth is not None:
+            self.geth.on_predicted(self._speculation.scratch_vm, self._speculation.statuses)
         if self._state_changed:
             votes.extend(self._republish())
         self._state_changed = False
         return votes
 
-    def _complete_roots(self, client: ExecutionSession) -> None:
-        """Schedule the latest roots whose block the client has built (A38)."""
-        while self._awaited_roots and self._awaited_roots[0][0] <= (client.final_number or 0):
+    def _complete_roots(self, geth: ExecutionSession) -> None:
+        """Schedule the latest roots whose block geth has built (A38)."""
+        while self._awaited_roots and self._awaited_roots[0][0] <= (geth.final_number or 0):
             number, roots = self._awaited_roots.popleft()
-            if (block_hash := client.get_block_hash(number)) is not None:
+            if (block_hash := geth.get_block_hash(number)) is not None:
                 self._due[AttestationKind.ROOT] = structs.replace(roots, receipt_root=block_hash)
 
     def _vote(self, verdict: VerdictAttestation) -> ExecutorVote | None:

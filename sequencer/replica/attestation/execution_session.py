@@ -1,6 +1,6 @@
 """Keep an executor's execution client in step with the log, and obtain the verdicts that it signs (A37, A38).
 
-The session has one call in flight. Its first task is to have the client build every sealed block, which also checks
+The session has one call in flight. Its first task is to have geth build every sealed block, which also checks
 the certificates of that block's bundles. After that, it simulates the open block on the branch that speculation
 predicts.
 """
@@ -14,13 +14,13 @@ from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.host.events import ExecutionClientResponded
 from sequencer.protocol.host.execution_api import (
     RECENT_HASHES,
-    ClientAccount,
-    ClientAccounts,
-    ClientHead,
     ExecutionCall,
     ExecutionCallError,
     FetchBlocks,
-    OpenClient,
+    GethAccount,
+    GethAccounts,
+    GethHead,
+    OpenGeth,
     ReadAccounts,
     SealBlock,
     SimulateBlock,
@@ -31,13 +31,13 @@ from sequencer.protocol.items.wrapper import Wrapper, read_wrapper
 from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.replica.attestation.attestation_pool import MAX_VOTES_PER_BUNDLE
-from sequencer.vm.client.blocks import Block, Cursor, Item, list_items, read_block, read_bundle, read_cursor
-from sequencer.vm.client.contents import BlockContents, find_false_yes, judge, list_senders
-from sequencer.vm.client.vm import ClientVM, VerdictCache, extend_history, read_history
+from sequencer.vm.geth.blocks import Block, Cursor, Item, list_items, read_block, read_bundle, read_cursor
+from sequencer.vm.geth.contents import BlockContents, find_false_yes, judge, list_senders
+from sequencer.vm.geth.vm import GethVM, VerdictCache, extend_history, read_history
 from sequencer.vm.interface import VM, LegFailure
 
 MAX_HELD_BLOCKS = 32
-"""The sealed blocks that are held for a slow client after other executors have certified them."""
+"""The sealed blocks that are held for a slow geth after other executors have certified them."""
 
 
 class _Question(NamedTuple):
@@ -51,27 +51,27 @@ class _Question(NamedTuple):
 
 
 class ExecutionSession:
-    """Chooses the calls to the execution client of one rollup, and tracks the client's head."""
+    """Chooses the calls to the execution client of one rollup, and tracks geth's head."""
 
     def __init__(self, engine: ExecutionEngine, rollup: RollupId) -> None:
         self._rollup = rollup
-        self._head: ClientHead | None = None
-        """None until the client is open."""
+        self._head: GethHead | None = None
+        """None until geth is open."""
         self._is_audited = False
         """Whether the head's receipts were compared with the verdicts."""
         self._hashes: dict[int, Digest] = {}
-        """Those of the client's recent blocks by number."""
-        self._accounts: dict[bytes, ClientAccount] = {}
+        """Those of geth's recent blocks by number."""
+        self._accounts: dict[bytes, GethAccount] = {}
         """Those that were read at the head."""
         self._wrappers: dict[Digest, Wrapper] = {}
         """The decoded items of the head and of the block above it."""
         self._held: dict[int, StateTree] = {}
-        """For each recent block that the client lacks, a state that contains it."""
+        """For each recent block that geth lacks, a state that contains it."""
         self._call: ExecutionCall | None = None
         self._questions: list[_Question] = []
         self._statuses: Mapping[Digest, Status] = {}
         self.error: str | None = "it has not caught up since the node started"
-        """The latest error, until the client has caught up."""
+        """The latest error, until geth has caught up."""
         self.contradiction: str | None = None
         """Why the session has frozen the rollup."""
         self.rebind(engine)
@@ -104,23 +104,23 @@ class ExecutionSession:
 
     @property
     def final_number(self) -> int | None:
-        """The client's last block, or None while the client is unavailable or the rollup is frozen."""
+        """geth's last block, or None while geth is unavailable or the rollup is frozen."""
         return None if self._head is None or not self._is_active else self._head.number
 
     @property
     def is_ready(self) -> bool:
-        """Whether the client works and lacks at most the block that was sealed last."""
+        """Whether geth works and lacks at most the block that was sealed last."""
         return self._head is not None and self._head.number + 1 >= self._cursor.sealed
 
     @property
     def problem(self) -> str | None:
-        """Why the client cannot serve the rollup's current state. A rollup that has not started needs no client."""
+        """Why geth cannot serve the rollup's current state. A rollup that has not started needs no geth."""
         if not self._is_active:
             return None
         return self.error or (None if self.is_ready else "it lacks blocks that the log has sealed")
 
     def get_block_hash(self, number: int) -> Digest | None:
-        """Return the hash of a recent block that the client has built and that has passed the audit."""
+        """Return the hash of a recent block that geth has built and that has passed the audit."""
         return self._hashes.get(number) if self._is_audited else None
 
     def on_executed(self) -> None:
@@ -140,24 +140,24 @@ class ExecutionSession:
     def on_predicted(self, vm: VM | None, statuses: Mapping[Digest, Status]) -> None:
         """Note the outcomes that a speculation pass over this scratch VM predicted, and the verdict that it lacked."""
         self._missing, self._statuses = None, statuses
-        if isinstance(vm, ClientVM):  # The engine replaces the cache when the set of rollups changes.
+        if isinstance(vm, GethVM):  # The engine replaces the cache when the set of rollups changes.
             self._missing, self._verdicts = vm.missing, vm.verdicts
 
     def on_response(self, response: ExecutionClientResponded) -> None:
         """Process the result of the call in flight, or an error that arrived while there was none."""
         if response.call is not self._call:
-            return  # The error crossed a call, which will fail too if the client is still broken.
+            return  # The error crossed a call, which will fail too if geth is still broken.
         self._call = None
         match result := response.result:
             case ExecutionCallError(message):
                 self._head, self._hashes, self.error = None, {}, message
-            case ClientHead(number, hashes):
+            case GethHead(number, hashes):
                 self._head, self._is_audited, self._accounts = result, False, {}
                 self._hashes.update(enumerate(hashes, number + 1 - len(hashes)))
                 while len(self._hashes) > RECENT_HASHES:
                     del self._hashes[min(self._hashes)]
                 self._audit()
-            case ClientAccounts(accounts):
+            case GethAccounts(accounts):
                 self._accounts.update(accounts)
             case SimulatedBlock():
                 self._on_simulated(result)
@@ -176,7 +176,7 @@ class ExecutionSession:
         self._questions = []
 
     def _audit(self) -> None:
-        """Compare the client's chain with the certified hash, and a new head with the verdicts of its bundles (A12)."""
+        """Compare geth's chain with the certified hash, and a new head with the verdicts of its bundles (A12)."""
         head, cursor = self._head, self._cursor
         if head is None or not self._is_active:
             return
@@ -206,14 +206,14 @@ class ExecutionSession:
 
     def _choose_call(self) -> ExecutionCall | None:
         if (head := self._head) is None:
-            return OpenClient()
+            return OpenGeth()
         if head.number < self._cursor.sealed:
             state = self._held.get(head.number + 1, self._state)
             if (block := read_block(state, head.number + 1)) is None:
                 return FetchBlocks(self._cursor.certified, self._cursor.certified_hash)
             return self._seal(head, block, self._list_wrappers(state, block))
         self.error = None
-        # A client is ahead if this node has lost recent blocks, which it will download again.
+        # geth is ahead if this node has lost recent blocks, which it will download again.
         if self._missing is None or head.number > self._cursor.sealed:
             return None
         missing, block = self._missing, read_block(self._state, head.number + 1)
@@ -236,12 +236,12 @@ class ExecutionSession:
             found.append((item, self._wrappers[item.id]))
         return found
 
-    def _read_accounts(self, head: ClientHead, items: Iterable[tuple[Item, Wrapper]]) -> ReadAccounts | None:
+    def _read_accounts(self, head: GethHead, items: Iterable[tuple[Item, Wrapper]]) -> ReadAccounts | None:
         senders = {sender for _, wrapper in items for sender in list_senders(wrapper, self._rollup)}
         unknown = sorted(senders - self._accounts.keys())
         return ReadAccounts(head.hash, tuple(unknown)) if unknown else None
 
-    def _seal(self, head: ClientHead, block: Block, items: list[tuple[Item, Wrapper]]) -> ExecutionCall:
+    def _seal(self, head: GethHead, block: Block, items: list[tuple[Item, Wrapper]]) -> ExecutionCall:
         if call := self._read_accounts(head, items):
             return call
         contents = BlockContents(self._rollup, self._accounts, head.next_base_fee, block.timestamp)
@@ -251,7 +251,7 @@ class ExecutionSession:
         has_bundles = not all(wrapper.is_plain for _, wrapper in items)
         return SealBlock(head.hash, block.timestamp, block.extra_data, raws, has_bundles)
 
-    def _simulate(self, head: ClientHead, block: Block, items: list[tuple[Item, Wrapper]]) -> SimulateBlock:
+    def _simulate(self, head: GethHead, block: Block, items: list[tuple[Item, Wrapper]]) -> SimulateBlock:
         """Ask for the missing verdicts, assuming that each of those bundles commits."""
         contents = BlockContents(self._rollup, self._accounts, head.next_base_fee, block.timestamp)
         history, needed, self._questions = read_history(self._state), 0, []

@@ -14,7 +14,7 @@ from sequencer.protocol.primitives import RollupId
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.sync.state_sync import FetchedSnapshot
-from sequencer.vm.client.blocks import is_at_rest
+from sequencer.vm.geth.blocks import is_at_rest
 
 
 class RollupRecovery:

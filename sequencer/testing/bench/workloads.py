@@ -46,7 +46,7 @@ WORKLOADS = {
         f"{name}-{kind}": Workload(
             external.describe_rollups(vm, count), unit, rate, external.prepare, erc20.MAX_ACCOUNTS
         )
-        for name, vm in (("external", "evm"), ("geth", "client"))
+        for name, vm in (("external", "evm"), ("geth", "geth"))
         for kind, count, unit, rate in (("erc20", 1, "ERC-20 transfers", 200), ("bundle", 2, "Two-rollup bundles", 40))
     },
 }

@@ -140,7 +140,7 @@ class Checker:
         self._totals: dict[str, int] = {}
         self._burned_wei = {rollup.name: [0] for rollup in self.workload.evm_rollups}
         self._clients = {
-            rollup.name: ExternalStateReader(self.workload.evm_senders) for rollup in self.workload.client_rollups
+            rollup.name: ExternalStateReader(self.workload.evm_senders) for rollup in self.workload.geth_rollups
         }
         self._lock, self._sample_lock = threading.Lock(), threading.Lock()
         self._reported: set[str] = set()
@@ -472,7 +472,7 @@ class Checker:
             sample.unread_gwei = sum(int(sample.system.get(f"reserve/{each}/{ETHER}", 0)) for each in unread)
         for rollup in self.workload.evm_rollups:
             state = self._read_state(node, rollup.name, height)
-            accounts = {each: state.get(f"a/{each[2:]}", "") for each in list(self.workload.client_recipients)}
+            accounts = {each: state.get(f"a/{each[2:]}", "") for each in list(self.workload.geth_recipients)}
             markers = read_markers({each: int(value[18:82] or "0", 16) for each, value in accounts.items()})
             sample.evm_rollups[rollup.name] = {**state, **markers}
             number = Header.from_bytes(bytes.fromhex(state["head"][2:])).number if "head" in state else 0
@@ -484,14 +484,14 @@ class Checker:
                 sample.is_complete = False
         for name in self._clients:
             try:
-                sample.client_rollups[name], sample.client_wei[name] = self._read_client(
+                sample.geth_rollups[name], sample.geth_wei[name] = self._read_geth(
                     executors.get(name, node), name, height
                 )
             except CallError:
                 sample.is_complete = False
         return sample
 
-    def _read_client(self, executor: str, rollup: str, height: int) -> tuple[State, int]:
+    def _read_geth(self, executor: str, rollup: str, height: int) -> tuple[State, int]:
         """Read an external Ethereum rollup at a block that includes every bundle that had committed at `height`."""
         url, decisions = f"{self._urls[executor]}/evm/{rollup}", self.chain.decisions
         committed = [
@@ -511,7 +511,7 @@ class Checker:
         if (fork := self._clients[rollup].find_fork(url, number)) is not None:
             self._fail("agreement", f"{executor} and another executor disagree on block {fork} of {rollup}")
         # The recipients are listed after the block is chosen, so that none who was paid in it is missing.
-        return self._clients[rollup].read(url, number, list(self.workload.client_recipients))
+        return self._clients[rollup].read(url, number, list(self.workload.geth_recipients))
 
     def _read_state(self, node: str, rollup: str, height: int) -> State:
         page = call(self._urls[node], "dev_getEntries", rollup=rollup, height=height)

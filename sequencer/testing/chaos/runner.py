@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from sequencer.node.executor.geth_process import find_geth
-from sequencer.protocol.chain.genesis import CLIENT_VM
+from sequencer.protocol.chain.genesis import GETH_VM
 from sequencer.testing.chaos.checker import Checker, ViolationError
 from sequencer.testing.chaos.schedule import (
     EPOCH_SECONDS,
@@ -71,7 +71,7 @@ def run_chaos(seed: int, minutes: float, network: Network, on_progress: Callable
     """
     # A devnet that does not start is an exception with its log, so mistakes in the options are found here.
     Legs(generate_network(DevnetConfig(network.validators, network.rollups, None)).genesis)
-    if network.list_executors(CLIENT_VM):
+    if network.list_executors(GETH_VM):
         find_geth()
     result = ChaosResult(seed)
     options = ["--epoch-seconds", str(EPOCH_SECONDS), "--param", f"jail_min_views={JAIL_MIN_VIEWS}"]

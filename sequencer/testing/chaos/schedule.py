@@ -17,7 +17,7 @@ import random
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from sequencer.protocol.chain.genesis import CLIENT_VM
+from sequencer.protocol.chain.genesis import GETH_VM
 from sequencer.testing.devnet.genesis.executors import make_default_executors
 from sequencer.testing.devnet.genesis.rollups import parse_rollups
 
@@ -35,7 +35,7 @@ DISRUPTIONS = (
     "kill_quorum",
     "kill_all",
     "kill_executor",
-    "kill_client",
+    "kill_geth",
     "kill_full_node",
     "restart",
     "pause",
@@ -50,7 +50,7 @@ DISRUPTIONS = (
 EXECUTOR_FAULTS = {
     "kill_executor": ("kill", None),
     "pause_executor": ("pause", None),
-    "kill_client": ("kill_client", CLIENT_VM),
+    "kill_geth": ("kill_geth", GETH_VM),
 }
 """The verb of each, and the VM that its executor must have."""
 DEGRADATIONS = ("delay", "loss", "bandwidth", "clock_ahead", "clock_behind")

@@ -49,7 +49,7 @@ MAX_PENDING_PAYMENTS = 4
 MAX_PAYMENTS = 3 * MAX_UNPROVEN_STEPS // 4
 """All bundles of a run on a validity rollup, which stops admitting them if nobody runs a prover."""
 RESEND_SECONDS = 2.0
-CLIENT_START_SECONDS = 30.0
+GETH_START_SECONDS = 30.0
 
 
 @dataclass(slots=True)
@@ -86,8 +86,8 @@ class Workload:
         self._legs = Legs(self.genesis)
         self.native_rollups = [rollup for rollup in self._legs.rollups if rollup.leg_format is LegFormat.OPERATIONS]
         self.evm_rollups = [rollup for rollup in self.genesis.rollups if rollup.is_embedded_evm]
-        self.client_rollups = [rollup for rollup in self.genesis.rollups if rollup.is_external_ethereum]
-        self.client_recipients: list[str] = []
+        self.geth_rollups = [rollup for rollup in self.genesis.rollups if rollup.is_external_ethereum]
+        self.geth_recipients: list[str] = []
         self._marker_bits = cycle(range(MARKERS_PER_RECIPIENT))
         self.groups = {"+".join(rollup.name for rollup in group): group for group in self._legs.groups}
         self._turns = cycle([(name, turn) for turn in range(ABORT_PERIOD * ENCRYPTION_PERIOD) for name in self.groups])
@@ -107,7 +107,7 @@ class Workload:
         self._senders = deque(map(EthereumSender, LOAD_KEYS))
         self.evm_senders = [to_hex(sender.address) for sender in self._senders]
         executors = {node["rollup"]: node["rpc"] for node in ready["executors"]}
-        for rollup in (*self.evm_rollups, *self.client_rollups):
+        for rollup in (*self.evm_rollups, *self.geth_rollups):
             endpoint = f"{executors.get(rollup.name, url)}/evm/{rollup.name}"
             for sender in self._senders:
                 sender.nonces[rollup.chain_id] = _read_nonce(endpoint, to_hex(sender.address))
@@ -241,14 +241,14 @@ class Workload:
     def _take_balance_bit(self) -> Mark:
         """Return the mark of a wrapper, which `external_state` describes."""
         if (bit := next(self._marker_bits)) == 0:
-            self.client_recipients.append(to_hex(secrets.token_bytes(ADDRESS_BYTES)))
-        recipient = self.client_recipients[-1]
+            self.geth_recipients.append(to_hex(secrets.token_bytes(ADDRESS_BYTES)))
+        recipient = self.geth_recipients[-1]
         return Mark(make_marker_key(recipient, bit), bytes.fromhex(recipient[2:]), 1 << bit)
 
 
 def _read_nonce(url: str, address: str) -> int:
     """Retry for a while, because an executor's client may still be starting."""
-    deadline = time.monotonic() + CLIENT_START_SECONDS
+    deadline = time.monotonic() + GETH_START_SECONDS
     while True:
         try:
             return int(call(url, "eth_getTransactionCount", address, "pending"), 16)

@@ -220,9 +220,9 @@ class Devnet:
         """Crash a node with SIGKILL and wait for it to exit."""
         self.control("fault_kill", node=node)
 
-    def kill_client(self, node: str) -> None:
+    def kill_geth(self, node: str) -> None:
         """Crash an executor's geth with SIGKILL. The executor starts it again."""
-        self.control("fault_kill_client", node=node)
+        self.control("fault_kill_geth", node=node)
 
     def restart(self, node: str) -> None:
         """Start a node again, killing it first if necessary. On return it serves RPC, but may not have caught up."""

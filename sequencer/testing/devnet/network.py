@@ -19,9 +19,9 @@ from sequencer.node.home.key_sets import KeySet
 from sequencer.node.home.member import ExecutorMember, Member, ValidatorMember, describe_validator
 from sequencer.protocol.chain.directory import DERIVED_CHAIN_IDS
 from sequencer.protocol.chain.genesis import (
-    CLIENT_VM,
     DEVELOPMENT_TIME_MS,
     EVM_VM,
+    GETH_VM,
     Genesis,
     Rollup,
     RollupKind,
@@ -59,7 +59,7 @@ from sequencer.vm.discovery import load_vm
 from sequencer.vm.registry import BUILTIN_VMS
 
 MAX_LOCAL_VALIDATORS = 32
-CLIENT_BLOCKING_HEIGHTS = 64
+GETH_BLOCKING_HEIGHTS = 64
 """An execution client runs queued bundles one by one, so the default limit would time out a short burst (A25)."""
 L1_EPOCH_MS = 10_000
 """The default epoch length of a devnet with an L1. A withdrawal waits for the end of its epoch."""
@@ -166,7 +166,7 @@ def make_genesis(
 ) -> Genesis:
     """Assemble a genesis from public keys. `root` seeds its EVM chain ids. Raise `LocalError` if it is invalid."""
     validators = [each for each in members if isinstance(each, ValidatorMember)]
-    clients = {rollup.name for rollup in parse_rollups(config.rollups) if rollup.vm == CLIENT_VM}
+    clients = {rollup.name for rollup in parse_rollups(config.rollups) if rollup.vm == GETH_VM}
     chains = {rollup.name for rollup in parse_rollups(config.rollups) if rollup.chain_id}
     watched = {rollup.name for rollup in parse_rollups(config.rollups) if rollup.security is Security.OPTIMISTIC}
     executors = [each for each in members if isinstance(each, ExecutorMember)]
@@ -176,7 +176,7 @@ def make_genesis(
     controllers = [CONTROLLER.public_key] if config.is_development else []
     parameters = _scale_timing(config.validators) if config.has_public_keys else Parameters()
     if clients:
-        parameters = replace(parameters, max_blocking_heights=CLIENT_BLOCKING_HEIGHTS)
+        parameters = replace(parameters, max_blocking_heights=GETH_BLOCKING_HEIGHTS)
     if config.is_development:
         parameters = replace(parameters, **DEVELOPMENT_PARAMETERS)
     elif config.has_public_keys:

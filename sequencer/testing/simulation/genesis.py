@@ -13,7 +13,7 @@ from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.parameters import Parameters
 from sequencer.testing.simulation.allocation import FEE_BALANCE, GenesisAllocation
 from sequencer.testing.simulation.encryption import POOR_BALANCE, make_decryption_key
-from sequencer.testing.simulation.evm.allocation import make_client_rollup, make_evm_rollups, make_external_evm_rollups
+from sequencer.testing.simulation.evm.allocation import make_evm_rollups, make_external_evm_rollups, make_geth_rollup
 from sequencer.testing.simulation.executors.registration import ROLLUP_DEPOSIT
 from sequencer.testing.simulation.features import WITH_EXECUTORS
 from sequencer.testing.simulation.l1 import L1_CONFIG, make_l1_key
@@ -100,7 +100,7 @@ def make_genesis(
     if options.has("validity", seed):
         genesis = add_validity_rollups(genesis, scheme, allocation.accounts)
     if options.has("geth", seed):
-        genesis = replace(genesis, rollups=(*genesis.rollups, make_client_rollup(scheme)))
+        genesis = replace(genesis, rollups=(*genesis.rollups, make_geth_rollup(scheme)))
     return _use_init_economics(genesis) if options.has("init_economics", seed) else genesis
 
 

@@ -7,7 +7,7 @@ from sequencer_spec.execution.commit_rule import reevaluate
 from sequencer_spec.execution.decisions import decide, get_result
 from sequencer_spec.execution.dependencies import link_deps, link_parents
 from sequencer_spec.execution.entry import LogEntry
-from sequencer_spec.execution.evm import client
+from sequencer_spec.execution.evm import geth
 from sequencer_spec.execution.evm.budgets import count_gas, get_available_gas, spend_gas
 from sequencer_spec.execution.growth import check_prepaid_room
 from sequencer_spec.execution.limits import check_pending_limits
@@ -37,7 +37,7 @@ def apply_bundle(state: ChainState, entry: LogEntry, bundle: Bundle) -> ItemResu
     admit(state, entry, bundle)
     append_to_log(state, entry)
     if entry.status is not Status.ABORT:
-        queue_on_client_rollups(state, entry, bundle)
+        queue_on_geth_rollups(state, entry, bundle)
     result = get_result(state, entry)
     if entry.evm_rollups and entry.is_deferred:
         reevaluate(state)  # A mixed bundle becomes pending first, even if nothing is missing (A48).
@@ -94,13 +94,13 @@ def check_suspension(state: ChainState, entry: LogEntry) -> str:
     return f"SUSPENDED:{state.rollups.names[suspended[0]]}" if suspended and entry.needs_executors else ""
 
 
-def queue_on_client_rollups(state: ChainState, entry: LogEntry, bundle: Bundle) -> None:
-    """Make a bundle that has not aborted at its position an item of its client rollups (A38, A49)."""
-    for rollup in state.list_client_rollups(entry.rollups):
+def queue_on_geth_rollups(state: ChainState, entry: LogEntry, bundle: Bundle) -> None:
+    """Make a bundle that has not aborted at its position an item of its geth rollups (A38, A49)."""
+    for rollup in state.list_geth_rollups(entry.rollups):
         state.changed[rollup] = state.height
-        client.add_item(state.base[rollup], entry, count_gas(state, bundle)[rollup])
+        geth.add_item(state.base[rollup], entry, count_gas(state, bundle)[rollup])
         if not entry.is_undecided:
-            client.record_outcome(state.base[rollup], bundle, entry.status)
+            geth.record_outcome(state.base[rollup], bundle, entry.status)
 
 
 def compute_deposit(state: ChainState, entry: LogEntry, bundle: Bundle) -> int:

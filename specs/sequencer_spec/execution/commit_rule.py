@@ -12,11 +12,11 @@ from sequencer_spec.execution.state import ChainState
 from sequencer_spec.execution.verdicts import collect_verdicts, run_certified_legs
 from sequencer_spec.execution.vm import write_all
 from sequencer_spec.types.bundle import Bundle
-from sequencer_spec.types.genesis import CLIENT_VM
+from sequencer_spec.types.genesis import GETH_VM
 from sequencer_spec.types.outcome import Status
 from sequencer_spec.types.primitives import RollupId
 
-CLIENT_GRACE_MS = 2_000
+GETH_GRACE_MS = 2_000
 
 
 def reevaluate(state: ChainState) -> None:
@@ -112,7 +112,7 @@ def has_used_grace_period(state: ChainState, entry: LogEntry, rollup: RollupId) 
     """Return whether the rollup's executors have known the final assumption long enough to be suspended (A13)."""
     if rollup not in entry.ready or entry.ready[rollup] + state.genesis.min_decide_within > state.height:
         return False
-    return state.rollups.vms[rollup] != CLIENT_VM or entry.ready_ms[rollup] + CLIENT_GRACE_MS <= state.block.time_ms
+    return state.rollups.vms[rollup] != GETH_VM or entry.ready_ms[rollup] + GETH_GRACE_MS <= state.block.time_ms
 
 
 def compute_writes(state: ChainState, entry: LogEntry) -> None:

@@ -40,7 +40,7 @@ class Executor:
         for entry in state.decided:
             if (entry.item_id, rollup) in state.false_verdicts:
                 self.disputes.append(self._admitted[entry.certificates[rollup, entry.compute_assumption(rollup)]])
-        # The roots of a client rollup are compared with what its client builds (A38).
-        if rollup not in state.frozen and not state.list_client_rollups([rollup]):
+        # The roots of a geth rollup are compared with what its client builds (A38).
+        if rollup not in state.frozen and not state.list_geth_rollups([rollup]):
             self._roots[state.height] = make_root_attestation(state, rollup)
         self._roots.pop(state.height - AUDITED_HEIGHTS, None)

@@ -32,7 +32,7 @@ from sequencer_spec.types.attestation import RootAttestation
 from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.committee import Committee
 from sequencer_spec.types.control import Control
-from sequencer_spec.types.genesis import CLIENT_VM, Genesis
+from sequencer_spec.types.genesis import GETH_VM, Genesis
 from sequencer_spec.types.item import CheckedItem
 from sequencer_spec.types.outcome import Status
 from sequencer_spec.types.parameters import Parameters
@@ -228,9 +228,9 @@ class ChainState:
         waiting = [entry.block.height for entry in self.undecided if rollup in entry.access]
         return min(waiting) - 1 if waiting else self.height
 
-    def list_client_rollups(self, rollups: Iterable[RollupId]) -> list[RollupId]:
+    def list_geth_rollups(self, rollups: Iterable[RollupId]) -> list[RollupId]:
         """Return those of the rollups that run on an execution client (A38)."""
-        return [rollup for rollup in rollups if self.rollups.vms[rollup] == CLIENT_VM]
+        return [rollup for rollup in rollups if self.rollups.vms[rollup] == GETH_VM]
 
     def get_evm(self, chain_id: int) -> EvmRollup:
         """Return the embedded EVM rollup with this chain id."""

@@ -10,7 +10,7 @@ from sequencer_spec.execution.state import ChainState
 from sequencer_spec.execution.vm import State
 from sequencer_spec.types.attestation import Verdict, VerdictAttestation
 from sequencer_spec.types.bundle import Bundle
-from sequencer_spec.types.genesis import CLIENT_VM
+from sequencer_spec.types.genesis import GETH_VM
 from sequencer_spec.types.primitives import RollupId
 
 
@@ -70,7 +70,7 @@ def run_on_rollup(state: ChainState, entry: LogEntry, bundle: Bundle, rollup: Ro
         if isinstance(receipts, str):
             return LegsResult(before, rejection=receipts)
         return LegsResult(after, is_complete=True, writes=find_writes(before, after))
-    if state.rollups.vms[rollup] == CLIENT_VM:  # Only its execution client has its Ethereum state.
+    if state.rollups.vms[rollup] == GETH_VM:  # Only its execution client has its Ethereum state.
         return LegsResult(before, is_complete=True)
     foreign = {index: outputs for index, outputs in entry.exports.items() if bundle.legs[index].rollup != rollup}
     return run_legs(bundle, rollup, before, foreign, state.rollups, entry.block)
@@ -79,7 +79,7 @@ def run_on_rollup(state: ChainState, entry: LogEntry, bundle: Bundle, rollup: Ro
 def audit_verdict(state: ChainState, entry: LogEntry, bundle: Bundle, attestation: VerdictAttestation) -> None:
     """Record a certified verdict that differs from the result of running the legs (A12)."""
     rollup = attestation.rollup
-    if state.rollups.vms[rollup] == CLIENT_VM:  # Only its execution client can tell.
+    if state.rollups.vms[rollup] == GETH_VM:  # Only its execution client can tell.
         return
     run = run_on_rollup(state, entry, bundle, rollup)
     outputs = () if run.rejection else get_outputs(bundle, rollup, run.exports)

@@ -22,11 +22,11 @@ from sequencer_spec.generators.samples import (
     ALPHA,
     BETA,
     BOB,
-    CLIENT,
     DATA,
     EVM,
     EXTERNAL,
     GENESIS,
+    GETH,
     MESSAGE,
     bind,
     certify,
@@ -317,9 +317,9 @@ def _send(*legs: Transaction | bytes, **changes: Any) -> object:
 
 
 def _publish(leg: Transaction) -> object:
-    """Return the plain wrapper of a transaction for the client rollup. `execution_wrappers` has the other cases."""
+    """Return the plain wrapper of a transaction for the geth rollup. `execution_wrappers` has the other cases."""
     signed, operation = sign_as_sender(replace(leg, chain_id=903)), Operation("transact", (leg.gas,))
-    return _sign(Leg(CLIENT, samples.ALICE, (), (operation,), None, (signed.raw,)))
+    return _sign(Leg(GETH, samples.ALICE, (), (operation,), None, (signed.raw,)))
 
 
 def _list_evm_cases() -> list[Case]:
@@ -332,7 +332,7 @@ def _list_evm_cases() -> list[Case]:
     cheap, heavy = replace(one, max_fee=MIN_BASE_FEE - 1), replace(two, gas=2**24 - 49_999)
     (marker,) = first.access_list
     client = make_transaction(chain_id=903)
-    client_plain = sign_as_sender(client)
+    geth_plain = sign_as_sender(client)
     creation = {"to": b"", "data": b"\0\1" * 17}
     authorization, calldata = samples.authorize(), b"\0\1" * 10
 
@@ -426,10 +426,10 @@ def _list_evm_cases() -> list[Case]:
             ],
             "WRONG_CHAIN": [
                 ("A legacy transaction without a chain id", "A29.1", _send(type=0, chain_id=None)),
-                ("A transaction for a client rollup", "A29.1", _send(client_plain)),
+                ("A transaction for a geth rollup", "A29.1", _send(geth_plain)),
                 ("An oversized transaction for an unknown chain", "A29.2", _send(chain_id=1, gas=2**24 + 1)),
                 (
-                    "An unbound leg with a condition on a client rollup",
+                    "An unbound leg with a condition on a geth rollup",
                     "A29.2",
                     _wrap(plain, terms=replace(TERMS, conditions=foreign)),
                 ),
@@ -442,7 +442,7 @@ def _list_evm_cases() -> list[Case]:
                 ("A maximum fee one below the minimum base fee", "A29.1", _send(sign_as_sender(cheap))),
                 ("An underpriced leg before an oversized one", "A29.2", _wrap(*bind(TERMS, cheap, heavy))),
                 (
-                    "An underpriced leg with a condition on a client rollup",
+                    "An underpriced leg with a condition on a geth rollup",
                     "A29.2",
                     _wrap(sign_as_sender(cheap), terms=EvmTerms(0, foreign)),
                 ),

@@ -63,7 +63,7 @@ def list_validators(*powers: int) -> tuple[GenesisValidator, ...]:
 
 ALICE, BOB, CAROL = get_key("alice"), get_key("bob"), get_key("carol")
 ACCOUNT_SEEDS = {get_key(name): get_seed(name) for name in ("alice", "bob", "carol")}
-ALPHA, BETA, EXTERNAL, DATA, EVM, OTHER_EVM, CLIENT = range(1, 8)
+ALPHA, BETA, EXTERNAL, DATA, EVM, OTHER_EVM, GETH = range(1, 8)
 GENESIS = Genesis(
     "vectors",
     1_700_000_000_000,
@@ -76,9 +76,7 @@ GENESIS = Genesis(
         Rollup(DATA, "blobs", "data", RollupKind.EMBEDDED, ()),
         Rollup(EVM, "one", "evm", RollupKind.EMBEDDED, (), chain_id=901),
         Rollup(OTHER_EVM, "two", "evm", RollupKind.EMBEDDED, (), chain_id=902),
-        Rollup(
-            CLIENT, "client", "client", RollupKind.EXTERNAL, (), list_executors("client-", 1), 903, gas_per_second=10**7
-        ),
+        Rollup(GETH, "geth", "geth", RollupKind.EXTERNAL, (), list_executors("geth-", 1), 903, gas_per_second=10**7),
     ),
     (),
     Parameters(),

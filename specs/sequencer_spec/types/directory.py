@@ -7,7 +7,7 @@ from typing import Annotated
 
 from sequencer_spec.encoding import U32, U64, Pattern, Range, require
 from sequencer_spec.signatures import is_valid_public_key, verify
-from sequencer_spec.types.genesis import CLIENT_VM, DATA_VM, EVM_VM, MAX_STATE_BYTES, Name, Plugin, Rollup
+from sequencer_spec.types.genesis import DATA_VM, EVM_VM, GETH_VM, MAX_STATE_BYTES, Name, Plugin, Rollup
 from sequencer_spec.types.primitives import SYSTEM_NAME, Address, Digest, OptionalL1Address, PublicKey, Signature
 
 OPERATION_VMS = ("amm", "key_value", "transfer")
@@ -28,7 +28,7 @@ class RollupRequest:
 
     @property
     def is_ethereum(self) -> bool:
-        return self.vm in (EVM_VM, CLIENT_VM)
+        return self.vm in (EVM_VM, GETH_VM)
 
     def validate(self) -> None:
         is_builtin = self.is_ethereum or self.vm in (DATA_VM, *OPERATION_VMS)

@@ -33,7 +33,7 @@ MAX_GENESIS_ENTRIES = 120_000
 MAX_STATE_BYTES = 512 << 20
 DATA_VM = "data"
 EVM_VM = "evm"
-CLIENT_VM = "client"
+GETH_VM = "geth"
 
 Name: TypeAlias = Annotated[str, Pattern(r"[a-z][a-z0-9-]{0,31}")]
 
@@ -114,13 +114,13 @@ class Rollup:
         require(is_ascending(key for key, _ in self.state), "state entries must be strictly ascending")
         require(is_ascending(executor.name for executor in self.executors), "executors must be strictly ascending")
         require(bool(self.executors) == is_external, "exactly the external rollups have executors")
-        require(self.vm != (DATA_VM if is_external else CLIENT_VM), "the VM requires the other kind")
-        require(bool(self.chain_id) == (self.vm in (EVM_VM, CLIENT_VM)), "exactly the Ethereum rollups have a chain id")
+        require(self.vm != (DATA_VM if is_external else GETH_VM), "the VM requires the other kind")
+        require(bool(self.chain_id) == (self.vm in (EVM_VM, GETH_VM)), "exactly the Ethereum rollups have a chain id")
         require(not self.call_group or (self.vm == EVM_VM and not is_external), "only embedded EVMs have a call group")
         has_rate = self.is_secured or (self.chain_id and is_external)
         is_rated = self.gas_per_second >= 4_000_000 if has_rate else self.gas_per_second == 0
         require(is_rated, "exactly the external Ethereum rollups and the secured rollups have a gas rate")
-        require(not self.is_secured or (is_external and self.vm != CLIENT_VM), "validators can run a secured rollup")
+        require(not self.is_secured or (is_external and self.vm != GETH_VM), "validators can run a secured rollup")
         is_payment = self.vm == "transfer" and self.plugin is None
         require(self.security != Security.VALIDITY or is_payment, "a validity rollup has the VM transfer")
 

@@ -92,9 +92,7 @@ def test_checker_covers_external_evm_and_data_rollups_and_notices_a_lost_leg(mon
     def hide_payments_on_b(url: str, method: str, *positional: object) -> object:
         is_hidden = url.endswith("/b") and method == "eth_getBalance"
         return (
-            "0x0"
-            if is_hidden and positional[0] in checker.workload.client_recipients
-            else call(url, method, *positional)
+            "0x0" if is_hidden and positional[0] in checker.workload.geth_recipients else call(url, method, *positional)
         )
 
     def has_outcome(group: str, reason: str) -> bool:

@@ -98,7 +98,7 @@ def test_A53_rollups_register_and_get_a_new_executor_after_pruning(tmp_path: Pat
         for name, *options in (
             ("news", "--vm", "data"),
             ("ledger", "--vm", "transfer", "--executors", "1"),
-            ("chain", "--vm", "client", "--executors", "1", "--fund", "0x" + get_address(KEY).hex()),
+            ("chain", "--vm", "geth", "--executors", "1", "--fund", "0x" + get_address(KEY).hex()),
         ):
             devnet.run_json("rollup", "register", name, *options, "--key", "alice")
         ledger = first.enter_context(run_executor(devnet, "ledger", tmp_path / "ledger"))

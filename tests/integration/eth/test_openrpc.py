@@ -41,7 +41,7 @@ async def test_response_of_every_method_matches_the_document(node: EthNode) -> N
         "seq_getClaims": [bytes(20)],
         "seq_getEpochChanges": [0],
         "seq_getRollupState": [0],
-        "seq_getClientBlocks": [1, 1],
+        "seq_getGethBlocks": [1, 1],
         "dev_getEntries": ["system"],
     }
     responses = {name: await node.ask(name, *params.get(name, ()), path="/") for name in METHODS}
@@ -49,7 +49,7 @@ async def test_response_of_every_method_matches_the_document(node: EthNode) -> N
         "seq_sendTransaction": -32003,
         "seq_sendBundle": -32003,
         "seq_getRollupState": -32001,
-        "seq_getClientBlocks": -32001,
+        "seq_getGethBlocks": -32001,
         "seq_getBacklog": -32602,
         "seq_getProvenBalances": -32602,
         "seq_subscribe": -32004,

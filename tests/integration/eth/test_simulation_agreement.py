@@ -45,7 +45,7 @@ def list_cases(network_id: bytes, chain_id: int, can_impersonate: bool) -> list[
 
 
 @pytest.mark.parametrize(
-    "kind", ["evm", "evm:executors=1", pytest.param("client:executors=1", marks=[needs_geth, pytest.mark.slow])]
+    "kind", ["evm", "evm:executors=1", pytest.param("geth:executors=1", marks=[needs_geth, pytest.mark.slow])]
 )
 async def test_simulation_of_each_bundle_has_the_same_answer_on_every_kind_of_rollup(
     kind: str, nursery: trio.Nursery, tmp_path: Path

@@ -254,8 +254,8 @@ async def test_A49_executor_that_missed_commits_downloads_the_state_and_signs_ag
     nursery.cancel_scope.cancel()
 
 
-async def pay_on_client(cluster: NodeCluster, nonce: int, *executors: str) -> None:
-    """Send a plain transaction to the client rollup gamma, and wait until these executors have certified its block."""
+async def pay_on_geth(cluster: NodeCluster, nonce: int, *executors: str) -> None:
+    """Send a plain transaction to the geth rollup gamma, and wait until these executors have certified its block."""
     alice, genesis = cluster.accounts["alice"], cluster.genesis
     rollup = genesis.get_rollup_by_name("gamma")
     payment = Transaction(chain_id=rollup.chain_id, nonce=nonce, gas=21_000, to=bytes(20), max_fee_per_gas=10**10)
@@ -279,10 +279,10 @@ async def pay_on_client(cluster: NodeCluster, nonce: int, *executors: str) -> No
 async def test_A37_executor_of_geth_joins_with_an_empty_home_after_pruning(
     nursery: trio.Nursery, tmp_path: Path
 ) -> None:
-    cluster = NodeCluster(tmp_path, nursery, ("val0",), retain_heights=20, rollups="gamma:client:executors=3")
+    cluster = NodeCluster(tmp_path, nursery, ("val0",), retain_heights=20, rollups="gamma:geth:executors=3")
     late, *others = cluster.executor_names
     await cluster.start("val0", *others)
-    await pay_on_client(cluster, 0, *others)
+    await pay_on_geth(cluster, 0, *others)
     await wait_until_pruned(cluster, await cluster.get_height("val0"))
     urls = [addresses.rpc for peer in others if (addresses := cluster.nodes[peer].addresses)]
     change_setting(cluster.get_home(late), "executor.peers", json.dumps(urls))
@@ -291,5 +291,5 @@ async def test_A37_executor_of_geth_joins_with_an_empty_home_after_pruning(
 
     await cluster.wait_for_height(await cluster.get_height("val0"), late)
     await cluster.kill(others[0])
-    await pay_on_client(cluster, 1, late, others[1])
+    await pay_on_geth(cluster, 1, late, others[1])
     nursery.cancel_scope.cancel()

@@ -20,9 +20,9 @@ from msgspec import structs
 
 from sequencer.api.contracts import CREATE2_DEPLOYER, compute_create2_address, load_contract
 from sequencer.node.executor import execution_client, geth_process
-from sequencer.node.executor.client_genesis import compute_genesis_hash, make_client_genesis
 from sequencer.node.executor.execution_client import ExecutionClient
 from sequencer.node.executor.geth import Geth, format_call, list_required_flags
+from sequencer.node.executor.geth_genesis import compute_genesis_hash, make_geth_genesis
 from sequencer.node.executor.geth_process import PID_FILE, GethProcess
 from sequencer.node.executor.payload_transfer import PageSource, download_payloads
 from sequencer.node.executor.payloads import PayloadStore, read_page
@@ -33,10 +33,10 @@ from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.host import execution_api as api
 from sequencer.protocol.items.wrapper import EthereumLeg, Wrapper
 from sequencer.protocol.primitives import RollupId
-from sequencer.vm.client.contents import BlockContents
-from tests.support.core.client_rollup import CHAINS, GAS_LIMIT, GENESIS, Executor, Network, make
+from sequencer.vm.geth.contents import BlockContents
 from tests.support.core.evm import ALICE, BOB, CAROL, sign
 from tests.support.core.executors import DELTA, GAMMA
+from tests.support.core.geth_rollup import CHAINS, GAS_LIMIT, GENESIS, Executor, Network, make
 from tests.support.geth import needs_geth
 
 pytestmark = [pytest.mark.slow, needs_geth]
@@ -60,7 +60,7 @@ class Client:
     async def perform_patiently(self, call: api.ExecutionCall | None) -> api.ExecutionCallResult | None:
         """Let no heights pass while geth restarts, which takes longer on a busy machine."""
         while isinstance(result := await self.perform(call), api.ExecutionCallError):
-            if not isinstance(call, api.OpenClient):
+            if not isinstance(call, api.OpenGeth):
                 break
             await trio.lowlevel.checkpoint()
         return result
@@ -75,8 +75,8 @@ class Client:
 
 
 @asynccontextmanager
-async def run_client(path: Path, rollup: RollupId = GAMMA) -> AsyncIterator[Client]:
-    genesis = make_client_genesis(GENESIS, GENESIS.get_rollup(rollup))
+async def run_geth(path: Path, rollup: RollupId = GAMMA) -> AsyncIterator[Client]:
+    genesis = make_geth_genesis(GENESIS, GENESIS.get_rollup(rollup))
     with closing(PayloadStore(path.with_suffix(".sqlite"), compute_genesis_hash(genesis))) as store:
         async with Geth(GAS_LIMIT) as geth, trio.open_nursery() as nursery:
             yield Client(nursery, path, genesis, geth, store)
@@ -99,7 +99,7 @@ async def test_A38_bridged_token_keeps_its_supply_whatever_the_messages_claim(tm
     large = Message(BOB, here, BOB, bytes(32), b"\xff" * 4_096)
     send = call("send(uint256,address,bytes32,bytes)", here, BOB, large.topic, large.payload)
     take = call("take(uint256,address,bytes32)", here, BOB, large.topic)
-    async with run_client(tmp_path / "a") as a, run_client(tmp_path / "b", DELTA) as b:
+    async with run_geth(tmp_path / "a") as a, run_geth(tmp_path / "b", DELTA) as b:
         network = Network(Executor(a.ask), Executor(b.ask, DELTA))
         assert await network.settle(network.bundle(deploy, structs.replace(deploy, chain_id=there))) == [""]
         (estimate,) = await a.geth.simulate([burn])
@@ -148,8 +148,8 @@ def make_random_transaction(chance: random.Random, nonces: dict[bytes, int], bas
 
 async def test_A38_geth_accepts_what_is_admitted_and_its_simulation_equals_the_block(tmp_path: Path) -> None:
     chance, statuses = random.Random(1), []
-    async with run_client(tmp_path / "a") as client:
-        head = await client.ask(api.OpenClient())
+    async with run_geth(tmp_path / "a") as client:
+        head = await client.ask(api.OpenGeth())
         for timestamp in range(2 * 10**9, 2 * 10**9 + 12):
             accounts = (await client.ask(api.ReadAccounts(head.hash, (ALICE, BOB, CAROL)))).accounts
             contents = BlockContents(GAMMA, accounts, head.next_base_fee, timestamp)
@@ -171,21 +171,21 @@ async def test_A38_geth_accepts_what_is_admitted_and_its_simulation_equals_the_b
 
 
 async def test_A37_lost_blocks_come_from_the_store_or_from_another_executor(tmp_path: Path) -> None:
-    async with run_client(tmp_path / "a") as a, run_client(tmp_path / "b") as b:
+    async with run_geth(tmp_path / "a") as a, run_geth(tmp_path / "b") as b:
         network = Network(executor := Executor(a.perform_patiently))
         for nonce in range(2):
             await network.settle(network.plain(make(nonce=nonce)))
         os.kill(int((a.path / PID_FILE).read_text()), signal.SIGKILL)
         assert await network.settle(network.bundle(make(nonce=2))) == [""]
-        assert any(isinstance(each, api.OpenClient) for each in executor.calls[1:])
-        assert (await a.ask(api.OpenClient())).number == 3
+        assert any(isinstance(each, api.OpenGeth) for each in executor.calls[1:])
+        assert (await a.ask(api.OpenGeth())).number == 3
         a.log.info.assert_called_with("execution_client_opened", block=3, imported=0)
 
         async def forge(first: int, last: int) -> list[bytes]:
             return [codec.encode(structs.replace(a.store.get(last), transactions=()))]
 
         fetch = api.FetchBlocks(3, executor.cursor.certified_hash)
-        await b.ask(api.OpenClient())
+        await b.ask(api.OpenGeth())
         b.sources["forger"] = forge
         assert "executor.peers; forger: blocks: do not lead to the certified hash" in await b.get_error(fetch)
         b.sources["honest"] = a.read_page
@@ -193,7 +193,7 @@ async def test_A37_lost_blocks_come_from_the_store_or_from_another_executor(tmp_
 
 
 async def test_A37_geth_that_has_kept_its_blocks_but_lost_its_whole_state_imports_again(tmp_path: Path) -> None:
-    async with run_client(tmp_path / "a") as client:
+    async with run_geth(tmp_path / "a") as client:
         network = Network(executor := Executor(client.perform_patiently))
         for nonce in range(2):
             await network.settle(network.plain(make(nonce=nonce)))
@@ -217,15 +217,15 @@ async def test_A37_wrong_flag_is_named(flag: str, value: str, tmp_path: Path, mo
     flags = list_required_flags(GAS_LIMIT)
     flags[flags.index(flag) + 1] = value
     monkeypatch.setattr(geth_process, "list_required_flags", lambda _: flags)
-    async with run_client(tmp_path / "a") as client:
-        assert f"restart it with {flag} " in await client.get_error(api.OpenClient())
+    async with run_geth(tmp_path / "a") as client:
+        assert f"restart it with {flag} " in await client.get_error(api.OpenGeth())
 
 
 async def test_A37_wrong_genesis_version_or_secret_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    async with run_client(tmp_path / "a") as client:
+    async with run_geth(tmp_path / "a") as client:
         monkeypatch.setattr(client.store, "_genesis_hash", bytes(32))
-        assert "sequencer rollup genesis" in await client.get_error(api.OpenClient())
+        assert "sequencer rollup genesis" in await client.get_error(api.OpenGeth())
         monkeypatch.setattr(execution_client, "GETH_VERSION", "1.0.0")
-        assert "go install" in await client.get_error(api.OpenClient())
+        assert "go install" in await client.get_error(api.OpenGeth())
         await client.geth.connect(client.geth.rpc._base, client.geth.engine._base, bytes(32))
-        assert "executor.jwt_secret_file" in await client.get_error(api.OpenClient())
+        assert "executor.jwt_secret_file" in await client.get_error(api.OpenGeth())

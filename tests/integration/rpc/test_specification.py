@@ -26,7 +26,7 @@ from tests.unit.specs.markdown import get_section, read_document, read_fenced, r
 DOCUMENT = read_document("specs/rpc.md")
 EXPECTED_ERRORS = {
     "seq_getRollupState": -32001,
-    "seq_getClientBlocks": -32001,
+    "seq_getGethBlocks": -32001,
     "seq_sendTransaction": -32003,
     "seq_sendBundle": -32003,
     "seq_subscribe": -32004,

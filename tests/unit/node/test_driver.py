@@ -71,7 +71,7 @@ async def test_A37_client_seals_a_block_only_after_the_preceding_writes(nursery:
     store, call = GatedStore(), SealBlock(bytes(32), 1, b"", (), False)
     store.gate.clear()
     driver = make_driver(ScriptedCore(first=[make_persist(1), CallExecutionClient(call)]), store, RecordingSink())
-    driver.call_client = client = Mock()
+    driver.call_geth = client = Mock()
     nursery.start_soon(driver.run)
 
     await wait_until(lambda: store.entered)

@@ -10,7 +10,7 @@ from trio.testing import MockClock
 from sequencer.node.executor.execution_client import PROBE_SECONDS, ExecutionClient
 from sequencer.node.executor.geth import Geth
 from sequencer.protocol.host.events import ExecutionClientResponded
-from sequencer.protocol.host.execution_api import OpenClient
+from sequencer.protocol.host.execution_api import OpenGeth
 
 
 async def test_A37_client_is_not_probed_before_its_rollup_starts(
@@ -21,6 +21,6 @@ async def test_A37_client_is_not_probed_before_its_rollup_starts(
     nursery.start_soon(client.run, responses.append)
     await trio.sleep(10 * PROBE_SECONDS)
     assert (len(responses), log.warning.call_count) == (0, 0)
-    client.submit(OpenClient())
+    client.submit(OpenGeth())
     await trio.sleep(1.5 * PROBE_SECONDS)
-    assert [each.call for each in responses] == [OpenClient(), None]
+    assert [each.call for each in responses] == [OpenGeth(), None]

@@ -45,7 +45,7 @@ EXECUTOR = ExecutorStatus(1, 0, 0, is_suspended=False, is_frozen=False)
         ({"key_mismatch": "encryption.pem does not match"}, {"wrong_key"}),
         ({"role": "executor", "executor": replace(EXECUTOR, is_frozen=True)}, {"frozen"}),
         ({"role": "executor", "executor": replace(EXECUTOR, dispute="a false NO")}, {"alarm"}),
-        ({"executor": replace(EXECUTOR, client_error="down")}, {"client_unavailable"}),
+        ({"executor": replace(EXECUTOR, geth_error="down")}, {"geth_unavailable"}),
         ({"executor": replace(EXECUTOR, watcher_error="unfunded")}, {"not_watching"}),
         ({"is_halted": True}, {"certificates_lagging"}),
         ({"certified_height": 2}, {"certificates_lagging"}),

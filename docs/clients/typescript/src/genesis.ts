@@ -131,11 +131,11 @@ export function decodeGenesis(data: Uint8Array): Genesis {
   rollups.forEach(({ vm, kind, executors, evmChainId, plugin, callGroup, gasPerSecond, security }, i) => {
     const [path, isExternal] = [`genesis.rollups[${i}]`, kind === "external"];
     c.check(isExternal === executors.length > 0, path, "external exactly if it has executors");
-    c.check(vm !== (isExternal ? "data" : "client"), `${path}.kind`, `a kind that suits the VM ${vm}`);
-    const isEthereum = vm === "evm" || vm === "client";
+    c.check(vm !== (isExternal ? "data" : "geth"), `${path}.kind`, `a kind that suits the VM ${vm}`);
+    const isEthereum = vm === "evm" || vm === "geth";
     c.check(isEthereum === evmChainId > 0n, `${path}.evmChainId`, "set exactly for evm and client");
     const isSecured = security !== "attested";
-    c.check(!isSecured || (isExternal && vm !== "client"), `${path}.security`, "attested if embedded or a client");
+    c.check(!isSecured || (isExternal && vm !== "geth"), `${path}.security`, "attested if embedded or a client");
     c.check(security !== "validity" || (vm === "transfer" && !plugin), `${path}.vm`, "transfer for validity proofs");
     c.check(
       isSecured || (isEthereum && isExternal) ? gasPerSecond >= 4_000_000 : gasPerSecond === 0,

@@ -63,7 +63,7 @@ export async function buildWrapper(genesis: Genesis, request: WrapperRequest): P
   const deliveries = new Map<bigint, bigint>();
   for (const [i, { index, target, chainId, gas, messages = [] }] of transactions.entries()) {
     // An execution client receives each message in a transaction of its own, for which the next leg declares the gas.
-    const declared = gas + (target.vm === "client" ? (deliveries.get(chainId) ?? 0n) : 0n);
+    const declared = gas + (target.vm === "geth" ? (deliveries.get(chainId) ?? 0n) : 0n);
     deliveries.delete(chainId);
     for (const { chainId: destination, payload } of messages) {
       const cost = 70_000n + 25_000n * BigInt(Math.ceil(size(payload) / 32));

@@ -54,7 +54,7 @@ class ExecutorRole:
 
     rollup: str
     gateway_signer: Signer
-    client: geth.ClientCall | None = None
+    client: geth.GethCall | None = None
     """Set if an execution client runs the rollup."""
 
 

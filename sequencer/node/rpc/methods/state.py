@@ -7,17 +7,17 @@ from sequencer.api.encoding import state_value_to_json
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.methods import (
     AccountParams,
-    ClientBlocksParams,
     EntriesParams,
+    GethBlocksParams,
     NoParams,
     RollupStateParams,
     StateParams,
 )
 from sequencer.api.results.state import (
     AccountResponse,
-    ClientBlocksResponse,
     DevAccount,
     EntriesResponse,
+    GethBlocksResponse,
     RollupStateResponse,
     StateResponse,
 )
@@ -51,13 +51,13 @@ async def get_rollup_state(call: CallContext, params: RollupStateParams) -> Roll
     return RollupStateResponse(*offer, len(state), part)
 
 
-@handles(methods.GET_CLIENT_BLOCKS)
-async def get_client_blocks(call: CallContext, params: ClientBlocksParams) -> ClientBlocksResponse:
+@handles(methods.GET_GETH_BLOCKS)
+async def get_geth_blocks(call: CallContext, params: GethBlocksParams) -> GethBlocksResponse:
     """Return a page of the blocks that this executor has stored for its execution client."""
-    if not (blocks := await call.backend.get_client_blocks(params.first, params.last)):
+    if not (blocks := await call.backend.get_geth_blocks(params.first, params.last)):
         message = "this node lacks that block of an execution client; ask another of the rollup's executors"
         raise RpcError(ErrorCode.NOT_FOUND, message, {"reason": "unknown"})
-    return ClientBlocksResponse(tuple(blocks))
+    return GethBlocksResponse(tuple(blocks))
 
 
 @handles(methods.GET_ACCOUNT)

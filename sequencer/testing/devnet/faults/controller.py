@@ -86,7 +86,7 @@ class FaultController:
             await self._kill(self._find(node))
             self._add(Fault("kill", (node,)))
 
-    async def kill_client(self, node: str) -> None:
+    async def kill_geth(self, node: str) -> None:
         """Crash the geth that an executor has started. The executor starts it again."""
         async with self._lock:
             pid_file = self._homes[self._find(node)].path / GETH_DIRECTORY / PID_FILE
@@ -95,9 +95,9 @@ class FaultController:
                 os.kill(int(pid_file.read_text()), signal.SIGKILL)
             except (OSError, ValueError):
                 raise DevnetError(
-                    f"node: {node} runs no geth now; name an executor of a client rollup", "usage"
+                    f"node: {node} runs no geth now; name an executor of a geth rollup", "usage"
                 ) from None
-            self._report({"kind": "kill_client", "nodes": [node]})
+            self._report({"kind": "kill_geth", "nodes": [node]})
 
     async def restart(self, node: str) -> None:
         async with self._lock:

@@ -72,7 +72,7 @@ async def invoke(controller: FaultController, method: str, params: Params) -> ob
 
     methods: dict[str, tuple[type[Any], Callable[..., Awaitable[None]]]] = {
         "fault_kill": (_Node, controller.kill),
-        "fault_kill_client": (_Node, controller.kill_client),
+        "fault_kill_geth": (_Node, controller.kill_geth),
         "fault_restart": (_Node, controller.restart),
         "fault_pause": (_Node, controller.pause),
         "fault_resume": (_Node, controller.resume),

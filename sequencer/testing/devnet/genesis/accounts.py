@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 
 from sequencer.api.results.state import DevAccount
-from sequencer.protocol.chain.genesis import CLIENT_VM, EVM_VM
+from sequencer.protocol.chain.genesis import EVM_VM, GETH_VM
 from sequencer.protocol.codec import convert
 from sequencer.protocol.crypto.signatures import Ed25519Signer
 from sequencer.protocol.items.assets import make_balance_key
@@ -68,7 +68,7 @@ def make_rollup_state(
     vm: str, accounts: Sequence[DevAccount], unnamed: Sequence[Address] = (), ethereum: FundedAccounts | None = None
 ) -> tuple[tuple[str, StateValue], ...]:
     """Return a rollup's initial state, sorted by key. Raise `LocalError` if the VM is unknown."""
-    if vm in (EVM_VM, CLIENT_VM):
+    if vm in (EVM_VM, GETH_VM):
         return tuple(
             sorted((make_evm_state(has_public_keys=False) | (ethereum.make_entries() if ethereum else {})).items())
         )

@@ -2,7 +2,7 @@
 
 By default a rollup is embedded, and every validator executes it. With `executors=N` it is external, and N dedicated
 nodes execute it and attest to the results. The VM `data` orders opaque entries without executing them. The VMs
-`evm` and `client` execute Ethereum transactions. With `security=optimistic` or `security=validity`, value leaves an
+`evm` and `geth` execute Ethereum transactions. With `security=optimistic` or `security=validity`, value leaves an
 external rollup only after a challenge window or a proof.
 """
 
@@ -13,9 +13,9 @@ from dataclasses import dataclass, replace
 from itertools import count
 
 from sequencer.protocol.chain.genesis import (
-    CLIENT_VM,
     DATA_VM,
     EVM_VM,
+    GETH_VM,
     MAX_CALL_GROUP,
     MAX_CHAIN_ID,
     MAX_EXECUTORS,
@@ -41,7 +41,7 @@ FIRST_CHAIN_ID = 901
 REGISTRATION_BYTES = 64 << 20
 """The default quotas leave this much to the embedded rollups that register later."""
 MAX_DEFAULT_STATE_QUOTA = 128 << 20
-ETHEREUM_VMS = (EVM_VM, CLIENT_VM)
+ETHEREUM_VMS = (EVM_VM, GETH_VM)
 DEFAULT_CALL_GROUP = 1
 DEFAULT_GAS_PER_SECOND = 15_000_000
 SYNTAX = (
@@ -138,10 +138,10 @@ def _parse_rollup(part: str) -> RollupConfig:
     config = RollupConfig(name, vm, security=security, **numbers)
     if config.executors and vm == DATA_VM:
         raise LocalError(f"--rollups {part}: a data rollup has nothing to execute; remove executors={config.executors}")
-    if vm == CLIENT_VM and not config.executors:
+    if vm == GETH_VM and not config.executors:
         raise LocalError(f"--rollups {part}: only executors can run an execution client; add :executors=N")
     if config.chain_id and vm not in ETHEREUM_VMS:
-        raise LocalError(f"--rollups {part}: only the VMs {EVM_VM} and {CLIENT_VM} have a chain_id")
+        raise LocalError(f"--rollups {part}: only the VMs {EVM_VM} and {GETH_VM} have a chain_id")
     if config.state_quota and (config.executors or vm == DATA_VM):
         raise LocalError(f"--rollups {part}: validators hold no state of this rollup; remove state_quota")
     return config
@@ -154,7 +154,7 @@ def _parse_security(part: str, option: str, vm: str, has_executors: bool) -> Sec
         raise LocalError(f"--rollups {part}: expected security={'|'.join(each.value for each in Security)}") from None
     if not has_executors:
         raise LocalError(f"--rollups {part}: validators run an embedded rollup themselves; add :executors=N")
-    if security is not Security.ATTESTED and vm == CLIENT_VM:
+    if security is not Security.ATTESTED and vm == GETH_VM:
         raise LocalError(f"--rollups {part}: validators cannot replay an execution client; use the VM {EVM_VM}")
     if security is Security.VALIDITY and vm != PAYMENT_VM:
         raise LocalError(f"--rollups {part}: proofs cover only the VM {PAYMENT_VM}; use security=optimistic")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from hashlib import sha256
 
-from sequencer.protocol.chain.genesis import CLIENT_VM, EVM_VM, MIN_GAS_PER_SECOND, GenesisExecutor, Rollup, RollupKind
+from sequencer.protocol.chain.genesis import EVM_VM, GETH_VM, MIN_GAS_PER_SECOND, GenesisExecutor, Rollup, RollupKind
 from sequencer.protocol.ethereum.state import list_account_entries
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
@@ -19,7 +19,7 @@ FUNDED_KEYS = (*USER_KEYS, *WRAPPING_KEYS, CONDITIONAL_KEY)
 FORCING_KEY = sha256(b"evm user of the l1").digest()
 """The user who sends all transactions through the L1, in networks that have one."""
 EXTERNAL_EVM_ROLLUPS = (9, "evm-x"), (10, "evm-y")
-CLIENT_ROLLUP = 14
+GETH_ROLLUP = 14
 BALANCE = 10**24
 """Each user's initial wei on each rollup."""
 
@@ -43,13 +43,13 @@ def make_external_evm_rollups(scheme: SimulatedScheme) -> tuple[Rollup, ...]:
     return tuple(rollups)
 
 
-def make_client_rollup(scheme: SimulatedScheme) -> Rollup:
+def make_geth_rollup(scheme: SimulatedScheme) -> Rollup:
     """Return a rollup with three executors, each of which has an execution client."""
     executors = tuple(
         GenesisExecutor(name, scheme.make_signer(name).public_key) for name in ("geth-0", "geth-1", "geth-2")
     )
-    fields = CLIENT_VM, RollupKind.EXTERNAL, _make_state(WRAPPING_KEYS), executors, 900 + CLIENT_ROLLUP
-    return Rollup(CLIENT_ROLLUP, "geth", *fields, gas_per_second=5_000_000)
+    fields = GETH_VM, RollupKind.EXTERNAL, _make_state(WRAPPING_KEYS), executors, 900 + GETH_ROLLUP
+    return Rollup(GETH_ROLLUP, "geth", *fields, gas_per_second=5_000_000)
 
 
 def _make_state(funded: Iterable[bytes]) -> tuple[tuple[str, bytes], ...]:

@@ -25,10 +25,10 @@ from sequencer.protocol.primitives import Address, Digest, RollupId
 from sequencer.protocol.results.executed import Decision, ExecutedBlock
 from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.clients import RETRY_US, START_US
-from sequencer.testing.simulation.evm.allocation import CLIENT_ROLLUP, WRAPPING_KEYS
+from sequencer.testing.simulation.evm.allocation import GETH_ROLLUP, WRAPPING_KEYS
 from sequencer.testing.simulation.evm.clients import GENEROUS_FEE, STOP_US
 from sequencer.testing.simulation.executors.behaviours import Executor
-from sequencer.testing.simulation.executors.client import SimulatedClient
+from sequencer.testing.simulation.executors.geth import SimulatedGeth
 from sequencer.testing.simulation.executors.workload import make_marked_leg
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
@@ -75,15 +75,15 @@ class WrapperClients(Observer):
         self._external = [rollup for rollup in self._rules.chain_ids if rollup not in others]
         self._kinds: dict[Digest, str] = {}
         """The undecided wrappers."""
-        self._client_legs: dict[Digest, list[bytes]] = {}
-        """The hashes of each bundle's transactions on the client rollup, whose state the interpreter lacks."""
-        self._client_decisions: list[Decision] = []
-        self._clients: dict[int, SimulatedClient] = {}
+        self._geth_legs: dict[Digest, list[bytes]] = {}
+        """The hashes of each bundle's transactions on the geth rollup, whose state the interpreter lacks."""
+        self._geth_decisions: list[Decision] = []
+        self._geths: dict[int, SimulatedGeth] = {}
 
     def start(self, nodes: Sequence[SimulatedNode], executors: Sequence[Executor]) -> None:
         """Schedule each user's first submission."""
         self._nodes = nodes
-        self._clients = {node.index: node.client for node in executors if node.client is not None}
+        self._geths = {node.index: node.geth for node in executors if node.geth is not None}
         for key, payer in zip(WRAPPING_KEYS, self._workload.accounts, strict=False):
             self._scheduler.call_at(START_US + self._rng.randrange(RETRY_US), self._submit, _User(key, payer))
 
@@ -91,15 +91,15 @@ class WrapperClients(Observer):
         for decision in block.decisions:
             if (kind := self._kinds.pop(decision.item_id, None)) is not None:
                 self._counts[f"{kind}_{'aborted' if decision.reason else 'committed'}"] += 1
-                if decision.item_id in self._client_legs:
-                    self._client_decisions.append(decision)
+                if decision.item_id in self._geth_legs:
+                    self._geth_decisions.append(decision)
 
     def check_end(self, history: RunHistory) -> None:
         """Check that each execution client has run all legs of the committed bundles, and no others (I16)."""
-        for node, client in self._clients.items():
-            results = {each.hash: each.is_success for block in client.blocks for each in block.head.receipts}
+        for node, geth in self._geths.items():
+            results = {each.hash: each.is_success for block in geth.blocks for each in block.head.receipts}
             found = [
-                (each, {results.get(leg) for leg in self._client_legs[each.item_id]}) for each in self._client_decisions
+                (each, {results.get(leg) for leg in self._geth_legs[each.item_id]}) for each in self._geth_decisions
             ]
             reached = max((each.ordered_height for each, legs in found if legs != {None}), default=0)
             for decision, legs in found:
@@ -111,8 +111,8 @@ class WrapperClients(Observer):
                     history.report("I16", decision.ordered_height, node, detail)
 
     def _read_nonce(self, rollup: RollupId, address: bytes) -> int:
-        if rollup == CLIENT_ROLLUP:
-            return max(read_account(each.blocks[-1].state, address).nonce for each in self._clients.values())
+        if rollup == GETH_ROLLUP:
+            return max(read_account(each.blocks[-1].state, address).nonce for each in self._geths.values())
         return read_account(self._reference.states[rollup], address).nonce
 
     def _submit(self, user: _User) -> None:
@@ -137,9 +137,9 @@ class WrapperClients(Observer):
                 within = self._rules.min_decide_within + rng.choice((0, 3, 200))
         bundle = Bundle(self._rules.network_id, user.payer, NONCE_KEY, sequence, 0, FOREVER, within, (), legs)
         self._kinds[bundle.id] = kind
-        if within and CLIENT_ROLLUP in bundle.rollups:
-            read = read_wrapper(bundle, (CLIENT_ROLLUP,)).legs
-            self._client_legs[bundle.id] = [leg.transaction.hash for leg in read if leg.rollup == CLIENT_ROLLUP]
+        if within and GETH_ROLLUP in bundle.rollups:
+            read = read_wrapper(bundle, (GETH_ROLLUP,)).legs
+            self._geth_legs[bundle.id] = [leg.transaction.hash for leg in read if leg.rollup == GETH_ROLLUP]
         return self._workload.sign_bundle(bundle)
 
     def _draw_legs(self, user: _User) -> tuple[Leg, ...]:

@@ -48,8 +48,8 @@ class AttestationChecker(Observer):
         rollup, height = node.identity.rollup, block.header.height
         if block.header.is_closing:
             return  # The executor may have had no seat in the epoch that this block ends (A52).
-        if node.client is not None:
-            return  # It signs once its client has built the sealed blocks (A38).
+        if node.geth is not None:
+            return  # It signs once its geth has built the sealed blocks (A38).
         kinds = {type(each) for each in signed if each.number == height}
         if replica.engine.is_suspended(rollup) and height % 2 == 0 and HeartbeatAttestation not in kinds:
             self._history.report("A13", height, node.index, "signed no heartbeat for a suspended rollup")

@@ -6,7 +6,6 @@ from sequencer_spec.generators.execution import (
     accounting,
     admission,
     claims,
-    clients,
     development,
     devnet,
     directory,
@@ -14,6 +13,7 @@ from sequencer_spec.generators.execution import (
     epochs,
     executors,
     genesis,
+    geth,
     inbox,
     operations,
     outcomes,
@@ -108,10 +108,10 @@ HANDLERS = [
     ),
     Handler(
         "execution_clients",
-        "Client rollups. The executor has no client, so it disputes nothing and its own receipt root is zero."
+        "Geth rollups. The executor has no geth, so it disputes nothing and its own receipt root is zero."
         f"\n{_FORMAT}{EXECUTOR_DESCRIPTION}",
         run_blocks,
-        clients.CLIENTS.list_cases,
+        geth.GETH_BLOCKS.list_cases,
     ),
     Handler(
         "execution_plugins", f"Plug-in VMs.\n{_FORMAT}{PLUGIN_DESCRIPTION}", run_blocks, plugins.PLUGINS.list_cases

@@ -125,7 +125,7 @@ def _(s: Scenario) -> None:
     terms: dict[str, Any] = {"seats": (BOB,), "gas_per_second": 4_000_000}
     register(s, "one", "evm", funded_address=b"\x11" * 20, **terms)
     register(s, "two", "evm", funded_address=CONTRACT, **terms)
-    register(s, "three", "client", **terms)
+    register(s, "three", "geth", **terms)
     register(s, "four", "counter", seats=(BOB,), plugin=Plugin("1", False), recovery_address=b"\x22" * 20)
     for index in range(4):
         set_executor(s, NEW + index, 0, f"key {index}")
@@ -138,7 +138,7 @@ def _(s: Scenario) -> None:
     gas, plugin = 4_000_000, Plugin("1", False)
     requests: list[tuple[str, dict[str, Any]]] = [
         ("evm", {"gas_per_second": gas, "state_quota": 1}),
-        ("client", {"gas_per_second": gas, "state_quota": 1}),
+        ("geth", {"gas_per_second": gas, "state_quota": 1}),
         ("counter", {"plugin": plugin, "state_quota": 1}),
         ("counter", {"seats": (BOB,)}),
         ("transfer", {"seats": (BOB,), "plugin": plugin}),

@@ -224,14 +224,14 @@ def _(b: Blocks) -> None:
     )
 
 
-def _make_client_genesis() -> Genesis:
-    return replace(_make_genesis(), rollups=(samples.GENESIS.get_rollup(samples.CLIENT),))
+def _make_geth_genesis() -> Genesis:
+    return replace(_make_genesis(), rollups=(samples.GENESIS.get_rollup(samples.GETH),))
 
 
-@_case("a wrapper cannot be encrypted", "H5.2", _make_client_genesis)
+@_case("a wrapper cannot be encrypted", "H5.2", _make_geth_genesis)
 def _(b: Blocks) -> None:
     transaction = samples.sign_as_sender(samples.make_transaction(chain_id=903))
-    inner = b.bundle(leg(samples.CLIENT, op("transact", transaction.gas), entries=[transaction.raw]), decide_within=0)
+    inner = b.bundle(leg(samples.GETH, op("transact", transaction.gas), entries=[transaction.raw]), decide_within=0)
     b.add(
         ("encrypted", b.encrypt(inner)),
         ("the same in the clear", replace(inner, sequence=1)),

@@ -122,7 +122,7 @@ class Scenario:
             genesis, Environment(record_results(self.code_results, run_program), plugins=PLUGIN_VMS)
         )
         self.own_roots: dict[tuple[RollupId, Height], RootAttestation] = {}
-        """The roots that the executors of each client rollup compute."""
+        """The roots that the executors of each geth rollup compute."""
         self._view = 0
         """The view of the parent of the next block."""
         self._begin_block(1)
@@ -174,7 +174,7 @@ class Scenario:
         end_block(state)
         self._outcomes |= {each.item_id: (each.reason or "COMMIT", height) for each in state.decisions}
         self._outboxes |= {(rollup, height): get_outbox(state) for rollup, state in state.states.items()}
-        for rollup in state.list_client_rollups(state.base):
+        for rollup in state.list_geth_rollups(state.base):
             self.own_roots[rollup, height] = make_root_attestation(state, rollup)
         if DELTA in state.base:
             self._roots[height] = make_root_attestation(state, DELTA)

@@ -39,8 +39,8 @@ from sequencer_spec.types.inbox import FORCED_ONLY_ADDRESS
 from sequencer_spec.types.primitives import Digest, RollupId
 from sequencer_spec.wrappers import COURIER_KEY, compute_extra
 
-ONE, TWO, REMOTE, CLIENT = 8, 9, 10, 11
-"""Two embedded EVM rollups in a call group, an external one, and a client rollup. Their chain ids are 900 more."""
+ONE, TWO, REMOTE, GETH = 8, 9, 10, 11
+"""Two embedded EVM rollups in a call group, an external one, and a geth rollup. Their chain ids are 900 more."""
 DECLARED_PUT = leg(ALPHA, op("set", "kv/a", 1), access={"kv/a": WRITE})
 
 
@@ -55,7 +55,7 @@ def make_ethereum_genesis(is_full: bool = False, has_l1: bool = False, **paramet
         Rollup(key, name, "evm", RollupKind.EMBEDDED, () if has_l1 else entries, (), 900 + key, None, b"", quota, 1)
         for key, name in ((ONE, "one"), (TWO, "two"))
     ]
-    for key, name, vm in ((REMOTE, "remote", "evm"), (CLIENT, "client", "client")):
+    for key, name, vm in ((REMOTE, "remote", "evm"), (GETH, "geth", "geth")):
         executors = list_executors(f"{name}-", 1)
         rollups.append(Rollup(key, name, vm, RollupKind.EXTERNAL, entries, executors, 900 + key, gas_per_second=2**22))
     genesis = make_genesis(has_executors=True, has_l1=has_l1, **parameters)
@@ -100,7 +100,7 @@ def publish(s: Scenario, *transactions: Transaction, **options: Any) -> Digest:
 def _bind(
     s: Scenario, *parts: Leg | Transaction, messages: Mapping[int, Sequence[Message]] = {}, until: int = 1_000
 ) -> list[Leg]:
-    """Return the legs of a wrapper. Their gas leaves out deliveries to the client rollup."""
+    """Return the legs of a wrapper. Their gas leaves out deliveries to the geth rollup."""
     extra = compute_extra([(index, part) for index, part in enumerate(parts) if isinstance(part, Leg)])
     transactions = [part for part in parts if isinstance(part, Transaction)]
     marker = MARKER_ADDRESS, (compute_binding(s.genesis.network_id, EvmTerms(until), transactions, extra),)
@@ -142,14 +142,14 @@ def _(s: Scenario) -> None:
     valid = pay(REMOTE)
     publish(s, valid, pay(REMOTE, gas=7_950_001), expect="OVERSIZE")
     s.bundle(leg(REMOTE, op("transact", 1), entries=[b"\2"]), expect="MALFORMED")
-    s.bundle(make_plain_leg(make_delegation(authorize(), chain_id=911), rollup=CLIENT), expect="MALFORMED")
-    publish(s, valid, pay(CLIENT), expect="WRONG_CHAIN")
+    s.bundle(make_plain_leg(make_delegation(authorize(), chain_id=911), rollup=GETH), expect="MALFORMED")
+    publish(s, valid, pay(GETH), expect="WRONG_CHAIN")
     publish(s, valid, sign_transaction(valid, COURIER_KEY), expect="BAD_SIGNATURE")
     cheap = {"max_fee": MIN_BASE_FEE - 1, "priority_fee": 0}
     publish(s, pay(REMOTE, **cheap), expect="UNDERPRICED")
     for address in (MARKER_ADDRESS, PLAINTEXT_MARKER_ADDRESS, FORCED_ONLY_ADDRESS):
         publish(s, valid, pay(REMOTE, access_list=((address, (fill(1),)),)), expect="BAD_BINDING")
-    s.bundle(make_plain_leg(pay(CLIENT, **cheap), rollup=CLIENT))
+    s.bundle(make_plain_leg(pay(GETH, **cheap), rollup=GETH))
 
 
 @WRAPPERS.case("the form of a plain wrapper", "A36.2")
@@ -177,9 +177,9 @@ def _(s: Scenario) -> None:
     wrap(s, pay(ONE), leg(ALPHA, op("set", "kv/a", ref(0, "value"))), expect="BAD_REFERENCE")
 
 
-@WRAPPERS.case("declared messages are distinct, few, takeable, and paid for on a client rollup", "A36.2")
+@WRAPPERS.case("declared messages are distinct, few, takeable, and paid for on a geth rollup", "A36.2")
 def _(s: Scenario) -> None:
-    message, parts = make_message(CLIENT, payload=bytes(33)), (pay(REMOTE), pay(CLIENT))
+    message, parts = make_message(GETH, payload=bytes(33)), (pay(REMOTE), pay(GETH))
     many = [make_message(REMOTE, topic) for topic in range(17)]
     for messages in ({1: [message]}, {0: [make_message(ONE)]}, {0: [message]}):
         wrap(s, *parts, messages=messages, expect="MALFORMED")
@@ -192,11 +192,11 @@ def _(s: Scenario) -> None:
     _add(s, [replace(first, operations=(op("transact", 100_000),)), second], expect="PENDING")
 
 
-@WRAPPERS.case("a timeout suspends a client rollup that has had its assumption for 2 s", "A13.1")
+@WRAPPERS.case("a timeout suspends a geth rollup that has had its assumption for 2 s", "A13.1")
 def _(s: Scenario) -> None:
-    wrap(s, pay(CLIENT), within=6, expect="TIMEOUT:client")
+    wrap(s, pay(GETH), within=6, expect="TIMEOUT:geth")
     s.advance(7)
-    wrap(s, pay(CLIENT), expect="SUSPENDED:client")
+    wrap(s, pay(GETH), expect="SUSPENDED:geth")
 
 
 @WRAPPERS.case("declared gas is paid for and limited, even if the wrapper aborts", "A36.3 A36.4 A36.5")
@@ -204,7 +204,7 @@ def _(s: Scenario) -> None:
     wrap(s, pay(REMOTE, gas=8_000_000), deps=[fill(1)], expect="DEP:*")
     publish(s, pay(REMOTE, gas=388_608))
     publish(s, pay(REMOTE, 1), expect="GAS_FULL")
-    wrap(s, pay(CLIENT), pay(REMOTE, 1), expect="GAS_FULL")
+    wrap(s, pay(GETH), pay(REMOTE, 1), expect="GAS_FULL")
     s.advance()
     publish(s, pay(REMOTE, 1))
 
@@ -230,10 +230,10 @@ def _(s: Scenario) -> None:
 
 @WRAPPERS.case("a committed wrapper is one block, and its transactions cannot commit again", "A47.1 A47.2")
 def _(s: Scenario) -> None:
-    legs = _bind(s, pay(REMOTE), pay(CLIENT), pay(REMOTE, 1))
+    legs = _bind(s, pay(REMOTE), pay(GETH), pay(REMOTE, 1))
     first, second = _add(s, legs), _add(s, legs, expect="NO:remote:NONCE@legs[0]")
     s.advance(restart=True)
-    s.yes(first, CLIENT)
+    s.yes(first, GETH)
     s.yes(first, REMOTE)
     s.no(second, REMOTE, "NONCE@legs[0]")
 
@@ -247,7 +247,7 @@ def _(s: Scenario) -> None:
         (_revert(REMOTE), "REVERT"),
         (replace(_revert(REMOTE), gas=30_000), "HALT"),
     ):
-        s.no(wrap(s, pay(CLIENT), transaction, expect=f"NO:remote:{code}@legs[1]"), REMOTE, f"{code}@legs[1]")
+        s.no(wrap(s, pay(GETH), transaction, expect=f"NO:remote:{code}@legs[1]"), REMOTE, f"{code}@legs[1]")
     s.advance(2)
     reason = "OUTSIDE_TIMES@legs[0].conditions[0]"
     s.no(wrap(s, pay(REMOTE), until=2, expect=f"NO:remote:{reason}"), REMOTE, reason)

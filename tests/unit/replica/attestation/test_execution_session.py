@@ -1,4 +1,4 @@
-"""The block rule and the session of a client rollup, with a client that only counts nonces (A37, A38)."""
+"""The block rule and the session of a geth rollup, with a model of geth that only counts nonces (A37, A38)."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.items.wrapper import COURIER, COURIER_KEY, make_plain_leg
 from sequencer.replica.attestation.execution_session import MAX_HELD_BLOCKS
 from sequencer.testing.byzantine.faulty_executor import falsify
-from tests.support.core.client_rollup import GENESIS, Executor, Network, make
 from tests.support.core.committee import VERIFY, make_payer
 from tests.support.core.evm import ALICE, BOB, CAROL
 from tests.support.core.executors import GAMMA
+from tests.support.core.geth_rollup import GENESIS, Executor, Network, make
 
 REVERT = b"\xfd"
 
@@ -27,28 +27,28 @@ class NonceClient:
     def __init__(self, salt: bytes = b"") -> None:
         self.blocks: list[api.SealBlock] = []
         self.nonces: Counter[bytes] = Counter()
-        self.head, self.salt, self.is_down = api.ClientHead(0, (bytes(32),), 10**9, ()), salt, False
+        self.head, self.salt, self.is_down = api.GethHead(0, (bytes(32),), 10**9, ()), salt, False
 
     async def __call__(self, call: api.ExecutionCall) -> api.ExecutionCallResult:
         match call:
             case _ if self.is_down or isinstance(call, api.FetchBlocks):
                 return api.ExecutionCallError("down")
             case api.ReadAccounts(_, addresses):
-                return api.ClientAccounts({a: api.ClientAccount(self.nonces[a], 10**18, a == CAROL) for a in addresses})
+                return api.GethAccounts({a: api.GethAccount(self.nonces[a], 10**18, a == CAROL) for a in addresses})
             case api.SimulateBlock(_, _, transactions):
                 return api.SimulatedBlock(self._run(list(transactions), self.nonces.copy()))
             case api.SealBlock():
                 self.blocks.append(call)
                 receipts = self._run(list(map(decode_transaction, call.transactions)), self.nonces)
                 hashes = (*self.head.hashes, keccak(self.salt + repr(call).encode()))
-                self.head = api.ClientHead(len(self.blocks), hashes, 10**9, receipts)
+                self.head = api.GethHead(len(self.blocks), hashes, 10**9, receipts)
         return self.head
 
-    def _run(self, transactions: list[Transaction], nonces: Counter[bytes]) -> tuple[api.ClientReceipt, ...]:
+    def _run(self, transactions: list[Transaction], nonces: Counter[bytes]) -> tuple[api.GethReceipt, ...]:
         for each in transactions:
             assert each.nonce == nonces[each.sender]
             nonces[each.sender] += 1
-        return tuple(api.ClientReceipt(each.hash, each.data != REVERT, (), b"") for each in transactions)
+        return tuple(api.GethReceipt(each.hash, each.data != REVERT, (), b"") for each in transactions)
 
 
 async def test_A38_one_second_is_one_block_and_each_revert_costs_one_simulation() -> None:
@@ -94,7 +94,7 @@ async def test_A37_failing_client_signs_nothing_and_catches_up_on_blocks_that_ot
     for nonce in range(3):
         await network.settle(network.bundle(make(ALICE, nonce)))
     network.tick(network.bundle(make(ALICE, 3)))
-    assert (await slow.run(), slow.attester.get_status().client_error) == ([], "down")
+    assert (await slow.run(), slow.attester.get_status().geth_error) == ([], "down")
     client.is_down = False
     assert any(isinstance(each, VerdictAttestation) for each in await slow.run())
     assert (client.head, slow.session.error) == (good.head, None)
@@ -102,17 +102,17 @@ async def test_A37_failing_client_signs_nothing_and_catches_up_on_blocks_that_ot
 
 async def test_A37_client_is_reported_as_unavailable_at_the_start_and_while_it_lacks_blocks() -> None:
     network = Network(Executor(NonceClient()), late := Executor(NonceClient()))
-    assert late.attester.get_status().client_error is not None
+    assert late.attester.get_status().geth_error is not None
     await late.run()
-    assert late.attester.get_status().client_error is None
+    assert late.attester.get_status().geth_error is None
     for nonce in range(3):
         network.tick(network.plain(make(ALICE, nonce)))
         for _ in range(12):
             network.tick()
     assert late.cursor.sealed >= 2
-    assert late.attester.get_status().client_error is not None
+    assert late.attester.get_status().geth_error is not None
     await late.run()
-    assert late.attester.get_status().client_error is None
+    assert late.attester.get_status().geth_error is None
 
 
 async def test_A37_executor_that_lacks_certified_blocks_asks_for_them() -> None:
@@ -153,7 +153,7 @@ async def test_A38_state_does_not_grow_over_10_000_transactions() -> None:
     assert (client.nonces[ALICE], len(set(sizes))) == (10_000, 1)
 
 
-def test_A13_timeout_suspends_a_client_rollup_only_after_two_seconds() -> None:
+def test_A13_timeout_suspends_a_geth_rollup_only_after_two_seconds() -> None:
     network = Network()
     for step_ms in (99, 100):
         network.tick(bundle := network.bundle(make(), within=20))

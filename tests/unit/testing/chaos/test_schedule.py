@@ -18,7 +18,7 @@ from sequencer.testing.chaos.schedule import (
 )
 from sequencer.testing.devnet import Devnet
 
-ROLLUPS = "alpha,g:client:executors=2,o:evm:executors=1:security=optimistic"
+ROLLUPS = "alpha,g:geth:executors=2,o:evm:executors=1:security=optimistic"
 NETWORK, WITH_L1 = Network(4, ROLLUPS), Network(4, ROLLUPS, has_l1=True)
 
 
@@ -74,14 +74,14 @@ def list_faults(network: Network) -> list[Fault]:
     return [fault for episode in draw_schedule(0, 7_200, network) for fault in episode.faults]
 
 
-def test_every_executor_is_killed_but_only_those_with_geth_lose_their_client() -> None:
-    for kind, nodes in (("kill_executor", {"g-0", "g-1", "o-0"}), ("kill_client", {"g-0", "g-1"})):
+def test_every_executor_is_killed_but_only_those_with_geth_lose_it() -> None:
+    for kind, nodes in (("kill_executor", {"g-0", "g-1", "o-0"}), ("kill_geth", {"g-0", "g-1"})):
         assert {fault.steps[0].arguments[0] for fault in list_faults(NETWORK) if fault.kind == kind} == nodes
 
 
 def test_single_validator_without_executors_gets_only_the_faults_that_it_can_have() -> None:
     kinds = {fault.kind for fault in list_faults(Network(1, "alpha"))}
-    assert kinds.isdisjoint({*BEHAVIOURS, "long_outage", "kill_executor", "kill_client", "partition_one"})
+    assert kinds.isdisjoint({*BEHAVIOURS, "long_outage", "kill_executor", "kill_geth", "partition_one"})
 
 
 def test_seven_validators_lose_their_quorum_with_three_kills_and_are_joined_by_an_eighth() -> None:
@@ -90,7 +90,7 @@ def test_seven_validators_lose_their_quorum_with_three_kills_and_are_joined_by_a
     assert next(fault for fault in faults if fault.kind == "join").steps[0].arguments == ("val7",)
 
 
-@pytest.mark.parametrize(("option", "value"), [("--validators", "0"), ("--rollups", "a:client")])
+@pytest.mark.parametrize(("option", "value"), [("--validators", "0"), ("--rollups", "a:geth")])
 def test_invalid_network_is_a_usage_error(option: str, value: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["chaos", option, value]) == 2
     assert option in capsys.readouterr().err

@@ -173,7 +173,7 @@ def test_rollups_without_a_state_quota_share_what_is_left_apart_from_room_for_re
     ("rollup", "remedy"),
     [
         ("r:security=optimistic", "add :executors=N"),
-        ("r:client:executors=1:security=optimistic", "use the VM evm"),
+        ("r:geth:executors=1:security=optimistic", "use the VM evm"),
         ("r:amm:executors=1:security=validity", "use security=optimistic"),
         ("r:executors=1:security=zk", "expected security=attested"),
         ("r:executors=1:security=validity:security=optimistic", "repeated"),

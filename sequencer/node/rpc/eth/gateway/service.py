@@ -39,7 +39,7 @@ MAX_PLAIN_WRAPPERS = 8
 """The undecided plain wrappers. Further transactions wait in the pool, such as while the gas budget is spent."""
 MAX_SINGLE_WRAPPERS = 256
 """The same on a secured rollup, where each holds one transaction (W3). Together they hold about as much gas."""
-CLIENT_SEAL_SECONDS = 1.0
+GETH_SEAL_SECONDS = 1.0
 """An execution client's nonces are read this long after a commit, and at most this often for one sender."""
 MAX_ACCOUNT_READS = 256
 """Limit on the senders whose nonces are read after one block."""
@@ -168,7 +168,7 @@ class Gateway:
             updates = await self._node.wait_for_update(updates)
 
     async def _follow_nonces(self) -> None:
-        updates, seconds = 0, CLIENT_SEAL_SECONDS * self.rollup.has_execution_client
+        updates, seconds = 0, GETH_SEAL_SECONDS * self.rollup.has_execution_client
         while True:
             updates = await self._node.wait_for_update(updates)
             with suppress(*_FAILURES):

@@ -34,7 +34,7 @@ from sequencer.sdk.abi import encode_call
 from sequencer.sdk.errors import ResponseError, UnreachableError
 from sequencer.vm.evm.legs import describe_output
 
-ClientCall: TypeAlias = Callable[[str, list[Any]], Awaitable[Any]]
+GethCall: TypeAlias = Callable[[str, list[Any]], Awaitable[Any]]
 """Calls a method of an execution client, and raises like `RpcCaller.call`."""
 
 CALL_METHODS = ("eth_call", "eth_estimateGas", "eth_createAccessList")
@@ -82,7 +82,7 @@ class _CallResult(Struct, rename="camel"):
 class GethSource(ForwardedSource):
     """A `ChainSource`."""
 
-    def __init__(self, node: RpcBackend, rollup: Rollup, client: ClientCall, pool: Pool, limits: RpcLimits) -> None:
+    def __init__(self, node: RpcBackend, rollup: Rollup, client: GethCall, pool: Pool, limits: RpcLimits) -> None:
         super().__init__(rollup)
         self._node, self._client, self._pool, self._limits = node, client, pool, limits
         self._slots = trio.Semaphore(MAX_CONCURRENT_READS)

@@ -1,4 +1,4 @@
-"""A simulated execution client, which takes the place of geth beside each executor of a client rollup (A37).
+"""A simulated execution client, which takes the place of geth beside each executor of a geth rollup (A37).
 
 It runs the node's EVM under the Cancun rules. Like geth, it refuses a block that has an invalid transaction, which
 fails the run. Its blocks survive a crash of the executor.
@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
-from sequencer.node.executor.client_genesis import COURIER_BALANCE
+from sequencer.node.executor.geth_genesis import COURIER_BALANCE
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.errors import InvariantViolation
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE
@@ -20,32 +20,32 @@ from sequencer.protocol.host import execution_api as api
 from sequencer.protocol.items.wrapper import COURIER
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import StateTree, build_tree
-from sequencer.vm.client.vm import get_block_gas_limit
 from sequencer.vm.evm.engine import Engine
 from sequencer.vm.evm.execution import REVERTED, Environment, run_to_end
+from sequencer.vm.geth.vm import get_block_gas_limit
 
 
-class ClientBlock(NamedTuple):
+class GethBlock(NamedTuple):
     """A block and the state after it."""
 
-    head: api.ClientHead
+    head: api.GethHead
     timestamp: int
     state: StateTree
 
 
-class SimulatedClient:
+class SimulatedGeth:
     """One executor's chain of blocks."""
 
     def __init__(self, rollup: Rollup) -> None:
         self._rollup = rollup
         state = build_tree((*rollup.state, *list_account_entries(COURIER, COURIER_BALANCE)))
-        self.blocks = [ClientBlock(api.ClientHead(0, (keccak(b""),), MIN_BASE_FEE, ()), 0, state)]
+        self.blocks = [GethBlock(api.GethHead(0, (keccak(b""),), MIN_BASE_FEE, ()), 0, state)]
 
-    def perform(self, call: api.ExecutionCall, peers: Iterable[SimulatedClient]) -> api.ExecutionCallResult:
+    def perform(self, call: api.ExecutionCall, peers: Iterable[SimulatedGeth]) -> api.ExecutionCallResult:
         """Return the result of a call. Raise `InvariantViolation` if geth would always refuse it."""
         last = self.blocks[-1]
-        if not isinstance(call, api.OpenClient | api.FetchBlocks) and call.head != last.head.hash:
-            raise InvariantViolation("the executor called its client with another head than the last block")
+        if not isinstance(call, api.OpenGeth | api.FetchBlocks) and call.head != last.head.hash:
+            raise InvariantViolation("the executor called its geth with another head than the last block")
         match call:
             case api.FetchBlocks(number, digest):
                 chains = (each.blocks[: number + 1] for each in peers)
@@ -53,34 +53,34 @@ class SimulatedClient:
                     return api.ExecutionCallError("no executor serves the blocks")
                 self.blocks = chain
             case api.ReadAccounts(_, addresses):
-                return api.ClientAccounts({each: _read(last.state, each) for each in addresses})
+                return api.GethAccounts({each: _read(last.state, each) for each in addresses})
             case api.SimulateBlock(_, timestamp, transactions):
                 return api.SimulatedBlock(self._build(timestamp, b"", transactions).head.receipts)
             case api.SealBlock(_, timestamp, extra_data, raws):
                 self.blocks.append(self._build(timestamp, extra_data, list(map(decode_transaction, raws))))
         return self.blocks[-1].head
 
-    def _build(self, timestamp: int, extra_data: bytes, transactions: Sequence[Transaction]) -> ClientBlock:
+    def _build(self, timestamp: int, extra_data: bytes, transactions: Sequence[Transaction]) -> GethBlock:
         parent, parent_timestamp, state = self.blocks[-1]
         if timestamp <= parent_timestamp:
-            raise InvariantViolation("the executor asked its client for a block that is not later than its parent")
+            raise InvariantViolation("the executor asked its geth for a block that is not later than its parent")
         limit, number, base_fee = get_block_gas_limit(self._rollup), parent.number + 1, parent.next_base_fee
         environment = Environment(self._rollup.chain_id, number, timestamp, limit, base_fee)
         journal, receipts, gas = Journal(state), [], 0
         for each in transactions:
             if each.nonce != read_account(journal, each.sender).nonce or gas + each.gas > limit:
-                raise InvariantViolation(f"the executor gave its client the invalid transaction 0x{each.hash.hex()}")
+                raise InvariantViolation(f"the executor gave its geth the invalid transaction 0x{each.hash.hex()}")
             result = run_to_end(Engine(Fork.CANCUN).execute(journal, environment, each, {}))
             output = result.output if result.error == REVERTED else None
-            receipts.append(api.ClientReceipt(each.hash, result.error is None, result.logs, output, result.error or ""))
+            receipts.append(api.GethReceipt(each.hash, result.error is None, result.logs, output, result.error or ""))
             gas += result.gas_used
         digest = keccak(b"".join((parent.hash, timestamp.to_bytes(8), extra_data, *(each.hash for each in receipts))))
         hashes = (*parent.hashes, digest)[-api.RECENT_HASHES :]
-        head = api.ClientHead(number, hashes, api.adjust_base_fee(base_fee, gas, limit), tuple(receipts))
+        head = api.GethHead(number, hashes, api.adjust_base_fee(base_fee, gas, limit), tuple(receipts))
         journal.flush()
-        return ClientBlock(head, timestamp, journal.base)
+        return GethBlock(head, timestamp, journal.base)
 
 
-def _read(state: StateTree, address: bytes) -> api.ClientAccount:
+def _read(state: StateTree, address: bytes) -> api.GethAccount:
     account = read_account(state, address)
-    return api.ClientAccount(account.nonce, account.balance, bool(read_code(state, account.code_hash)))
+    return api.GethAccount(account.nonce, account.balance, bool(read_code(state, account.code_hash)))

@@ -1,14 +1,14 @@
-"""The rule that divides a client rollup's items into blocks (A38).
+"""The rule that divides a geth rollup's items into blocks (A38).
 
 An *item* waits until the *open* block takes it. That block is *sealed* once its second has ended and its items are
-decided. A sealed block stays in the state until the log certifies its hash, so that a client which is behind can still
+decided. A sealed block stays in the state until the log certifies its hash, so that a slow executor can still
 build it. The keys are:
 
-    client/cursor          a `Cursor`
-    client/block/<n>       a `Block`, from the first uncertified one to the open one
-    client/item/<i>        an `Item`, numbered from 1 in log order
-    client/item/<i>/<k>    the k-th 1,024 bytes of its bundle, once it has committed
-    client/undecided/<id>  the number of an undecided item
+    geth/cursor          a `Cursor`
+    geth/block/<n>       a `Block`, from the first uncertified one to the open one
+    geth/item/<i>        an `Item`, numbered from 1 in log order
+    geth/item/<i>/<k>    the k-th 1,024 bytes of its bundle, once it has committed
+    geth/undecided/<id>  the number of an undecided item
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import MAX_VALUE_BYTES, Digest, Height
 from sequencer.protocol.state.journal import Journal
 
-_CURSOR_KEY = "client/cursor"
+_CURSOR_KEY = "geth/cursor"
 
 
 class Cursor(WireStruct, frozen=True):
@@ -69,14 +69,14 @@ class Item(WireStruct, frozen=True):
 
 
 def read_cursor(state: State) -> Cursor:
-    """Return the cursor of a client rollup's state."""
+    """Return the cursor of a geth rollup's state."""
     data = read_bytes(state, _CURSOR_KEY)
     return decode(data, Cursor, "cursor") if data else Cursor()
 
 
 def read_block(state: State, number: int) -> Block | None:
     """Return a block, or None if it is certified or not yet open."""
-    data = read_bytes(state, f"client/block/{number}")
+    data = read_bytes(state, f"geth/block/{number}")
     return decode(data, Block, "block") if data else None
 
 
@@ -93,12 +93,12 @@ def read_bundle(state: State, number: int) -> Bundle:
 
 
 def _read_item(state: State, number: int) -> Item | None:
-    data = read_bytes(state, f"client/item/{number}")
+    data = read_bytes(state, f"geth/item/{number}")
     return decode(data, Item, "item") if data else None
 
 
 def _list_chunk_keys(state: State, number: int) -> list[str]:
-    return list(takewhile(state.get, (f"client/item/{number}/{index}" for index in count())))
+    return list(takewhile(state.get, (f"geth/item/{number}/{index}" for index in count())))
 
 
 def is_at_rest(state: State) -> bool:
@@ -111,21 +111,21 @@ def add_item(state: Journal, item: Item) -> None:
     """Make an undecided item wait behind the others."""
     cursor = read_cursor(state)
     number = cursor.last_item + 1
-    state.set(f"client/item/{number}", encode(item))
-    state.set(f"client/undecided/{item.id.hex()}", number)
+    state.set(f"geth/item/{number}", encode(item))
+    state.set(f"geth/undecided/{item.id.hex()}", number)
     state.set(_CURSOR_KEY, encode(structs.replace(cursor, last_item=number)))
 
 
 def decide_item(state: Journal, bundle: Bundle, status: Status) -> None:
     """Record a bundle's outcome. One that aborts at its position is not an item, and is ignored."""
-    number = state.get_amount(key := f"client/undecided/{bundle.id.hex()}")
+    number = state.get_amount(key := f"geth/undecided/{bundle.id.hex()}")
     if (item := _read_item(state, number)) is None:
         return
     state.set(key, None)
-    state.set(f"client/item/{number}", encode(structs.replace(item, status=status)))
+    state.set(f"geth/item/{number}", encode(structs.replace(item, status=status)))
     data = encode(bundle) if status is Status.COMMIT else b""
     for index, start in enumerate(range(0, len(data), MAX_VALUE_BYTES)):
-        state.set(f"client/item/{number}/{index}", data[start : start + MAX_VALUE_BYTES])
+        state.set(f"geth/item/{number}/{index}", data[start : start + MAX_VALUE_BYTES])
 
 
 def advance(state: Journal, height: Height, second: int, gas_limit: int) -> None:
@@ -135,13 +135,13 @@ def advance(state: Journal, height: Height, second: int, gas_limit: int) -> None
     has_ended = block is not None and second > block.timestamp
     if block and has_ended and all(item.status is not Status.PENDING for _, item in list_items(state, block)):
         cursor = structs.replace(cursor, sealed=cursor.sealed + 1)
-        state.set(f"client/block/{cursor.sealed}", encode(structs.replace(block, sealed_height=height)))
+        state.set(f"geth/block/{cursor.sealed}", encode(structs.replace(block, sealed_height=height)))
         block = None
     for number in range(cursor.last_taken + 1, cursor.last_item + 1):
         item = _read_item(state, number)
         assert item is not None
         if item.status is Status.ABORT:
-            state.set(f"client/item/{number}", None)
+            state.set(f"geth/item/{number}", None)
         else:
             if block is None and second > cursor.timestamp:
                 block, cursor = Block(second, number, number), structs.replace(cursor, timestamp=second)
@@ -149,7 +149,7 @@ def advance(state: Journal, height: Height, second: int, gas_limit: int) -> None
                 break
             position = item.height.to_bytes(8) + item.index.to_bytes(4)
             block = structs.replace(block, last_item=number, gas=block.gas + item.gas, extra_data=position)
-            state.set(f"client/block/{cursor.sealed + 1}", encode(block))
+            state.set(f"geth/block/{cursor.sealed + 1}", encode(block))
         cursor = structs.replace(cursor, last_taken=number)
     if cursor != before:
         state.set(_CURSOR_KEY, encode(cursor))
@@ -164,7 +164,7 @@ def certify(state: Journal, height: Height, block_hash: Digest) -> None:
         if block.sealed_height > height:
             break
         for item_number in range(block.first_item, block.last_item + 1):
-            for key in (f"client/item/{item_number}", *_list_chunk_keys(state, item_number)):
+            for key in (f"geth/item/{item_number}", *_list_chunk_keys(state, item_number)):
                 state.set(key, None)
-        state.set(f"client/block/{number}", None)
+        state.set(f"geth/block/{number}", None)
         state.set(_CURSOR_KEY, encode(structs.replace(cursor, certified=number, certified_hash=block_hash)))

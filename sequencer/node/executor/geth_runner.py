@@ -10,39 +10,39 @@ from typing import NamedTuple
 import trio
 from structlog.typing import FilteringBoundLogger
 
-from sequencer.api.methods import GET_CLIENT_BLOCKS, ClientBlocksParams
-from sequencer.node.executor.client_genesis import compute_genesis_hash, make_client_genesis
+from sequencer.api.methods import GET_GETH_BLOCKS, GethBlocksParams
 from sequencer.node.executor.execution_client import ExecutionClient
 from sequencer.node.executor.geth import Geth
+from sequencer.node.executor.geth_genesis import compute_genesis_hash, make_geth_genesis
 from sequencer.node.executor.geth_process import GETH_DIRECTORY, GethProcess, find_geth
 from sequencer.node.executor.payload_transfer import PAGE_TIMEOUT_SECONDS, download_payloads
 from sequencer.node.executor.payloads import MAX_PAGE_BYTES, PAYLOADS_FILE, PayloadStore
 from sequencer.node.home.config_file import ConfigError
 from sequencer.node.home.home import Home
 from sequencer.node.runtime.driver import Driver
-from sequencer.protocol.chain.genesis import CLIENT_VM, Rollup
+from sequencer.protocol.chain.genesis import GETH_VM, Rollup
 from sequencer.protocol.primitives import Digest
 from sequencer.sdk.transport import Endpoint
-from sequencer.vm.client.vm import get_block_gas_limit
+from sequencer.vm.geth.vm import get_block_gas_limit
 
 _SETTINGS = "rpc_url", "engine_url", "jwt_secret_file"
 
 
-class RunningClient(NamedTuple):
+class RunningGeth(NamedTuple):
     """What the other services of an executor may use."""
 
     geth: Geth
     payloads: PayloadStore
 
 
-def check_client(home: Home) -> Rollup | None:
-    """Return the node's rollup if a client runs it. Raise `LocalError` if geth or one of its settings is missing."""
+def check_geth(home: Home) -> Rollup | None:
+    """Return the node's rollup if geth runs it. Raise `LocalError` if geth or one of its settings is missing."""
     settings = home.config.executor
     rollup = home.genesis.get_rollup_by_name(settings.rollup) if home.keys.executor else None
     given = [name for name in _SETTINGS if getattr(settings, name)]
     if rollup is None or not rollup.has_execution_client:
         if given:
-            raise ConfigError(f"executor.{given[0]}", f"only an executor of the VM {CLIENT_VM} has a client; remove it")
+            raise ConfigError(f"executor.{given[0]}", f"only an executor of the VM {GETH_VM} has geth; remove it")
         return None
     if not given:
         find_geth()
@@ -67,15 +67,13 @@ def _read_secret(home: Home) -> bytes:
 
 async def _request_page(url: str, gas_limit: int, first: int, last: int) -> Sequence[bytes]:
     async with Endpoint(url, 4 * MAX_PAGE_BYTES + gas_limit, timeout_seconds=PAGE_TIMEOUT_SECONDS) as endpoint:
-        return (await endpoint.request(GET_CLIENT_BLOCKS, ClientBlocksParams(first, last))).blocks
+        return (await endpoint.request(GET_GETH_BLOCKS, GethBlocksParams(first, last))).blocks
 
 
 @asynccontextmanager
-async def run_client(
-    home: Home, rollup: Rollup, driver: Driver, log: FilteringBoundLogger
-) -> AsyncIterator[RunningClient]:
-    """Perform the driver's calls to the client of a rollup that `check_client` has returned."""
-    genesis, settings = make_client_genesis(home.genesis, rollup), home.config.executor
+async def run_geth(home: Home, rollup: Rollup, driver: Driver, log: FilteringBoundLogger) -> AsyncIterator[RunningGeth]:
+    """Perform the driver's calls to the geth of a rollup that `check_geth` has returned."""
+    genesis, settings = make_geth_genesis(home.genesis, rollup), home.config.executor
     with closing(PayloadStore(home.path / PAYLOADS_FILE, compute_genesis_hash(genesis))) as store:
         async with Geth(get_block_gas_limit(rollup)) as geth, trio.open_nursery() as nursery:
             process = None
@@ -89,7 +87,7 @@ async def run_client(
                 await download_payloads(store, sources, number, block_hash)
 
             client = ExecutionClient(geth, rollup.chain_id, store, process, download, log)
-            driver.call_client = client.submit
+            driver.call_geth = client.submit
             nursery.start_soon(client.run, driver.event_queue.put_nowait)
-            yield RunningClient(geth, store)
+            yield RunningGeth(geth, store)
             nursery.cancel_scope.cancel()

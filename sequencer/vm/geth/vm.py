@@ -1,8 +1,8 @@
-"""The `VM` of a client rollup (A38).
+"""The `VM` of a geth rollup (A38).
 
-Its state follows from the log alone, so replay and snapshots need no client. Beside the keys of `blocks`, it has the
+Its state follows from the log alone, so replay and snapshots need no geth. Beside the keys of `blocks`, it has the
 *history*, a running hash of the ids of all committed items. An item's block and the history before it determine its
-verdict, which the VM can only look up among those that the client has given.
+verdict, which the VM can only look up among those that geth has given.
 """
 
 from __future__ import annotations
@@ -19,18 +19,18 @@ from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Digest, Height
 from sequencer.protocol.state.state_tree import StateTree
-from sequencer.vm.client import blocks
+from sequencer.vm.geth import blocks
 from sequencer.vm.interface import BlockContext, LegFailure, Outputs, VMFactory
 from sequencer.vm.journal_vm import JournalVM
 
-_HISTORY_KEY = "client/history"
+_HISTORY_KEY = "geth/history"
 
 VerdictCache: TypeAlias = dict[Digest, dict[bytes, LegFailure | None]]
 """Verdicts by bundle id and history, where None is a YES. They affect votes and disputes, but never the state."""
 
 
 def get_block_gas_limit(rollup: Rollup) -> int:
-    """Return the gas limit of a client rollup's blocks. Half of it is added to the rollup's gas budget per second."""
+    """Return the gas limit of a geth rollup's blocks. Half of it is added to the rollup's gas budget per second."""
     return 2 * rollup.gas_per_second
 
 
@@ -44,12 +44,12 @@ def extend_history(history: bytes, item_id: Digest) -> bytes:
     return keccak(history + item_id)
 
 
-def make_client_factory(rollup: Rollup, genesis: Genesis) -> VMFactory:
+def make_geth_factory(rollup: Rollup, genesis: Genesis) -> VMFactory:
     """Return the factory of a rollup's VMs, which share a new cache."""
-    return partial(ClientVM, rollup, {})
+    return partial(GethVM, rollup, {})
 
 
-class ClientVM(JournalVM):
+class GethVM(JournalVM):
     """Keeps the rollup's items until their blocks are certified. A bundle's first leg here stands for all its legs."""
 
     def __init__(self, rollup: Rollup, verdicts: VerdictCache, state: StateTree) -> None:

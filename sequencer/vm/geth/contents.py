@@ -1,6 +1,6 @@
-"""Choose the transactions of a client's block without running them, and judge a bundle by its receipts (A38).
+"""Choose the transactions of geth's block without running them, and judge a bundle by its receipts (A38).
 
-A client refuses a whole block if one transaction is invalid, and the rollup would then stop for good. Admission
+geth refuses a whole block if one transaction is invalid, and the rollup would then stop for good. Admission
 therefore relies only on the accounts at the parent. Under the Cancun rules, nothing but an account's own transactions
 can lower its balance or change its nonce, unless it has code.
 """
@@ -15,7 +15,7 @@ from sequencer.protocol.ethereum import admission
 from sequencer.protocol.ethereum.admission import Problem
 from sequencer.protocol.ethereum.mailbox import read_taken
 from sequencer.protocol.ethereum.transaction import Transaction, sign_transaction
-from sequencer.protocol.host.execution_api import ClientAccount, ClientReceipt
+from sequencer.protocol.host.execution_api import GethAccount, GethReceipt
 from sequencer.protocol.items.courier import make_delivery, make_permit
 from sequencer.protocol.items.wrapper import COURIER, COURIER_KEY, EthereumLeg, Wrapper
 from sequencer.protocol.primitives import RollupId
@@ -41,9 +41,7 @@ def list_senders(wrapper: Wrapper, rollup: RollupId) -> Iterator[bytes]:
 class BlockContents:
     """The valid transactions of the wrappers that were added so far."""
 
-    def __init__(
-        self, rollup: RollupId, accounts: Mapping[bytes, ClientAccount], base_fee: int, timestamp: int
-    ) -> None:
+    def __init__(self, rollup: RollupId, accounts: Mapping[bytes, GethAccount], base_fee: int, timestamp: int) -> None:
         """`accounts` has the state at the parent. `base_fee` and `timestamp` are those of the block."""
         self.transactions: list[Transaction] = []
         self._rollup, self._base_fee, self._timestamp = rollup, base_fee, timestamp
@@ -83,16 +81,16 @@ class BlockContents:
                 deliveries = []
             deliveries += [make_delivery(*each) for each in leg.list_keyed_messages() if each[1].chain_id == chain_id]
 
-    def _admit(self, transaction: Transaction, accounts: dict[bytes, ClientAccount]) -> Problem | None:
+    def _admit(self, transaction: Transaction, accounts: dict[bytes, GethAccount]) -> Problem | None:
         nonce, balance, has_code = accounts[transaction.sender]
         problem = admission.check_eoa(has_code) or admission.check_fee(transaction.max_fee_per_gas, self._base_fee)
         if problem := problem or admission.check_account(transaction, nonce, balance):
             return problem
-        accounts[transaction.sender] = ClientAccount(nonce + 1, balance - admission.compute_cost(transaction))
+        accounts[transaction.sender] = GethAccount(nonce + 1, balance - admission.compute_cost(transaction))
         return None
 
 
-def judge(wrapper: Wrapper, rollup: RollupId, receipts: Iterator[ClientReceipt]) -> LegFailure | None:
+def judge(wrapper: Wrapper, rollup: RollupId, receipts: Iterator[GethReceipt]) -> LegFailure | None:
     """Return the first failure of a bundle. This consumes a block's receipts up to those of its legs."""
     chain_id, untaken = _get_chain_id(wrapper, rollup), dict[bytes, int]()
     for leg in wrapper.legs:
@@ -108,7 +106,7 @@ def judge(wrapper: Wrapper, rollup: RollupId, receipts: Iterator[ClientReceipt])
     return next((make_failure(rollup, position, UNTAKEN) for position in untaken.values()), None)
 
 
-def find_false_yes(wrappers: Sequence[Wrapper], rollup: RollupId, receipts: Sequence[ClientReceipt]) -> int | None:
+def find_false_yes(wrappers: Sequence[Wrapper], rollup: RollupId, receipts: Sequence[GethReceipt]) -> int | None:
     """Return the index of the first of a block's committed bundles that its receipts contradict (A12)."""
     remaining = iter(receipts)
     return next((index for index, each in enumerate(wrappers) if judge(each, rollup, remaining)), None)
@@ -118,7 +116,7 @@ def _get_chain_id(wrapper: Wrapper, rollup: RollupId) -> int | None:
     return next(leg.transaction.chain_id for leg in wrapper.legs if leg.rollup == rollup)
 
 
-def _check_receipt(leg: EthereumLeg, receipt: ClientReceipt) -> Problem | None:
+def _check_receipt(leg: EthereumLeg, receipt: GethReceipt) -> Problem | None:
     if receipt.is_success:
         return check_sent(leg, receipt.logs)
     if receipt.revert_data is None:

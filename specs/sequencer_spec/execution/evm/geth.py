@@ -1,4 +1,4 @@
-"""How the executors of a client rollup divide its items into blocks (execution-clients.md, A38).
+"""How the executors of a geth rollup divide its items into blocks (execution-clients.md, A38).
 
 Each function changes `rollup`, the state that those executors keep. It follows from the log alone.
 """
@@ -53,7 +53,7 @@ class Item(NamedTuple):
 
 
 def _read(rollup: State, name: str, layout: type) -> Any:
-    value = rollup.get(f"client/{name}")
+    value = rollup.get(f"geth/{name}")
     return decode(value, layout) if isinstance(value, bytes) else None
 
 
@@ -61,20 +61,20 @@ def add_item(rollup: State, entry: LogEntry, gas: int) -> None:
     """Make an admitted wrapper wait behind the others (A38)."""
     cursor = _read(rollup, "cursor", Cursor) or Cursor()
     number = cursor.last_item + 1
-    rollup[f"client/item/{number}"] = encode(Item(entry.item_id, entry.block.height, entry.index, gas, Status.PENDING))
-    rollup[f"client/undecided/{entry.item_id.hex()}"] = number
-    rollup["client/cursor"] = encode(cursor._replace(last_item=number))
+    rollup[f"geth/item/{number}"] = encode(Item(entry.item_id, entry.block.height, entry.index, gas, Status.PENDING))
+    rollup[f"geth/undecided/{entry.item_id.hex()}"] = number
+    rollup["geth/cursor"] = encode(cursor._replace(last_item=number))
 
 
 def record_outcome(rollup: State, bundle: Bundle, status: Status) -> None:
     """Record the outcome of an item, and keep the bundle of a committed one (A38)."""
-    number = int(rollup.pop(f"client/undecided/{bundle.id.hex()}"))
-    rollup[f"client/item/{number}"] = encode(_read(rollup, f"item/{number}", Item)._replace(status=status))
+    number = int(rollup.pop(f"geth/undecided/{bundle.id.hex()}"))
+    rollup[f"geth/item/{number}"] = encode(_read(rollup, f"item/{number}", Item)._replace(status=status))
     if status is Status.COMMIT:
         data = encode(bundle)
         for index, start in enumerate(range(0, len(data), MAX_VALUE_BYTES)):
-            rollup[f"client/item/{number}/{index}"] = data[start : start + MAX_VALUE_BYTES]
-        rollup["client/history"] = keccak(bytes(rollup.get("client/history", b"")) + bundle.id)
+            rollup[f"geth/item/{number}/{index}"] = data[start : start + MAX_VALUE_BYTES]
+        rollup["geth/history"] = keccak(bytes(rollup.get("geth/history", b"")) + bundle.id)
 
 
 def end_height(rollup: State, position: BlockPosition, gas_limit: int) -> None:
@@ -84,12 +84,12 @@ def end_height(rollup: State, position: BlockPosition, gas_limit: int) -> None:
         return
     block = _read(rollup, f"block/{cursor.sealed + 1}", Block)
     if block is not None and second > block.timestamp and _is_decided(rollup, block):
-        rollup[f"client/block/{cursor.sealed + 1}"] = encode(block._replace(sealed_height=position.height))
+        rollup[f"geth/block/{cursor.sealed + 1}"] = encode(block._replace(sealed_height=position.height))
         cursor, block = cursor._replace(sealed=cursor.sealed + 1), None
     for number in range(cursor.last_taken + 1, cursor.last_item + 1):
         item = _read(rollup, f"item/{number}", Item)
         if item.status is Status.ABORT:
-            del rollup[f"client/item/{number}"]
+            del rollup[f"geth/item/{number}"]
             cursor = cursor._replace(last_taken=number)
             continue
         if block is None and second > cursor.timestamp:
@@ -98,9 +98,9 @@ def end_height(rollup: State, position: BlockPosition, gas_limit: int) -> None:
             break
         extra_data = item.height.to_bytes(8) + item.position.to_bytes(4)
         block = block._replace(last_item=number, gas=block.gas + item.gas, extra_data=extra_data)
-        rollup[f"client/block/{cursor.sealed + 1}"] = encode(block)
+        rollup[f"geth/block/{cursor.sealed + 1}"] = encode(block)
         cursor = cursor._replace(last_taken=number)
-    rollup["client/cursor"] = encode(cursor)
+    rollup["geth/cursor"] = encode(cursor)
 
 
 def _is_decided(rollup: State, block: Block) -> bool:
@@ -115,8 +115,8 @@ def forget_certified_blocks(rollup: State, roots: RootAttestation) -> None:
         block = _read(rollup, f"block/{number}", Block)
         if block.sealed_height > roots.height:
             break
-        for key in [key for key in rollup if key.startswith("client/item/")]:
+        for key in [key for key in rollup if key.startswith("geth/item/")]:
             if block.first_item <= int(key.split("/")[2]) <= block.last_item:
                 del rollup[key]
-        del rollup[f"client/block/{number}"]
-        rollup["client/cursor"] = encode(cursor._replace(certified=number, certified_hash=roots.receipt_root))
+        del rollup[f"geth/block/{number}"]
+        rollup["geth/cursor"] = encode(cursor._replace(certified=number, certified_hash=roots.receipt_root))

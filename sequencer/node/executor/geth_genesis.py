@@ -14,7 +14,7 @@ from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS
 from sequencer.protocol.ethereum.state import read_account, read_code
 from sequencer.protocol.ethereum.trie import compute_trie_root
 from sequencer.protocol.items.wrapper import COURIER
-from sequencer.vm.client.vm import get_block_gas_limit
+from sequencer.vm.geth.vm import get_block_gas_limit
 
 COURIER_BALANCE = 2**200
 """The courier can only burn this ether, so it is not part of the supply."""
@@ -28,7 +28,7 @@ _CANCUN = {
 }
 
 
-def make_client_genesis(genesis: Genesis, rollup: Rollup) -> dict[str, Any]:
+def make_geth_genesis(genesis: Genesis, rollup: Rollup) -> dict[str, Any]:
     """Return geth's genesis.json. `rollup.state` has the layout of an embedded EVM rollup (A33)."""
     state = dict(rollup.state)
     accounts: dict[str, dict[str, Any]] = {}
@@ -39,7 +39,7 @@ def make_client_genesis(genesis: Genesis, rollup: Rollup) -> dict[str, Any]:
                 accounts["0x" + address] = _make_account(nonce, balance, read_code(state, code_hash))
             case ["s", address, slot] if isinstance(value, bytes) and "0x" + address in accounts:
                 accounts["0x" + address]["storage"]["0x" + slot] = to_hex(value.rjust(32, b"\0"))
-    accounts[to_hex(MAILBOX_ADDRESS)] = _make_account(1, 0, load_contract("ClientMailbox").deployed_bytecode)
+    accounts[to_hex(MAILBOX_ADDRESS)] = _make_account(1, 0, load_contract("GethMailbox").deployed_bytecode)
     accounts[to_hex(COURIER)] = _make_account(0, COURIER_BALANCE, b"")
     return {
         "config": {"chainId": rollup.chain_id, **_CANCUN},
@@ -56,14 +56,14 @@ def _make_account(nonce: int, balance: int, code: bytes) -> dict[str, Any]:
     return {"nonce": hex(nonce), "balance": hex(balance), "code": to_hex(code), "storage": {}}
 
 
-def compute_genesis_hash(client_genesis: dict[str, Any]) -> bytes:
-    """Return the hash of block 0 for a result of `make_client_genesis`."""
-    accounts = ((_hash_hex(address), _encode_account(each)) for address, each in client_genesis["alloc"].items())
+def compute_genesis_hash(geth_genesis: dict[str, Any]) -> bytes:
+    """Return the hash of block 0 for a result of `make_geth_genesis`."""
+    accounts = ((_hash_hex(address), _encode_account(each)) for address, each in geth_genesis["alloc"].items())
     header = Header(
         state_root=compute_trie_root(accounts),
-        gas_limit=int(client_genesis["gasLimit"], 16),
-        timestamp=int(client_genesis["timestamp"], 16),
-        extra_data=bytes.fromhex(client_genesis["extraData"][2:]),
+        gas_limit=int(geth_genesis["gasLimit"], 16),
+        timestamp=int(geth_genesis["timestamp"], 16),
+        extra_data=bytes.fromhex(geth_genesis["extraData"][2:]),
     )
     return compute_cancun_hash(header)
 

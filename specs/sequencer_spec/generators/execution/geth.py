@@ -1,4 +1,4 @@
-"""Cases for the state that an executor of a client rollup derives from the log (A38), and for last changes (A49)."""
+"""Cases for the state that an executor of a geth rollup derives from the log (A38), and for last changes (A49)."""
 
 from __future__ import annotations
 
@@ -6,35 +6,35 @@ from dataclasses import replace
 
 from sequencer_spec.generators.execution.network import ALPHA, BOB, DELTA, EPSILON
 from sequencer_spec.generators.execution.scenario import Scenario, Suite, fail, leg, op, put
-from sequencer_spec.generators.execution.wrappers import CLIENT, make_ethereum_genesis, make_plain_leg, pay, wrap
+from sequencer_spec.generators.execution.wrappers import GETH, make_ethereum_genesis, make_plain_leg, pay, wrap
 from sequencer_spec.generators.samples import fill
 
-CLIENTS = Suite(make_ethereum_genesis, executes=CLIENT)
+GETH_BLOCKS = Suite(make_ethereum_genesis, executes=GETH)
 
 
 def _publish(s: Scenario, nonce: int, gas: int = 50_000) -> None:
-    s.bundle(make_plain_leg(pay(CLIENT, nonce, gas=gas), rollup=CLIENT))
+    s.bundle(make_plain_leg(pay(GETH, nonce, gas=gas), rollup=GETH))
 
 
-@CLIENTS.case("a block takes the items of its second, and is sealed once they are decided", "A38.1 A49.1")
+@GETH_BLOCKS.case("a block takes the items of its second, and is sealed once they are decided", "A38.1 A49.1")
 def _(s: Scenario) -> None:
     _publish(s, 0)
-    wrap(s, pay(CLIENT, 1), deps=[fill(1)], expect="DEP:*")
-    slow = wrap(s, pay(CLIENT, 1), expect="NO:client:*")
+    wrap(s, pay(GETH, 1), deps=[fill(1)], expect="DEP:*")
+    slow = wrap(s, pay(GETH, 1), expect="NO:geth:*")
     s.advance()
     dep = s.bundle(fail(DELTA), expect="NO:delta:*")
-    wrap(s, pay(CLIENT, 1), deps=[dep], expect="DEP:*")
+    wrap(s, pay(GETH, 1), deps=[dep], expect="DEP:*")
     _publish(s, 1)
     s.advance(restart=True)
     s.no(dep)
     s.advance()
-    s.no(slow, CLIENT, "REVERT@legs[0]")
+    s.no(slow, GETH, "REVERT@legs[0]")
     s.advance()
-    s.yes(wrap(s, pay(CLIENT, 2)), CLIENT)
+    s.yes(wrap(s, pay(GETH, 2)), GETH)
     s.advance()
 
 
-@CLIENTS.case("a block stops at the first item that exceeds its gas limit", "A38.1")
+@GETH_BLOCKS.case("a block stops at the first item that exceeds its gas limit", "A38.1")
 def _(s: Scenario) -> None:
     for nonce, gas in enumerate((4_000_000, 4_388_609)):
         _publish(s, nonce, gas)
@@ -45,19 +45,19 @@ def _(s: Scenario) -> None:
     s.advance()
 
 
-@CLIENTS.case("certified roots replace the blocks that were sealed by their height", "A38.6")
+@GETH_BLOCKS.case("certified roots replace the blocks that were sealed by their height", "A38.6")
 def _(s: Scenario) -> None:
     roots = []
     for nonce in range(4):
         _publish(s, nonce)
         s.advance()
-        roots.append(replace(s.own_roots[CLIENT, nonce + 1], receipt_root=fill(nonce + 1)))
+        roots.append(replace(s.own_roots[GETH, nonce + 1], receipt_root=fill(nonce + 1)))
     for each in (roots[0], roots[2]):
         s.certify(each, f"roots of height {each.height}")
         s.advance(restart=True)
 
 
-@CLIENTS.case("a commit and a delivery in either direction change a rollup, but an abort does not", "A49.1")
+@GETH_BLOCKS.case("a commit and a delivery in either direction change a rollup, but an abort does not", "A49.1")
 def _(s: Scenario) -> None:
     bundle = s.bundle(leg(DELTA, op("send", ALPHA, "usd", BOB, 5)), leg(ALPHA, op("send", EPSILON, "usd", BOB, 6)))
     s.advance()

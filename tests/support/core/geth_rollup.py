@@ -1,4 +1,4 @@
-"""A log with the client rollup gamma, and executors whose clients answer only when a test lets them."""
+"""A log with the geth rollup gamma, and executors whose clients answer only when a test lets them."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Any
 
 from sequencer.execution.engine.engine import ExecutionEngine
-from sequencer.protocol.chain.genesis import CLIENT_VM
+from sequencer.protocol.chain.genesis import GETH_VM
 from sequencer.protocol.ethereum.binding import add_marker, compute_binding
 from sequencer.protocol.ethereum.mailbox import Message
 from sequencer.protocol.ethereum.state import list_account_entries
@@ -22,7 +22,7 @@ from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.replica.attestation.attester import Attester, ExecutorIdentity
 from sequencer.testing.devnet.genesis.evm_genesis import make_evm_state
-from sequencer.vm.client.blocks import Cursor, read_cursor
+from sequencer.vm.geth.blocks import Cursor, read_cursor
 from tests.support.core import executors
 from tests.support.core.committee import make_payer
 from tests.support.core.evm import ALICE, BOB, CAROL, FOREVER, sign
@@ -31,7 +31,7 @@ from tests.support.core.executors import DELTA, GAMMA, LogHarness, make_executor
 CHAINS, GAS_LIMIT = {GAMMA: 903, DELTA: 904}, 8_000_000
 _STATE = make_evm_state() | dict(list_account_entries(CAROL, 10**18, b"\0"))
 """Carol has code, so her key cannot send transactions."""
-_FIELDS: dict[str, Any] = {"vm": CLIENT_VM, "gas_per_second": GAS_LIMIT // 2, "state": tuple(sorted(_STATE.items()))}
+_FIELDS: dict[str, Any] = {"vm": GETH_VM, "gas_per_second": GAS_LIMIT // 2, "state": tuple(sorted(_STATE.items()))}
 GENESIS = replace(
     executors.GENESIS,
     rollups=tuple(
@@ -59,8 +59,8 @@ class Executor:
     def _start(self, engine: ExecutionEngine) -> None:
         identity = ExecutorIdentity(self.rollup, 0, make_executor_signer(self.rollup, 0))
         self.engine, self.attester = engine, Attester(identity, GENESIS, engine)
-        assert self.attester.client is not None
-        self.session = self.attester.client
+        assert self.attester.geth is not None
+        self.session = self.attester.geth
 
     def restart(self) -> None:
         engine = self.engine

@@ -8,7 +8,7 @@ import {IMailbox} from "./IMailbox.sol";
 /// Executors therefore insert transactions of the courier before a leg, which permit what it sends and store what it
 /// can take. A bundle commits only if it uses all of that, so the storage is empty between bundles.
 /// Slot `key` holds the payload's length plus one, and the following slots hold the payload.
-contract ClientMailbox is IMailbox {
+contract GethMailbox is IMailbox {
     /// @dev Its key is public, and validators refuse every transaction that it signs.
     address private constant COURIER = 0x2Bc4b234cCF0121B5498Fa11f4f60c931d01d8Cf;
 
