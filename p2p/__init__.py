@@ -1,7 +1,7 @@
 """Authenticated messaging and gossip over libp2p. Payloads are opaque, and nothing here imports `sequencer`.
 
 A validator runs three libp2p hosts, each with one stream: `votes` and `data` connect validators, and `open` is public.
-`network` defines the interface. `memory` implements it for tests, and `libp2p_network` for production:
+`network` defines the interface, and `libp2p_network` implements it:
 
     libp2p_network
     ├── admission                 peer limits and bans

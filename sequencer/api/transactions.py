@@ -30,7 +30,6 @@ from sequencer.api.encoding import (
     read_text,
     state_value_to_json,
     to_hex,
-    to_json,
 )
 from sequencer.api.erc7796 import ConditionalOptions, check_condition_count
 from sequencer.protocol.chain.genesis import Genesis
@@ -291,11 +290,6 @@ def _to_access_set(entries: list[AccessObject], path: str) -> AccessSet:
     if any(left.key >= right.key for left, right in pairwise(entries)):
         raise DecodeError(path, "must list its keys in strictly ascending order")
     return tuple((entry.key, AccessMode[entry.mode.upper()]) for entry in entries)
-
-
-def transaction_to_json(signed: SignedBundle, genesis: Genesis) -> dict[str, object]:
-    """Return the object form of a signed transaction as plain JSON values."""
-    return dict(to_json(make_transaction_object(signed.bundle, genesis, signed.signatures)))
 
 
 def make_transaction_object(bundle: Bundle, genesis: Genesis, signatures: tuple[bytes, ...] = ()) -> TransactionObject:

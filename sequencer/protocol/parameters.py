@@ -70,8 +70,6 @@ class Parameters(WireStruct, frozen=True):
     """W_ADV: the number of batches that one block may add per lane."""
     inclusion_views: Annotated[int, Meta(ge=0, le=MAX_INCLUSION_VIEWS)] = 4
     """T_INCL: a leader must include batches that have been widely stored for this many views. 0 disables this (V8)."""
-    tip_age_ms: Annotated[int, Meta(ge=0, le=_MINUTE_MS)] = 0
-    """T_AGE: how long a leader waits before it proposes a batch that too few validators report storing."""
     max_clock_drift_ms: Annotated[int, Meta(ge=1, le=_HOUR_MS)] = 500
     """T_DRIFT: how far a proposal's timestamp may be ahead of a voter's clock."""
     max_justification_certificates: Annotated[int, Meta(ge=1, le=MAX_JUSTIFICATION_CERTIFICATES)] = 32

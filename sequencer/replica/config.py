@@ -35,8 +35,6 @@ class ReplicaConfig:
     """If false, the validator creates no batches and gossips its clients' transactions instead."""
     is_gossip_enabled: bool = True
     """If false, the node neither publishes nor accepts gossiped transactions."""
-    is_optimistic: bool = True
-    """If false, the leader proposes only batches that a quorum is known to hold (P2)."""
     is_rollback_checked: bool = True
     """If false, the validator keeps signing when its key is used elsewhere, as a Byzantine one would (D3)."""
     cached_check: Callable[[bytes, ItemRules], CheckedItem] | None = None

@@ -160,7 +160,6 @@ class EpochComponents:
             config.verifier,
             head.cut,
             own_tip,
-            config.is_optimistic,
             has_vote_log=signer is not None,
             spam=replay.make_spam_window(committee, start.height),
         )

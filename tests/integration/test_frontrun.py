@@ -11,7 +11,6 @@ from urllib.parse import urlsplit
 import pytest
 import trio
 
-from p2p.memory import MemoryNetwork
 from p2p.protocols import StreamName, TopicName
 from sequencer.cli.main import main
 from sequencer.protocol.chain.batch import Batch, decode_payload
@@ -26,6 +25,7 @@ from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.share_allocation import allocate_shares
 from sequencer.sdk.builder import BundleBuilder, operation
 from sequencer.sdk.client import Client
+from tests.support.memory_network import MemoryNetwork
 from tests.support.node_cluster import NAMES, NodeCluster
 from tests.support.waiting import wait_until
 

@@ -223,7 +223,8 @@ def assert_nothing_is_left(chain: ExternalHarness) -> None:
     table = chain.engine._coordinator._table
     assert (table.items, dict(table._due), dict(table._dependents), chain.get(0, "held")) == ({}, {}, {}, None)
     for backlog in table.rollups.values():
-        counts = (backlog.item_count, backlog.joint_count, backlog.index.key_count, len(backlog.undecided))
+        keys = len(backlog.index._writers) + len(backlog.index._readers)
+        counts = (backlog.item_count, backlog.joint_count, keys, len(backlog.undecided))
         assert counts == (0, 0, 0, 0)
 
 

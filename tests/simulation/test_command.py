@@ -145,7 +145,7 @@ def test_external_rollup_mutant_is_rejected_with_the_command_that_runs_it(
         ("--mutant", "nothing"),
         ("--powers", "1,,1"),
         ("--behaviours", "twins"),
-        ("--tips", "supported"),
+        ("--delay-ms", "20"),
         ("--powers", "1,1,1,1", "--latency"),
         ("--byzantine", "1", "--latency"),
         ("--validators", "0", "--latency"),

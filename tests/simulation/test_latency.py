@@ -24,8 +24,8 @@ DELAY_MS = 100
 SIZES = [4, pytest.param(10, marks=pytest.mark.slow)]
 
 
-def measure(is_optimistic: bool, validators: int = 4) -> LatencyResult:
-    return measure_latency(LatencyOptions(validators, DELAY_MS, is_optimistic, seconds=15))
+def measure(validators: int = 4) -> LatencyResult:
+    return measure_latency(LatencyOptions(validators, DELAY_MS, seconds=15))
 
 
 def get_delays(result: LatencyResult, field: str) -> float:
@@ -38,25 +38,17 @@ def get_delays(result: LatencyResult, field: str) -> float:
 @pytest.mark.parametrize("validators", SIZES)
 def test_P2_optimistic_tips_are_final_in_about_five_delays(validators: int) -> None:
     """A batch needs one delay to reach the leader, up to two to be proposed, and three to be finalized."""
-    result = measure(is_optimistic=True, validators=validators)
+    result = measure(validators=validators)
     assert 4.0 <= get_delays(result, "p50_delays") <= 5.2  # The median depends slightly on the leader schedule.
     assert get_delays(result, "finality_p50_delays") == pytest.approx(3.0, abs=0.02)
     assert result.unfinished == 0
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("validators", SIZES)
-def test_P2_waiting_for_supported_tips_adds_one_delay(validators: int) -> None:
-    result = measure(is_optimistic=False, validators=validators)
-    assert get_delays(result, "p50_delays") == pytest.approx(6.0, abs=0.6)  # It depends on the leader schedule.
-    assert get_delays(result, "finality_p50_delays") == pytest.approx(3.0, abs=0.02)
-
-
-@pytest.mark.slow
 def test_P4_pacing_increases_latency(monkeypatch: pytest.MonkeyPatch) -> None:
     original = LatencyOptions.make_parameters
     monkeypatch.setattr(LatencyOptions, "make_parameters", lambda self: replace(original(self), pace_ms=6 * DELAY_MS))
-    assert get_delays(measure(is_optimistic=True), "p50_delays") > 5.5
+    assert get_delays(measure(), "p50_delays") > 5.5
 
 
 @pytest.mark.slow

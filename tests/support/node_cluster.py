@@ -13,7 +13,6 @@ from typing import Any
 import httpx
 import trio
 
-from p2p.memory import MemoryHub
 from sequencer.node.home.config import NodeConfig, P2pConfig
 from sequencer.node.home.config_file import override
 from sequencer.node.home.home import Home, NodeKeys, read_home, write_home
@@ -32,6 +31,7 @@ from sequencer.sdk.client import Client
 from sequencer.testing.byzantine.node_hooks import add_behaviours
 from sequencer.testing.devnet.configs import get_public_addresses, make_configs, write_homes
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
+from tests.support.memory_network import MemoryHub
 
 NAMES = ("val0", "val1", "val2", "val3")
 

@@ -8,10 +8,11 @@ from hashlib import sha256
 
 import trio
 
-from sequencer.api.encoding import Amount
+from sequencer.api.encoding import Amount, to_json
 from sequencer.api.results.bridge import L1ReaderStatus
 from sequencer.api.results.state import AccountResponse, DevAccount
 from sequencer.api.results.status import GossipCounts, StateUsage, StatusResponse
+from sequencer.api.transactions import make_transaction_object
 from sequencer.execution.atomicity.dry_run import DryRunResult, dry_run_item
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.engine.executed_state import ExecutedState
@@ -381,3 +382,8 @@ def sign_commitment(genesis: Genesis, commitment: Commitment, signers: Sequence[
     return CommitmentCertificate(
         commitment.epoch, commitment.height, commitment.digest, encode_signers(signers), signatures
     )
+
+
+def transaction_to_json(signed: SignedBundle, genesis: Genesis) -> dict[str, object]:
+    """Return the object form of a signed transaction as plain JSON values."""
+    return dict(to_json(make_transaction_object(signed.bundle, genesis, signed.signatures)))

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from sequencer.node.store.block_reader import BlockReader
 from sequencer.node.store.disk import Disk, Durability, sync_data
 from sequencer.node.store.files import FrameLocation, get_file_path
 from sequencer.node.store.node_store import NodeStore, StoreOptions, initialize_store
@@ -155,3 +156,8 @@ def corrupt_frame(home: Path, table: str, height: int) -> None:
     data = bytearray(path.read_bytes())
     data[location.offset + 20] ^= 1
     path.write_bytes(data)
+
+
+def get_executed_heights(reader: BlockReader) -> tuple[int, ...]:
+    """Return the lowest and highest heights with an execution result."""
+    return reader._query("SELECT MIN(height), MAX(height) FROM executed")[0]

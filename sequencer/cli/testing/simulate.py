@@ -72,10 +72,6 @@ def simulate(
     delay_ms: Annotated[
         str | None, Option(metavar="N|regions", help="With --latency: fixed (default 100) or geographic message delay.")
     ] = None,
-    tips: Annotated[
-        Literal["optimistic", "supported"] | None,
-        Option(help="With --latency: propose batches on receipt (default), or once a quorum has them."),
-    ] = None,
     seconds: Annotated[int | None, Option(metavar="N", help="With --latency: simulated time (default 30).")] = None,
     as_json: JsonFlag = False,
 ) -> None:
@@ -94,9 +90,9 @@ def simulate(
         reject_options(
             "cannot be used with --latency", replay=replay, mutant=mutant, shrink_seconds=shrink_seconds, **unused
         )
-        print_result(_measure_latency(seeds, validators, delay_ms, tips, seconds), as_json)
+        print_result(_measure_latency(seeds, validators, delay_ms, seconds), as_json)
         return
-    reject_options("requires --latency", delay_ms=delay_ms, tips=tips, seconds=seconds)
+    reject_options("requires --latency", delay_ms=delay_ms, seconds=seconds)
     bug = None if mutant is None else _find_mutant(mutant)
     if replay is not None:
         reject_options("cannot be used with --replay", mutant=mutant, **campaign_flags)
@@ -292,7 +288,7 @@ def _run_scenario(mutant: Mutant, as_json: bool) -> bool:
 
 
 def _measure_latency(
-    seeds: str | None, validators: int | None, delay_ms: str | None, tips: str | None, seconds: int | None
+    seeds: str | None, validators: int | None, delay_ms: str | None, seconds: int | None
 ) -> dict[str, object]:
     from sequencer.testing.simulation.latency import LatencyOptions, measure_latency
 
@@ -302,7 +298,6 @@ def _measure_latency(
     options = LatencyOptions(
         validators=DEFAULT_VALIDATORS if validators is None else validators,
         delay_ms=None if delay_ms == "regions" else _parse_int("100" if delay_ms is None else delay_ms, "--delay-ms"),
-        is_optimistic=tips != "supported",
         seconds=30 if seconds is None else seconds,
         seed=seed_range.start,
     )

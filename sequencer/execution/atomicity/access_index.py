@@ -34,11 +34,6 @@ class AccessIndex:
         self._key_counts: dict[Participant, int] = {}
         """The number of keys under which each item is still indexed, in log order."""
 
-    @property
-    def key_count(self) -> int:
-        """The combined size of the writer and reader tables."""
-        return len(self._writers) + len(self._readers)
-
     def find_ancestors(self, access: Mapping[str, AccessMode] | None) -> list[Participant]:
         """Return the direct ancestors of a new item in log order. An `access` of None means every key."""
         ancestors: _OrderedSet = {}

@@ -41,8 +41,6 @@ class Handler(Generic[ParamsT, ResultT]):
     run: Callable[[CallContext, ParamsT], Awaitable[ResultT]]
 
 
-Handlers: TypeAlias = Mapping[str, Handler[Any, Any]]
-"""The handlers of one endpoint by method name."""
 ROOT_HANDLERS: dict[str, Handler[Any, Any]] = {}
 _Run: TypeAlias = Callable[[CallContext, ParamsT], Awaitable[ResultT]]
 

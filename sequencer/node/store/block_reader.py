@@ -320,11 +320,10 @@ class BlockReader:
 
     def get_block_heights(self) -> tuple[Height, Height]:
         """Return the lowest and highest stored block heights, or the empty range (1, 0)."""
-        return self._get_range("blocks")
-
-    def get_executed_heights(self) -> tuple[Height, Height]:
-        """Return the lowest and highest heights with an execution result, or the empty range (1, 0)."""
-        return self._get_range("executed")
+        # SQLite would scan the whole table for two aggregates in one SELECT.
+        query = "SELECT MIN(height), (SELECT MAX(height) FROM blocks) FROM blocks WHERE height > ?"
+        lowest, highest = self._query(query, 0)[0]
+        return (1, 0) if lowest is None else (lowest, highest)
 
     def get_finalized_heights(self, count: int = 64) -> list[Height]:
         """Return the heights of the newest `count` blocks that have a finalization, newest first."""
@@ -347,12 +346,6 @@ class BlockReader:
         with self._lock:
             self._files.close()
             self._db.close()
-
-    def _get_range(self, table: str) -> tuple[Height, Height]:
-        # SQLite would scan the whole table for two aggregates in one SELECT.
-        query = f"SELECT MIN(height), (SELECT MAX(height) FROM {table}) FROM {table} WHERE height > ?"
-        lowest, highest = self._query(query, 0)[0]
-        return (1, 0) if lowest is None else (lowest, highest)
 
     def _find(self, query: str, key: int | bytes) -> Frame | None:
         rows = self._query(query, key)

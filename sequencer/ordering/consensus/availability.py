@@ -26,7 +26,7 @@ class Availability(Protocol):
     def get_supported_tips(self) -> dict[ValidatorIndex, SupportedPosition]:
         """Return the highest supported position of each lane where it is not yet finalized (L5, V8)."""
 
-    def get_proposable_cut(self, parent: Cut, limits: Sequence[int], is_stable: bool, now_ms: int) -> Cut:
+    def get_proposable_cut(self, parent: Cut, limits: Sequence[int], is_stable: bool) -> Cut:
         """Return the highest cut that this validator may propose on `parent` (P2, L8).
 
         Lane i advances by at most `limits[i]` batches. Supported tips and the validator's own tip are always eligible.

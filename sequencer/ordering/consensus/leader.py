@@ -157,7 +157,7 @@ class Leader:
             if not state.is_stable:
                 # One batch per lane is acceptable even to voters that have not executed the spam window (L9).
                 limits = (1,) * len(limits)
-            cut = state.availability.get_proposable_cut(cut, limits, state.is_stable, now.mono_ms)
+            cut = state.availability.get_proposable_cut(cut, limits, state.is_stable)
         due_ms = now.mono_ms if is_suffix else self._compute_proposal_time(parent_header, cut)
         if now.mono_ms < due_ms:
             state.clock.propose_ms = due_ms

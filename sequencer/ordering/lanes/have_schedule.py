@@ -25,14 +25,11 @@ LATENCY_SAMPLES = 4
 class HaveSchedule:
     """Turns the changes that `LanesState` has recorded into HAVE messages."""
 
-    def __init__(
-        self, state: LanesState, reputation: LaneReputation, parameters: Parameters, epoch: Epoch, *, may_defer: bool
-    ) -> None:
+    def __init__(self, state: LanesState, reputation: LaneReputation, parameters: Parameters, epoch: Epoch) -> None:
         self._state = state
         self._reputation = reputation
         self._parameters = parameters
         self._epoch = epoch
-        self._may_defer = may_defer
         self.is_stable = False
         """Whether recent views have been finalized. Otherwise leaders need HAVEs, and nothing is deferred (P2)."""
         self._allowed_ms = 0
@@ -100,7 +97,7 @@ class HaveSchedule:
 
     @property
     def _deferral_ms(self) -> int:
-        if not (self.is_stable and self._may_defer) or self._samples < LATENCY_SAMPLES:
+        if not self.is_stable or self._samples < LATENCY_SAMPLES:
             return 0
         wanted_ms = max(2 * self._latency_ms, self._parameters.have_interval_ms // 2)
         return min(wanted_ms, 2 * self._parameters.view_timeout_base_ms)

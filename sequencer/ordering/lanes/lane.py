@@ -156,13 +156,6 @@ class Lane:
         self._logged.add(position)
         return digest
 
-    def get_aged_position(self, latest_ms: int) -> Position:
-        """Return the highest position that joined the chain at or before `latest_ms` (P2)."""
-        position = self.top.position
-        while position > self.floor.position and self._added_ms[position] > latest_ms:
-            position -= 1
-        return position
-
     def get_chain(self, tip: Tip, floor: Position) -> list[Batch] | None:
         """Return the batches (floor, tip] in position order, or None if one is missing (O2)."""
         found: list[Batch] = []

@@ -11,7 +11,6 @@ An observer is a validator that lost its log of signed votes and no longer signs
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Iterable, Sequence
 
 from sequencer.ordering.lanes.batch_fetcher import MAX_BATCH_FETCHES, MAX_REQUESTS_PER_PEER, BatchFetcher
@@ -48,9 +47,6 @@ from sequencer.protocol.primitives import (
     get_earliest,
 )
 
-MAX_TIP_AGE_TIMERS = 1_024
-"""Limit on timers for batches reaching `tip_age_ms`. A batch whose timer is evicted is noticed at the next event."""
-
 
 class Lanes:
     """One node's copy of all lanes. Implements `Availability` for consensus and `BatchSource` for delivery."""
@@ -65,14 +61,13 @@ class Lanes:
         verifier: Verifier,
         cut: Cut,
         own_top: Tip | None,
-        is_optimistic: bool = True,
         has_vote_log: bool = True,
         spam: SpamWindow | None = None,
     ) -> None:
         """Start from the finalized `cut`.
 
         The node creates batches only if it has a `signer`, continuing after `own_top`, its last logged batch.
-        `is_optimistic` lets it propose tips before they are supported (P2). `has_vote_log` is False on observers.
+        `has_vote_log` is False on observers.
         """
         self._parameters = parameters
         self._epoch = committee.epoch
@@ -81,15 +76,12 @@ class Lanes:
         self._fetcher = BatchFetcher(parameters.fetch_retry_ms, committee.epoch)
         self._reputation = LaneReputation(committee)
         self._spam = spam or make_spam_window(0, parameters, committee.size)
-        self._tips = TipSelector(self._state, self._reputation, parameters, own_index, is_optimistic)
+        self._tips = TipSelector(self._state, self._reputation, own_index)
         self._receiver = BatchReceiver(
             network_id, committee, parameters, verifier, self._state, self._reputation, self._fetcher
         )
-        self._tip_age_timers_ms: deque[int] = deque(maxlen=MAX_TIP_AGE_TIMERS)
-        """When each pushed batch becomes old enough to propose, in ascending order (P2)."""
         self.output = self._state.output
-        may_defer = is_optimistic and not parameters.tip_age_ms
-        self._haves = HaveSchedule(self._state, self._reputation, parameters, committee.epoch, may_defer=may_defer)
+        self._haves = HaveSchedule(self._state, self._reputation, parameters, committee.epoch)
         self._push_positions: dict[ValidatorIndex, Position] = {}
         """For each connected owner, the position that its pushes have reached. Higher batches may be in flight (L6)."""
         self.own: OwnLane | None = None
@@ -128,9 +120,9 @@ class Lanes:
         """Return the highest supported position of each lane where it is not yet finalized (L5, V8)."""
         return self._tips.get_supported_tips()
 
-    def get_proposable_cut(self, parent: Cut, limits: Sequence[int], is_stable: bool, now_ms: int) -> Cut:
+    def get_proposable_cut(self, parent: Cut, limits: Sequence[int], is_stable: bool) -> Cut:
         """Return the highest cut that this validator may propose on `parent` (P2)."""
-        return self._tips.get_proposable_cut(parent, limits, is_stable, now_ms)
+        return self._tips.get_proposable_cut(parent, limits, is_stable)
 
     def has_weakly_held_batches_above(self, parent: Cut) -> bool:
         """Return whether a weak quorum, counting this validator, holds batches above the parent's cut (P4)."""
@@ -262,8 +254,6 @@ class Lanes:
         self._receiver.on_batch(peer, batch, now)
         self._push_positions[peer] = batch.header.position
         self._announce_if_penalized(peer)
-        if self._parameters.tip_age_ms:
-            self._tip_age_timers_ms.append(now.mono_ms + self._parameters.tip_age_ms)
 
     def on_batches(self, response: Batches, now: Instant) -> None:
         """Validate and store the response to a fetch (L6)."""
@@ -331,9 +321,6 @@ class Lanes:
         self._flush(now)
         self._push()
         self._state.effects.extend(self._fetcher.poll(self._find_missing, now.mono_ms))
-        while self._tip_age_timers_ms and now.mono_ms >= self._tip_age_timers_ms[0]:
-            self._tip_age_timers_ms.popleft()
-            self.output.availability_changed = True
         if self._own_index is not None:
             self._haves.poll(now.mono_ms)
 
@@ -349,9 +336,8 @@ class Lanes:
 
     def get_timer(self) -> int | None:
         """Return the monotonic time in ms at which to call `on_timer`, or None."""
-        age_ms = self._tip_age_timers_ms[0] if self._tip_age_timers_ms else None
         have_ms = None if self._own_index is None else self._haves.get_timer()
-        return get_earliest(self._fetcher.get_timer(), have_ms, self._get_flush_time(), age_ms)
+        return get_earliest(self._fetcher.get_timer(), have_ms, self._get_flush_time())
 
     # Internals
 

@@ -4,7 +4,7 @@ A tip identifies one batch of a lane, and a cut holds one tip per lane. A tip is
 it with HAVE. An optimistic tip is one that the leader proposes earlier. That saves a message delay but may force voters
 to fetch the batch. `Lanes` delegates the queries of consensus to this module.
 
-Its floor is its finalized position. It is penalized for late batches and frozen if it forks.
+A lane's floor is its finalized position. It is penalized for late batches and frozen if it forks.
 """
 
 from __future__ import annotations
@@ -13,26 +13,16 @@ from collections.abc import Sequence
 
 from sequencer.ordering.lanes.reputation import LaneReputation
 from sequencer.ordering.lanes.state import LanesState
-from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import Cut, Position, SupportedPosition, Tip, ValidatorIndex
 
 
 class TipSelector:
     """Read-only queries over the held batches, the peers' HAVEs and lane reputation."""
 
-    def __init__(
-        self,
-        state: LanesState,
-        reputation: LaneReputation,
-        parameters: Parameters,
-        own_index: ValidatorIndex | None,
-        is_optimistic: bool,
-    ) -> None:
+    def __init__(self, state: LanesState, reputation: LaneReputation, own_index: ValidatorIndex | None) -> None:
         self._state = state
         self._reputation = reputation
-        self._age_ms = parameters.tip_age_ms
         self._own_index = own_index
-        self._is_optimistic = is_optimistic
 
     def is_available(self, index: ValidatorIndex, tip: Tip, floor: Tip) -> bool:
         """Return whether this node holds (floor, tip] or a weak quorum of peers has announced the tip (V6)."""
@@ -59,12 +49,12 @@ class TipSelector:
                 supported[index] = SupportedPosition(position, holders)
         return supported
 
-    def get_proposable_cut(self, parent: Cut, limits: Sequence[int], is_stable: bool, now_ms: int) -> Cut:
+    def get_proposable_cut(self, parent: Cut, limits: Sequence[int], is_stable: bool) -> Cut:
         """Return the highest proposable cut in which lane i advances by at most `limits[i]` batches (P2)."""
         if not self._has_batches_above(parent):
             return parent
         return tuple(
-            self._select_tip(index, before, limit, self._get_proposable_position(index, is_stable, now_ms))
+            self._select_tip(index, before, limit, self._get_proposable_position(index, is_stable))
             for index, (before, limit) in enumerate(zip(parent, limits, strict=True))
         )
 
@@ -83,7 +73,7 @@ class TipSelector:
             return self._state.lanes[index].floor.position
         return self._state.haves[index].get_supported_position()
 
-    def _get_proposable_position(self, index: ValidatorIndex, is_stable: bool, now_ms: int) -> Position:
+    def _get_proposable_position(self, index: ValidatorIndex, is_stable: bool) -> Position:
         """Return the lane's highest proposable position (P2, L8).
 
         Another validator's tip may be optimistic only while recent views have succeeded and its lane has no penalty.
@@ -93,9 +83,9 @@ class TipSelector:
             return lane.top.position
         supported = self._get_supported_position(index)
         # mutant: optimistic_tip_after_timeout
-        if not (self._is_optimistic and is_stable and self._reputation.is_trusted(index)):
+        if not (is_stable and self._reputation.is_trusted(index)):
             return supported  # For a frozen lane this is the finalized position.
-        return max(supported, lane.get_aged_position(now_ms - self._age_ms))
+        return lane.top.position
 
     def _select_tip(self, index: ValidatorIndex, before: Tip, limit: int, highest: Position) -> Tip:
         """Return the highest fully held tip up to `highest` and at most `limit` above `before`, or else `before`."""

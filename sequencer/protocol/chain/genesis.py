@@ -276,11 +276,6 @@ class Rollup(WireStruct, frozen=True):
         return ExecutorSet(tuple(executor.public_key for executor in self.executors))
 
     @property
-    def executor_faults(self) -> int:
-        """The number of faulty executors that the rollup tolerates (A9)."""
-        return self.executor_set.fault_count
-
-    @property
     def executor_threshold(self) -> int:
         """The minimum number of signatures in an executor certificate (A9)."""
         return self.executor_set.threshold

@@ -34,7 +34,6 @@ class FaultFreeNetwork:
         parameters: Parameters,
         observer: Observer,
         seed: int = 0,
-        is_optimistic: bool = True,
     ) -> None:
         self._scheduler = scheduler
         self._rng = random.Random(f"{seed}/latency")
@@ -54,7 +53,7 @@ class FaultFreeNetwork:
         self.nodes: list[SimulatedNode] = []
         for index, validator in enumerate(genesis.validators):
             keys = (PrivateKeys(scheme.make_signer(validator.name)),)
-            config = ReplicaConfig(genesis, keys, self._verify, is_optimistic=is_optimistic)
+            config = ReplicaConfig(genesis, keys, self._verify)
             self.nodes.append(SimulatedNode(environment, config, index, 0))
 
     def start(self, get_delay_us: Callable[[int, int, PeerMessage], int]) -> None:

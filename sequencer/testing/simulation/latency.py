@@ -76,8 +76,6 @@ class LatencyOptions:
     validators: int = 4
     delay_ms: int | None = 100
     """The one-way delay of every message, from 1 to 10,000. None spreads the validators over `REGIONS`."""
-    is_optimistic: bool = True
-    """Whether leaders propose batches before a quorum has acknowledged them (P2)."""
     seconds: int = 30
     """The length of the measured period in simulated seconds."""
     seed: int = 0
@@ -99,7 +97,6 @@ class LatencyOptions:
                 pace_ms=0,
                 batch_interval_ms=max(20, 2 * self.validators),
                 have_interval_ms=max(10, self.validators),
-                tip_age_ms=20,
             )
         return Parameters(
             view_timeout_base_ms=4 * self.delay_ms,
@@ -134,7 +131,6 @@ class LatencyResult:
         value: dict[str, object] = {
             "validators": self.options.validators,
             "delay_ms": self.options.delay_ms,
-            "tips": "optimistic" if self.options.is_optimistic else "supported",
             "batches": len(self.latencies_us),
             "unfinished": self.unfinished,
             "blocks": len(self.finalities_us),
@@ -216,7 +212,6 @@ class _LatencyRun:
             options.make_parameters(),
             self._recorder,
             options.seed,
-            options.is_optimistic,
         )
         for node in network.nodes:
             node.sync_us = (0, 0)

@@ -27,7 +27,6 @@ class Lane:
     finalized: Tip
     chain: dict[int, bytes] = field(default_factory=dict)
     """The digests of the complete batches above `finalized`, by position (L3)."""
-    held_since_ms: dict[int, int] = field(default_factory=dict)
     restored: dict[int, bytes] = field(default_factory=dict)
     """The only digest that may be announced at each position that was on disk at startup (L4)."""
     buffer: dict[bytes, Batch] = field(default_factory=dict)
@@ -141,8 +140,7 @@ class Lanes:
         is_optimistic = is_stable and self.height >= lane.penalty_end and not lane.is_forked
         for position in range(min(lane.top.position, before.position + limit), before.position, -1):
             tip = Tip(position, lane.chain[position])
-            is_old = self.host.has_passed(lane.held_since_ms[position] + self.parameters.tip_age_ms)
-            is_eligible = lane is self.own or position <= supported or (is_optimistic and is_old)
+            is_eligible = lane is self.own or position <= supported or is_optimistic
             if is_eligible and self.holds(tip, before.position):
                 return tip
         return before
@@ -283,7 +281,7 @@ class Lanes:
                 position = batch.header.position
                 if self.may_extend(lane, batch):
                     self.host.disk.batches[batch.digest] = lane.buffer.pop(batch.digest, batch)
-                    lane.chain[position], lane.held_since_ms[position] = batch.digest, self.host.now_ms
+                    lane.chain[position] = batch.digest
                     self.schedule_have()
                 elif batch.header.lane == index and lane.chain.get(position, batch.digest) != batch.digest:
                     self.host.log(HAVE_RECORD, index << 48 | position, lane.chain[position])

@@ -24,7 +24,6 @@ class Parameters:
     lane_window_slack: Annotated[int, Range(1, 256)] = 16
     max_lane_advance: Annotated[int, Range(1, 16)] = 4
     inclusion_views: Annotated[int, Range(0, 1_000)] = 4
-    tip_age_ms: Annotated[int, Range(0, 60_000)] = 0
     max_clock_drift_ms: Annotated[int, Range(1, 3_600_000)] = 500
     max_justification_certificates: Annotated[int, Range(1, 64)] = 32
     fetch_retry_ms: Annotated[int, Range(1, 60_000)] = 500

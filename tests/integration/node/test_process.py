@@ -35,7 +35,7 @@ def home(tmp_path: Path) -> Path:
 PROGRAM = """
 import sys
 from pathlib import Path
-from p2p.memory import MemoryHub
+from tests.support.memory_network import MemoryHub
 from sequencer.node.home.home import read_home
 from sequencer.node.node import NodeHooks
 from sequencer.node.process import run_process

@@ -11,11 +11,17 @@ import pytest
 import trio
 
 from sequencer.api.encoding import to_hex
-from sequencer.api.transactions import transaction_to_json
 from sequencer.protocol.items.bundle import AtLeast
 from sequencer.protocol.items.item import SignedBundle
 from tests.integration.rpc.conftest import RunningServer, serve
-from tests.support.rpc_backend import ALICE, InMemoryBackend, make_genesis, make_signer, make_transfer
+from tests.support.rpc_backend import (
+    ALICE,
+    InMemoryBackend,
+    make_genesis,
+    make_signer,
+    make_transfer,
+    transaction_to_json,
+)
 
 STATUS = '"jsonrpc":"2.0","id":1,"method":"seq_status"'
 

@@ -11,7 +11,6 @@ import trio
 from msgspec import structs
 
 from sequencer.api.encoding import to_hex
-from sequencer.api.transactions import transaction_to_json
 from sequencer.node.http.limits import RpcLimits
 from sequencer.node.rpc.methods import state as state_methods
 from sequencer.protocol.chain.genesis import GenesisExecutor, RollupKind
@@ -47,7 +46,15 @@ from sequencer.protocol.light import (
 from sequencer.protocol.state.state_proof import StateProof
 from tests.integration.rpc.conftest import RunningServer, serve
 from tests.support.core.external_rollups import EXTERNAL_GENESIS
-from tests.support.rpc_backend import ALICE, BOB, InMemoryBackend, make_evidence, make_genesis, make_transfer
+from tests.support.rpc_backend import (
+    ALICE,
+    BOB,
+    InMemoryBackend,
+    make_evidence,
+    make_genesis,
+    make_transfer,
+    transaction_to_json,
+)
 
 GOLD = f"balance/gold/{ALICE.public_key.hex()}"
 

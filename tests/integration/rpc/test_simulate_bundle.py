@@ -9,12 +9,19 @@ import pytest
 import trio
 
 from sequencer.api.encoding import to_hex
-from sequencer.api.transactions import transaction_to_json
 from sequencer.node.http.limits import RpcLimits
 from sequencer.protocol.items.bundle import AtLeast, Condition, Equals, HeightWindow, InRange, NonceIs, TimeWindow
 from sequencer.protocol.items.item import SignedBundle
 from tests.integration.rpc.conftest import RunningServer, serve
-from tests.support.rpc_backend import ALICE, BLOCK_INTERVAL_MS, BOB, GENESIS_TIME_MS, InMemoryBackend, make_transfer
+from tests.support.rpc_backend import (
+    ALICE,
+    BLOCK_INTERVAL_MS,
+    BOB,
+    GENESIS_TIME_MS,
+    InMemoryBackend,
+    make_transfer,
+    transaction_to_json,
+)
 
 GOLD = f"balance/gold/{ALICE.public_key.hex()}"
 TIME_MS = GENESIS_TIME_MS + BLOCK_INTERVAL_MS

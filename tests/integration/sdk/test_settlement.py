@@ -14,7 +14,6 @@ import pytest
 import trio
 from msgspec.structs import replace
 
-from p2p.memory import MemoryHub
 from sequencer.api.contracts import load_contract
 from sequencer.api.genesis_file import read_genesis
 from sequencer.api.mnemonic import derive_key
@@ -60,6 +59,7 @@ from sequencer.testing.devnet.fault_types import ProviderFaults
 from sequencer.testing.devnet.l1.anvil import Anvil
 from sequencer.testing.devnet.l1.provider import L1Provider, serve_provider
 from tests.support.cli import JsonCli
+from tests.support.memory_network import MemoryHub
 from tests.support.tools import needs_foundry
 
 pytestmark = [pytest.mark.slow, needs_foundry, pytest.mark.usefixtures("no_retry_delays")]

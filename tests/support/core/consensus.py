@@ -125,7 +125,7 @@ class FakeLanes:
     def has_supported_tips_above(self, parent: Cut) -> bool:
         return self.proposable_cut is not None and self.proposable_cut != parent
 
-    def get_proposable_cut(self, parent: Cut, limits: Sequence[int], is_stable: bool, now_ms: int) -> Cut:
+    def get_proposable_cut(self, parent: Cut, limits: Sequence[int], is_stable: bool) -> Cut:
         self.cut_requests.append((tuple(limits), is_stable))
         return parent if self.proposable_cut is None else self.proposable_cut
 

@@ -35,12 +35,9 @@ class LanesHarness:
         own_top: Tip | None = None,
         parameters: Parameters = PARAMETERS,
         group: SigningCommittee = SIGNERS,
-        is_optimistic: bool = True,
     ) -> None:
         signer = make_signer(index) if index is not None and is_owner else None
-        self.lanes = Lanes(
-            group.network_id, group.committee, parameters, index, signer, VERIFY, cut, own_top, is_optimistic
-        )
+        self.lanes = Lanes(group.network_id, group.committee, parameters, index, signer, VERIFY, cut, own_top)
         self.now_ms = 0
         self.effects: list[Effect] = []
         self._items = 0

@@ -10,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from sequencer.api.encoding import parse_json
-from sequencer.api.transactions import read_bundle, read_item, transaction_to_json
+from sequencer.api.transactions import read_bundle, read_item
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.items import bundle as bundles
 from sequencer.protocol.items.bundle import (
@@ -27,7 +27,7 @@ from sequencer.protocol.items.bundle import (
     TimeWindow,
 )
 from sequencer.protocol.items.item import SignedBundle
-from tests.support.rpc_backend import make_genesis, make_transfer
+from tests.support.rpc_backend import make_genesis, make_transfer, transaction_to_json
 
 GENESIS = make_genesis()
 

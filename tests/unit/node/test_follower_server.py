@@ -8,7 +8,6 @@ import pytest
 import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
-from p2p.memory import MemoryHub, MemoryNetwork
 from p2p.network import LocalHost, NetworkConfig
 from sequencer.node.peers.follower_server import (
     ALLOWED_PEER_WEIGHT,
@@ -37,6 +36,7 @@ from sequencer.protocol.host.peer_messages import (
 )
 from sequencer.protocol.parameters import MAX_BATCH_PAYLOAD_BYTES
 from sequencer.protocol.signing import SignatureKind
+from tests.support.memory_network import MemoryHub, MemoryNetwork
 from tests.support.node_fakes import FakeProgress, GatedStore
 from tests.support.store import ChainBuilder, make_batch, make_digest, make_home, open_store
 from tests.support.waiting import wait_until

@@ -8,7 +8,6 @@ import pytest
 import trio
 import trio.testing
 
-from p2p.memory import MemoryHub, MemoryNetwork
 from p2p.network import LocalHost, NetworkConfig
 from p2p.protocols import MAX_GOSSIP_BYTES, TopicName
 from sequencer.node.peers.gossip import (
@@ -24,6 +23,7 @@ from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.parameters import MAX_ITEM_BYTES
 from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
+from tests.support.memory_network import MemoryHub, MemoryNetwork
 
 TIME = bytes(8)
 

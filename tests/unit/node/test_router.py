@@ -12,7 +12,6 @@ from structlog.testing import LogCapture
 from trio.testing import wait_all_tasks_blocked
 
 from p2p.addresses import HostPort
-from p2p.memory import MemoryHub
 from p2p.network import (
     GossipArrived,
     MessageArrived,
@@ -55,6 +54,7 @@ from sequencer.protocol.host.peer_messages import (
 from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
 from tests.support.event_log import EventLog
+from tests.support.memory_network import MemoryHub
 from tests.support.node_fakes import GatedStore
 from tests.support.waiting import wait_until
 from tests.unit.node.test_verdict_gossip import EXTERNAL_GENESIS, VOTES, pack

@@ -13,7 +13,6 @@ from trio.testing import MockClock, wait_all_tasks_blocked
 
 from p2p.addresses import compute_peer_id
 from p2p.errors import ConfigurationError
-from p2p.memory import MemoryHub, MemoryNetwork
 from p2p.network import (
     GossipArrived,
     LocalHost,
@@ -27,6 +26,7 @@ from p2p.network import (
 )
 from p2p.protocols import LIMITS
 from tests.support.event_log import EventLog
+from tests.support.memory_network import MemoryHub, MemoryNetwork
 
 ADDRESS = "/ip4/127.0.0.1/tcp/1"
 NAMES = ("a", "b", "c")

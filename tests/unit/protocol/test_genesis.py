@@ -159,7 +159,7 @@ def test_network_id_covers_every_field() -> None:
 @pytest.mark.parametrize(("count", "faults", "threshold"), [(1, 0, 1), (2, 0, 1), (3, 1, 2), (4, 1, 2), (16, 7, 8)])
 def test_A9_executor_threshold_exceeds_the_tolerated_faults(count: int, faults: int, threshold: int) -> None:
     rollup = replace(BETA, executors=(EXECUTORS[0],) * count)
-    assert (rollup.executor_faults, rollup.executor_threshold) == (faults, threshold)
+    assert (rollup.executor_set.fault_count, rollup.executor_threshold) == (faults, threshold)
 
 
 def test_A21_minimum_timeout_is_the_longest_faulty_leader_run_plus_five() -> None:

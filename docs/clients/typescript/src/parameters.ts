@@ -17,7 +17,6 @@ export const parameters = c.refine(
     laneWindowSlack: range(1, 256),
     maxLaneAdvance: range(1, 16),
     inclusionViews: range(0, 1_000),
-    tipAgeMs: range(0, 60_000),
     maxClockDriftMs: range(1, 3_600_000),
     maxJustificationCertificates: range(1, 64),
     fetchRetryMs: range(1, 60_000),

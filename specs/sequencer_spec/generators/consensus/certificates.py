@@ -163,9 +163,9 @@ def _add_forwarding(suite: Suite) -> None:
     s = suite.negative("A late notarize vote gets no response", "F4.1")
     s.certify(NULLIFY, 1).vote([s.c], NOTARIZE, s.block(1)).expect()
 
-    s = suite.case("A HELLO has the finalization, later certificates, own votes and tips", "F5.1", tip_age_ms=100)
+    s = suite.case("A HELLO has the finalization, later certificates, own votes and tips", "F5.1")
     s.commit().push(s.batch(s.c)).propose(block := s.block(2)).certify(NOTARIZE, block).vote([s.c], NULLIFY, 3)
-    s.certify(NULLIFY, 3).connect(s.b).expect("hello")
+    s.certify(NULLIFY, 3).connect(s.b).expect("hello proposal")
 
     s = suite.case("A HELLO after a restart repeats the logged votes and certificates", "F5.1 R1")
     s.propose(block := s.block(1)).certify(NOTARIZE, block).restart().connect(s.b).expect("hello")

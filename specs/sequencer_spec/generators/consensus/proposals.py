@@ -68,12 +68,6 @@ def _add_cuts(suite: Suite) -> None:
         0, lane[0]
     )
 
-    s = suite.case("An optimistic tip is proposed once it is tip_age_ms old", "P2", leads=1, tip_age_ms=40)
-    s.push(batch := s.batch(s.a)).expect_after(40, PROPOSES).expect_block(0, batch)
-
-    s = suite.case("A supported tip is proposed regardless of its age", "P2 L5", leads=1, tip_age_ms=400)
-    s.push(batch := s.batch(s.a)).announce([s.a], batch).expect().announce([s.b], batch).expect(PROPOSES)
-
     s = suite.case("An optimistic tip is proposed three views above the finalized one", "P2", leads=3)
     s.push(batch := s.batch(s.a)).certify(NULLIFY, 1, 2).expect_block(0, batch)
 

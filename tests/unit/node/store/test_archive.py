@@ -23,6 +23,7 @@ from sequencer.protocol.state.state_tree import StateTree
 from tests.support.store import (
     ChainBuilder,
     corrupt_frame,
+    get_executed_heights,
     make_commitment_certificate,
     make_digest,
     make_executed,
@@ -143,7 +144,7 @@ def test_new_archive_replays_from_the_genesis_only_if_the_node_has_every_block(
 def test_L7_archive_prunes_nothing(tmp_path: Path) -> None:
     with closing(open_store(make_home(tmp_path), is_archive=True, retain_heights=1, retain_bytes=8_000)) as store:
         grow(store, ChainBuilder(), 80, has_content=True)
-        assert store.reader.get_block_heights() == store.reader.get_executed_heights() == (1, 80)
+        assert store.reader.get_block_heights() == get_executed_heights(store.reader) == (1, 80)
 
 
 def test_L7_empty_blocks_have_a_limit_of_their_own(tmp_path: Path) -> None:

@@ -18,6 +18,7 @@ from sequencer.protocol.results.executed import Decision, RollupVerdict, Verdict
 from sequencer.replica.sync.servers import make_blocks_response
 from tests.support.store import (
     ChainBuilder,
+    get_executed_heights,
     make_commitment_certificate,
     make_digest,
     make_executed,
@@ -99,7 +100,7 @@ def test_queries_return_stored_values_and_none_for_missing_ones(tmp_path: Path) 
     assert reader.get_block(3) is None
     assert reader.get_executed(1) == make_executed(first, COMMIT)
     assert reader.get_executed(2) is None
-    assert reader.get_executed_heights() == (1, 1)
+    assert get_executed_heights(reader) == (1, 1)
     assert reader.get_certificate(4) is None
     assert reader.get_certificate(3) == reader.get_certificate_covering(1) == certificates[0]
     assert reader.get_certificate_covering(4) == certificates[1]

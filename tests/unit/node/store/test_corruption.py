@@ -26,6 +26,7 @@ from tests.support.store import (
     ChainBuilder,
     corrupt_frame,
     find_frame,
+    get_executed_heights,
     make_batch,
     make_commitment_certificate,
     make_executed,
@@ -171,7 +172,7 @@ def test_corrupt_block_at_the_snapshot_height_does_not_discard_history(tmp_path:
     corrupt_frame(home, "blocks", 4)
     store = open_store(home)
     assert [block.header.height for block in store.load().blocks] == [5, 6]
-    assert (store.reader.get_block_heights(), store.reader.get_executed_heights()) == ((1, 6), (1, 6))
+    assert (store.reader.get_block_heights(), get_executed_heights(store.reader)) == ((1, 6), (1, 6))
 
 
 def test_corrupt_commitment_certificate_can_be_stored_again(tmp_path: Path) -> None:

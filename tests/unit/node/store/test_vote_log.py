@@ -10,7 +10,7 @@ import pytest
 
 from sequencer.node.store import vote_log
 from sequencer.node.store.disk import Disk
-from sequencer.node.store.encoding import VOTE_FRAME_BYTES
+from sequencer.node.store.encoding import _VOTE, FRAME_OVERHEAD_BYTES
 from sequencer.node.store.vote_log import (
     UnusableVoteLogError,
     VoteLog,
@@ -26,6 +26,7 @@ from sequencer.protocol.primitives import Tip
 from sequencer.protocol.signing import encode_signers
 from tests.support.store import GENESIS, ChainBuilder, FlakySync, make_digest, make_vote
 
+VOTE_FRAME_BYTES = FRAME_OVERHEAD_BYTES + _VOTE.size
 NOTARIZE, NULLIFY, FINALIZE = RecordKind.NOTARIZE, RecordKind.NULLIFY, RecordKind.FINALIZE
 
 

@@ -30,7 +30,7 @@ def node_with_batches(count: int) -> LanesHarness:
 def propose(node: LanesHarness, before: Tip = ROOT_CUT[1]) -> Tip:
     """Return the supported tip of lane 1 above `before`."""
     parent = (ROOT_CUT[0], before, *ROOT_CUT[2:])
-    tip_of_lane = node.lanes.get_proposable_cut(parent, LIMITS, is_stable=False, now_ms=node.now_ms)[1]
+    tip_of_lane = node.lanes.get_proposable_cut(parent, LIMITS, is_stable=False)[1]
     assert node.lanes.has_supported_tips_above(parent) == (tip_of_lane != before)
     return tip_of_lane
 

@@ -32,7 +32,7 @@ def get_own_batch(node: LanesHarness, position: int) -> Batch:
 
 
 def get_own_digest(node: LanesHarness, position: int) -> bytes:
-    cut = node.lanes.get_proposable_cut(SIGNERS.root.cut, (position,) * 4, is_stable=True, now_ms=node.now_ms)
+    cut = node.lanes.get_proposable_cut(SIGNERS.root.cut, (position,) * 4, is_stable=True)
     return cut[0].digest
 
 

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 import pytest
 
 from sequencer.ordering.lanes.reputation import (
@@ -14,16 +12,16 @@ from sequencer.ordering.lanes.reputation import (
 )
 from sequencer.protocol.host.peer_messages import Have
 from sequencer.protocol.primitives import Tip
-from tests.support.core.committee import PARAMETERS, tip
+from tests.support.core.committee import tip
 from tests.support.core.lanes import NO_FLOORS, ROOT_CUT, SIGNERS, LanesHarness, have_entry
 
 CHAIN = SIGNERS.chain(1, 12)
 LIMITS = (4, 4, 4, 4)
 
 
-def node_with_batches(count: int, is_optimistic: bool = True) -> LanesHarness:
+def node_with_batches(count: int) -> LanesHarness:
     """Return validator 0 with the first `count` batches of lane 1 and no HAVEs from peers."""
-    node = LanesHarness(is_optimistic=is_optimistic)
+    node = LanesHarness()
     for batch in CHAIN[:count]:
         node.push(batch)
     return node
@@ -31,7 +29,7 @@ def node_with_batches(count: int, is_optimistic: bool = True) -> LanesHarness:
 
 def propose(node: LanesHarness, is_stable: bool = True) -> Tip:
     """Return the tip of lane 1 that the node would propose."""
-    return node.lanes.get_proposable_cut(ROOT_CUT, LIMITS, is_stable, node.now_ms)[1]
+    return node.lanes.get_proposable_cut(ROOT_CUT, LIMITS, is_stable)[1]
 
 
 def finalize_empty_blocks(node: LanesHarness, blocks: int) -> LanesHarness:
@@ -60,18 +58,8 @@ def test_P2_only_supported_tips_are_proposed_while_views_fail() -> None:
 
 def test_P2_optimistic_tip_respects_the_lane_limit() -> None:
     node = node_with_batches(9)
-    cuts = [node.lanes.get_proposable_cut(ROOT_CUT, (4, limit, 4, 4), True, 0) for limit in (4, 1)]
+    cuts = [node.lanes.get_proposable_cut(ROOT_CUT, (4, limit, 4, 4), True) for limit in (4, 1)]
     assert [cut[1] for cut in cuts] == [tip(CHAIN[3]), tip(CHAIN[0])]
-
-
-def test_P2_optimistic_tip_waits_for_the_minimum_age() -> None:
-    node = LanesHarness(parameters=replace(PARAMETERS, tip_age_ms=20)).push(CHAIN[0])
-    node.advance_to(5).push(CHAIN[1])
-    tips, timers = [], []
-    for now_ms in (15, 19, 20, 25):
-        tips.append(propose(node.advance_to(now_ms)).position)
-        timers.append(node.lanes.get_timer())
-    assert (tips, timers) == ([0, 0, 1, 2], [20, 20, 25, None])
 
 
 @pytest.mark.parametrize(("peers", "is_penalized"), [((2,), False), ((2, 2), False), ((2, 3), True)])
