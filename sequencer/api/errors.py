@@ -136,6 +136,21 @@ ERROR_DATA: Mapping[ErrorCode, type] = {
 """The type of `data` in the errors of the root endpoint that have it."""
 
 
+class SimulationCode(enum.IntEnum):
+    """The error codes that ethereum/execution-apis defines for `eth_simulateV1`."""
+
+    VM_ERROR = -32015
+    NONCE_TOO_LOW = -38010
+    NONCE_TOO_HIGH = -38011
+    FEE_TOO_LOW = -38012
+    INTRINSIC_GAS = -38013
+    INSUFFICIENT_FUNDS = -38014
+    BLOCK_FULL = -38015
+    BLOCK_NUMBER = -38020
+    TIMESTAMP = -38021
+    CLIENT_LIMIT = -38026
+
+
 class RpcError(SequencerError):
     """Raised in the server to send a JSON-RPC error response. `data` may contain bytes and API structs."""
 

@@ -22,7 +22,7 @@ from sequencer.protocol.ethereum import admission
 from sequencer.protocol.ethereum.block import IncludedTransaction
 from sequencer.protocol.ethereum.block_inputs import Linkage
 from sequencer.protocol.ethereum.cross_chain import SystemTransaction, compute_alias
-from sequencer.protocol.ethereum.state import EMPTY_CODE_HASH, is_delegated, read_account, read_storage
+from sequencer.protocol.ethereum.state import is_contract, read_account, read_storage
 from sequencer.protocol.ethereum.transaction import InvalidTransactionError, check_initcode, get_impersonated_sender
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.evm_bundle import ENCRYPTED_BUDGET, EvmBundle, EvmCondition, EvmConditionKind
@@ -102,9 +102,7 @@ class EvmRunner:
                 ):
                     reason = Reason.SEQUENCE_USED if transaction.nonce < account.nonce else Reason.SEQUENCE_GAP
                     return Rejection(reason, path, problem[1])
-                state = self.vms[rollup].state
-                is_contract = account.code_hash != EMPTY_CODE_HASH and not is_delegated(state, account)
-                problem = admission.check_eoa(is_contract)
+                problem = admission.check_eoa(is_contract(self.vms[rollup].state, account))
                 if problem and not (self.config.is_development and get_impersonated_sender(transaction)):
                     return Rejection(Reason.BAD_SIGNATURE, path, problem[1])
                 costs[payer] = reserved.get(payer, 0) if reserved else 0

@@ -55,3 +55,11 @@ def check_expiry(valid_until: int, timestamp: int) -> Problem | None:
     if timestamp <= valid_until:
         return None
     return "EXPIRED", f"bundle expired: validUntil {valid_until}, block timestamp {timestamp}"
+
+
+def check_gas_cap(gas: int, cap: int, scope: str = "") -> Problem | None:
+    """Refuse a gas limit above a cap (EIP-7825). If `gas` is a sum, `scope` names what it covers."""
+    if gas <= cap:
+        return None
+    remark = scope and f"; the cap covers a whole {scope}"
+    return "OVERSIZE", f"transaction gas limit too high (cap: {cap}, tx: {gas}){remark}"

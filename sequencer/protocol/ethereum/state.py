@@ -135,6 +135,11 @@ def is_delegated(state: State, account: Account) -> bool:
     return len(code) == DELEGATION_BYTES and code.startswith(DELEGATION_PREFIX)
 
 
+def is_contract(state: State, account: Account) -> bool:
+    """Return whether an account has code other than a delegation, so that it cannot send transactions (EIP-3607)."""
+    return account.code_hash != EMPTY_CODE_HASH and not is_delegated(state, account)
+
+
 def read_head(state: State) -> Header:
     """Return the header of the latest sealed block."""
     return Header.from_bytes(read_bytes(state, HEAD_KEY))

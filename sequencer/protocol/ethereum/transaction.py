@@ -45,6 +45,14 @@ class Fork(str, enum.Enum):
 class InvalidTransactionError(ValueError):
     """A transaction cannot be included. The message starts with geth's wording, which client libraries match."""
 
+    code = "MALFORMED"
+
+
+class IntrinsicGasError(InvalidTransactionError):
+    """A gas limit is below what the transaction costs without running any code."""
+
+    code = "INTRINSIC_GAS"
+
 
 class Transaction(Struct, frozen=True, kw_only=True):
     """A transaction with its sender. One that is only simulated or not yet signed has no `raw` and no `hash`."""
@@ -161,12 +169,12 @@ def check_transaction(transaction: Transaction, fork: Fork = Fork.OSAKA) -> None
     if transaction.nonce > MAX_NONCE:
         raise InvalidTransactionError("nonce has max value")
     if transaction.gas < (needed := transaction.intrinsic_gas):
-        raise InvalidTransactionError(f"intrinsic gas too low: gas {transaction.gas}, minimum needed {needed}")
+        raise IntrinsicGasError(f"intrinsic gas too low: gas {transaction.gas}, minimum needed {needed}")
     if fork is Fork.CANCUN:
         return
     if transaction.gas < (needed := transaction.floor_gas):
         problem = "insufficient gas for floor data gas cost"
-        raise InvalidTransactionError(f"{problem}: gas {transaction.gas}, minimum needed {needed}")
+        raise IntrinsicGasError(f"{problem}: gas {transaction.gas}, minimum needed {needed}")
     if transaction.max_fee_per_gas >> MAX_FEE_BITS:
         raise InvalidTransactionError(f"max fee per gas higher than 2^{MAX_FEE_BITS}-1")
     if transaction.type == SET_CODE and not transaction.to:

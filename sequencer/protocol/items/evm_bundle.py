@@ -333,9 +333,8 @@ def make_evm_bundle(
             return Rejection(Reason.WRONG_CHAIN, path, "only replay-protected (EIP-155) transactions allowed over RPC")
         if chain_id not in rules.evm_rollups:
             return Rejection(Reason.WRONG_CHAIN, path, _describe_chain_ids(chain_id, rules.evm_rollups))
-        if gas > (cap := rules.max_item_gas):
-            detail = f"transaction gas limit too high (cap: {cap}, tx: {gas}); the cap covers a whole bundle"
-            return Rejection(Reason.OVERSIZE, path, detail)
+        if problem := admission.check_gas_cap(gas, rules.max_item_gas, "bundle"):
+            return Rejection(Reason.OVERSIZE, path, problem[1])
         if not rules.is_development and (problem := admission.check_fee(transaction.max_fee_per_gas, MIN_BASE_FEE)):
             return Rejection(Reason.UNDERPRICED, path, problem[1])
         if transaction.authorizations and terms.valid_until:

@@ -142,9 +142,8 @@ def check_wrapper(bundle: Bundle, rules: ItemRules) -> Wrapper | Rejection:
     if all(rules.chain_ids.get(leg.rollup) in rules.evm_rollups for leg in bundle.legs):
         detail = "are all on embedded EVM rollups; send their transactions with seq_sendRawBundle"
         return Rejection(Reason.UNKNOWN_ROLLUP, "item.body.legs", detail)
-    if (gas := sum(bundle.declared_gas.values())) > MAX_WRAPPER_GAS:
-        detail = f"transaction gas limit too high (cap: {MAX_WRAPPER_GAS}, tx: {gas}); the cap covers a whole wrapper"
-        return Rejection(Reason.OVERSIZE, "item.body.legs", detail)
+    if problem := admission.check_gas_cap(sum(bundle.declared_gas.values()), MAX_WRAPPER_GAS, "wrapper"):
+        return Rejection(Reason.OVERSIZE, "item.body.legs", problem[1])
     try:
         wrapper = _decode(bundle, rules)
     except DecodeError as error:

@@ -9,7 +9,7 @@ from sequencer.protocol.ethereum.admission import Problem
 from sequencer.protocol.ethereum.block import MAX_REVERT_DATA_BYTES, IncludedTransaction, Log
 from sequencer.protocol.ethereum.mailbox import read_sent, read_taken
 from sequencer.protocol.ethereum.revert import describe_revert
-from sequencer.protocol.ethereum.state import EMPTY_CODE_HASH, is_delegated, read_account
+from sequencer.protocol.ethereum.state import is_contract, read_account
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.items.wrapper import EthereumLeg, Wrapper
 from sequencer.protocol.primitives import Digest, RollupId
@@ -90,8 +90,8 @@ def check_sent(leg: EthereumLeg, logs: Iterable[Log]) -> Problem | None:
 def check_sender(vm: EvmVM, transaction: Transaction) -> Problem | None:
     """Apply the checks that admission applies to an item of kind 7, and that nobody has applied to a wrapper."""
     account = read_account(vm.state, transaction.sender)
-    is_contract = account.code_hash != EMPTY_CODE_HASH and not is_delegated(vm.state, account)
-    return admission.check_eoa(is_contract) or admission.check_fee(transaction.max_fee_per_gas, vm.base_fee)
+    problem = admission.check_eoa(is_contract(vm.state, account))
+    return problem or admission.check_fee(transaction.max_fee_per_gas, vm.base_fee)
 
 
 def _run_leg(

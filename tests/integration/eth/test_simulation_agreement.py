@@ -11,6 +11,8 @@ import trio
 
 from examples.mixed import HOLDER, KEY
 from sequencer.node.home.home import change_setting
+from sequencer.protocol.ethereum import rlp
+from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS
 from sequencer.protocol.ethereum.transaction import Transaction, sign_transaction
 from sequencer.sdk.errors import ResponseError
@@ -21,6 +23,8 @@ from tests.support.node_cluster import NodeCluster
 
 RECIPIENT, PENNILESS = bytes([7]) * 20, bytes([8]) * 20
 FOREVER = 2**33
+LOG_INITCODE = bytes.fromhex("5f5fa0")
+"""Emits a log, which shows the address of the new contract."""
 
 
 def list_cases(network_id: bytes, chain_id: int, can_impersonate: bool) -> list[tuple[dict[str, Any], str]]:
@@ -28,6 +32,8 @@ def list_cases(network_id: bytes, chain_id: int, can_impersonate: bool) -> list[
     call = {"chainId": hex(chain_id), "from": HOLDER, "to": RECIPIENT}
     leg = Transaction(chain_id=chain_id, sender=HOLDER, nonce=1, gas=30_000, max_fee_per_gas=10**11, to=RECIPIENT)
     unbound, (bound,) = sign_transaction(leg, KEY), bind_and_sign(network_id, [leg], [KEY], FOREVER).transactions
+    creation = call | {"to": None, "input": LOG_INITCODE, "nonce": "0x9"}
+    first, second = (keccak(rlp.encode([HOLDER, nonce]))[12:].hex() for nonce in (9, 10))
     return [
         ({"txs": [call, call]}, "committed"),
         ({"txs": [unbound.raw]}, "committed"),
@@ -41,6 +47,10 @@ def list_cases(network_id: bytes, chain_id: int, can_impersonate: bool) -> list[
         ({"txs": [call | {"nonce": "0x9"}, call]}, "committed"),
         ({"txs": [call, call | {"nonce": "0x9"}]}, "has nonce 9, but follows"),
         ({"txs": [call | {"value": hex(10**30)}]}, "aborted NO:a:INSUFFICIENT"),
+        ({"txs": [creation, creation | {"nonce": None}]}, f"committed  0x{first} 0x{second}"),
+        ({"txs": [call | {"gas": "0x5208"}]}, "intrinsic gas too low"),
+        ({"txs": [call | {"gas": hex(10**9)}, call]}, "transaction gas limit too high"),
+        ({"txs": [call | {"maxFeePerGas": hex(10**11), "maxPriorityFeePerGas": hex(10**12)}]}, "max priority fee"),
     ]
 
 
@@ -77,4 +87,7 @@ async def ask(evm: EvmClient, method: str, *arguments: object) -> str:
         result = await evm.request("a", method, *arguments)
     except ResponseError as error:
         return str(error)
-    return result if isinstance(result, str) else f"{result['status']} {result['reason']}"
+    if isinstance(result, str):
+        return result
+    emitters = [log["address"] for leg in result["legs"] for log in leg["logs"]]
+    return " ".join([result["status"], result["reason"], *emitters])

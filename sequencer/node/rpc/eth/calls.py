@@ -2,11 +2,21 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
+
 from msgspec import structs
 
 from sequencer.api import ethereum as api
 from sequencer.api.errors import RevertError
-from sequencer.node.rpc.eth.chain import Chain, PeerStates, make_error, make_missing_peer_error, require
+from sequencer.node.rpc.eth.chain import (
+    AdmissionError,
+    Chain,
+    PeerStates,
+    make_error,
+    make_missing_peer_error,
+    refuse_invalid,
+    require,
+)
 from sequencer.node.rpc.eth.overrides import override_accounts, override_block
 from sequencer.node.rpc.eth.scheduling import ExecutionSlots, run_sliced
 from sequencer.protocol.errors import DecodeError
@@ -18,7 +28,6 @@ from sequencer.protocol.ethereum.transaction import (
     ADDRESS_BYTES,
     DYNAMIC_FEE,
     SET_CODE,
-    InvalidTransactionError,
     Transaction,
     check_initcode,
     check_transaction,
@@ -70,11 +79,9 @@ def read_call(call: api.CallObject, state: layout.State, base_fee: int, max_gas:
 
 def check_call(transaction: Transaction, vm: EvmVM) -> None:
     """Raise `RpcError` if the transaction is invalid on the chain of `vm`, whatever its accounts hold."""
-    try:
+    with refuse_invalid():
         check_initcode(transaction, vm.settings.max_code_bytes)
         check_transaction(transaction)
-    except InvalidTransactionError as error:
-        raise make_error(str(error)) from None
 
 
 def guess_gas_limit(transaction: Transaction, gas_spent: int) -> int:
@@ -143,7 +150,9 @@ class CallState:
     def check(self, transaction: Transaction, gas: int) -> None:
         """Raise `RpcError` unless the transaction is valid and can pay for `gas`. Without fees, it is free."""
         if transaction.chain_id not in (None, chain_id := self._chain.rollup.chain_id):
-            raise make_error(f"chainId does not match node's (have={transaction.chain_id}, want={chain_id})")
+            raise AdmissionError(
+                "WRONG_CHAIN", f"chainId does not match node's (have={transaction.chain_id}, want={chain_id})"
+            )
         check_call(transaction, self.vm)
         fee, balance = transaction.max_fee_per_gas, layout.read_account(self.vm.state, transaction.sender).balance
         if 0 < fee < self.min_fee:
@@ -272,3 +281,20 @@ async def _search_gas(state: CallState, transaction: Transaction, success: Execu
         else:
             too_low, guess = guess, 2 * guess
     return enough
+
+
+def set_gas(legs: Sequence[Transaction], limits: Mapping[int, int]) -> tuple[Transaction, ...]:
+    """Return the legs with the gas limits that are given for their indices."""
+    return tuple(structs.replace(leg, gas=limits.get(index, leg.gas)) for index, leg in enumerate(legs))
+
+
+def skip_to_nonce(vm: EvmVM, transaction: Transaction) -> None:
+    """Give a transaction's nonce to its sender, as if the earlier transactions had run without any other effect."""
+    account = layout.read_account(vm.state, transaction.sender)._replace(nonce=transaction.nonce)
+    vm.apply_writes({layout.make_account_key(transaction.sender): account.to_bytes()})
+
+
+def read_sender(state: layout.State, address: bytes) -> layout.Account:
+    """Return an account, which has code only if that keeps it from sending transactions."""
+    account = layout.read_account(state, address)
+    return account if layout.is_contract(state, account) else account._replace(code_hash=layout.EMPTY_CODE_HASH)

@@ -5,7 +5,8 @@ Every lookup is capped at the head, so a client that has seen a block or receipt
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping
+from contextlib import contextmanager
 from functools import cached_property
 from typing import TypeAlias
 
@@ -20,6 +21,7 @@ from sequencer.protocol.ethereum.admission import Problem
 from sequencer.protocol.ethereum.block import EMPTY_LIST_ROOT, EvmBlock, Header
 from sequencer.protocol.ethereum.chain_settings import ChainSettings, read_chain_settings
 from sequencer.protocol.ethereum.state import read_head
+from sequencer.protocol.ethereum.transaction import InvalidTransactionError
 from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS
 from sequencer.protocol.primitives import Digest, Height
 from sequencer.protocol.state.state_tree import StateTree, build_tree
@@ -30,10 +32,27 @@ PeerStates: TypeAlias = Mapping[int, StateTree | None]
 """The states of other chains at one height, by chain id. None stands for one that the node does not have."""
 
 
-def require(problem: Problem | None) -> None:
-    """Raise the error for a check that has failed."""
+class AdmissionError(RpcError):
+    """A transaction has failed one of Ethereum's checks. `failure` is the code of that check."""
+
+    def __init__(self, failure: str, message: str, path: str = "") -> None:
+        super().__init__(ErrorCode.SERVER_ERROR, f"{message} (at {path})" if path else message)
+        self.failure = failure
+
+
+def require(problem: Problem | None, path: str = "") -> None:
+    """Raise `AdmissionError` for a check that has failed."""
     if problem is not None:
-        raise make_error(problem[1])
+        raise AdmissionError(*problem, path)
+
+
+@contextmanager
+def refuse_invalid(path: str = "") -> Iterator[None]:
+    """Convert an `InvalidTransactionError` to an `AdmissionError`."""
+    try:
+        yield
+    except InvalidTransactionError as error:
+        raise AdmissionError(error.code, str(error), path) from None
 
 
 def make_error(message: str) -> RpcError:

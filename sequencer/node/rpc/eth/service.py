@@ -28,7 +28,7 @@ from sequencer.node.rpc.eth.development.miner import Miner
 from sequencer.node.rpc.eth.development.pool import DevelopmentPool
 from sequencer.node.rpc.eth.development.wallet import Wallet
 from sequencer.node.rpc.eth.endpoint import POOL_METHODS, Endpoint, make_handler
-from sequencer.node.rpc.eth.gateway import reports, simulation
+from sequencer.node.rpc.eth.gateway import reports
 from sequencer.node.rpc.eth.gateway.service import Gateway
 from sequencer.node.rpc.eth.scheduling import ExecutionSlots
 from sequencer.node.rpc.eth.simulation import bundles
@@ -173,7 +173,7 @@ class EthereumService:
         for leg in bundle.txs if external else ():
             with suppress(RpcError, DecodeError):
                 is_call = isinstance(leg, dict)
-                chain_id = (from_json(leg, api.CallObject) if is_call else simulation.parse_leg(leg, "$")).chain_id
+                chain_id = (from_json(leg, api.CallObject) if is_call else bundles.parse_leg(leg, "$")).chain_id
                 if chain_id in external:
                     found.append(self._find_source(chain_id, "$"))
         if found and bundle.conditions:
@@ -206,9 +206,12 @@ class EthereumService:
         return await first.call(SEND_RAW_BUNDLE.name, [{"txs": bundle.txs, "validUntil": bundle.valid_until}])
 
     async def _simulate_bundle(self, params: api.BundleParams) -> api.SimulatedBundle:
-        if self._list_external(params.bundle):
-            return await simulation.simulate_bundle(self._node, self._find_source, params.bundle)
-        return await bundles.simulate_bundle(self._slots, self._get_embedded_chain(), params)
+        if not (needs_wrapper := bool(self._list_external(params.bundle))):
+            self._get_embedded_chain()  # This raises a clear error if there is none.
+        draft = bundles.Draft(
+            self._node.genesis.item_rules, self._backend.make_runner(), self._find_source, needs_wrapper
+        )
+        return await bundles.simulate_bundle(self._slots, draft, params.bundle)
 
     async def _get_bundle(self, params: api.HashParams) -> api.BundleReport | None:
         waiting = self._miner.waiting.find(params.hash) if self._miner else None

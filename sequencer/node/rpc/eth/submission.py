@@ -13,11 +13,10 @@ from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.node.http.cpu_budget import wait_for_cpu
 from sequencer.node.rpc.backend import RpcBackend
 from sequencer.node.rpc.bundle_trace import BundleTrace
-from sequencer.node.rpc.eth.chain import Chain, make_error
+from sequencer.node.rpc.eth.chain import Chain, make_error, refuse_invalid
 from sequencer.protocol.errors import DecodeError
-from sequencer.protocol.ethereum.block import IncludedTransaction
 from sequencer.protocol.ethereum.hashing import keccak
-from sequencer.protocol.ethereum.transaction import InvalidTransactionError, parse_transaction
+from sequencer.protocol.ethereum.transaction import parse_transaction
 from sequencer.protocol.items.control import MAX_MINED_ITEM_BYTES
 from sequencer.protocol.items.evm_bundle import EvmCondition, encode_evm_item, make_chain_condition
 from sequencer.protocol.items.outcome import Reason, Rejection
@@ -25,6 +24,7 @@ from sequencer.protocol.parameters import MAX_ITEM_BYTES
 from sequencer.protocol.primitives import Digest
 from sequencer.vm.interface import LegFailure
 
+UNTAKEN_ERROR = "no later leg took the message that this leg sent"
 MAX_BACKLOG_WAIT_SECONDS = 3.0
 """Most Ethereum clients do not resend, so the server itself retries for this long while the node has a backlog."""
 
@@ -70,10 +70,8 @@ async def submit_to_mempool(node: RpcBackend, item: bytes) -> Accepted | Rejecti
 async def _send(submit: Submit, chain: Chain, raw: bytes, conditions: tuple[EvmCondition, ...]) -> bytes:
     if len(raw) > (limit := MAX_MINED_ITEM_BYTES if chain.has_controls else MAX_ITEM_BYTES):
         raise make_error(f"oversized data: transaction size {len(raw)}, limit {limit}")
-    try:
+    with refuse_invalid():
         chain_id = parse_transaction(raw).chain_id
-    except InvalidTransactionError as error:
-        raise make_error(str(error)) from None
     if chain_id not in (None, chain.rollup.chain_id):
         raise make_error(f"invalid chain id for signer: have {chain_id} want {chain.rollup.chain_id}")
     if chain_id is None:
@@ -126,7 +124,8 @@ async def describe_bundle(chain: Chain, trace: BundleTrace) -> api.BundleReport 
         outcome: api.LegOutcome = {"status": None, "gasUsed": None}
         if trace.evm_receipts:
             number, receipt = trace.evm_receipts[index]
-            block_number, outcome = hex(number), describe_leg(index, receipt, next(iter(trace.failures), None))
+            block_number = hex(number)
+            outcome = describe_leg(index, receipt.gas_used, receipt.revert_data, next(iter(trace.failures), None))
         chain_id = hex(chain.genesis.get_rollup(rollups[index]).chain_id)
         legs.append({"chainId": chain_id, "hash": transaction.hash, "blockNumber": block_number, **outcome})
     return {
@@ -138,18 +137,18 @@ async def describe_bundle(chain: Chain, trace: BundleTrace) -> api.BundleReport 
     }
 
 
-def describe_leg(index: int, receipt: IncludedTransaction, failure: LegFailure | None) -> api.LegOutcome:
+def describe_leg(index: int, gas_used: int, revert_data: bytes, failure: LegFailure | None) -> api.LegOutcome:
     """Return how a leg ran. If the bundle aborted, a leg that succeeded has been undone."""
-    fields: api.LegOutcome = {"status": "succeeded", "gasUsed": hex(receipt.gas_used)}
+    fields: api.LegOutcome = {"status": "succeeded", "gasUsed": hex(gas_used)}
     if failure is None:
         return fields
     kind, _, position = failure.path.removesuffix("]").partition("[")
     if kind == "legs" and index == int(position):
         fields |= {"status": "failed", "error": failure.actual}
         if failure.code == "UNTAKEN_MESSAGE":
-            fields["error"] = "no later leg took the message that this leg sent"
-        if receipt.revert_data:
-            fields["revertData"] = receipt.revert_data
+            fields["error"] = UNTAKEN_ERROR
+        if revert_data:
+            fields["revertData"] = revert_data
     elif kind != "legs" or (index > int(position) and failure.code != "UNTAKEN_MESSAGE"):
         fields["status"] = "skipped"
     return fields

@@ -6,7 +6,6 @@ service       accepts plain transactions, and runs the parts below
 payer         signs wrappers, and rations each sender
 transactions  the pool of plain transactions, which packs them into wrappers
 bundles       accepts bundles, and wraps them again if their messages have changed
-simulation    runs a bundle leg after leg on any combination of rollups
 index         finds the decided wrapper of a transaction, whoever paid for it
 reports       describes a wrapper for `seq_getRawBundle`
 """

@@ -13,7 +13,9 @@ from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.node.rpc.backend import RpcBackend, UnavailableError
 from sequencer.node.rpc.eth.chain import make_error, require
 from sequencer.node.rpc.eth.gateway.payer import PLAIN_NONCE_KEY, Payer
-from sequencer.node.rpc.eth.gateway.simulation import Simulation, SourceFinder, parse_leg, simulate
+from sequencer.node.rpc.eth.simulation.bundles import parse_leg
+from sequencer.node.rpc.eth.simulation.external import SourceFinder, simulate
+from sequencer.node.rpc.eth.simulation.outcome import Simulation
 from sequencer.protocol.errors import DecodeError, SequencerError
 from sequencer.protocol.ethereum import admission
 from sequencer.protocol.ethereum.transaction import Transaction
@@ -91,7 +93,7 @@ class BundleTable:
             raise make_error(f"oversized data: the bundle has {size} bytes, limit {MAX_ITEM_BYTES}")
         for index, transaction in enumerate(transactions):
             self._find_source(transaction.chain_id, f"$.bundle.txs[{index}].chainId")
-        legs = self._make_legs(Submission(transactions, bundle.valid_until), Simulation())
+        legs = self._make_legs(Submission(transactions, bundle.valid_until), Simulation([]))
         wrapper = check_wrapper(self._payer.build(legs, MAX_NONCE_KEY), self._node.genesis.item_rules)
         if isinstance(wrapper, Rejection):
             raise RpcError(
@@ -114,7 +116,7 @@ class BundleTable:
             simulation = await simulate(submission.transactions, self._find_source)
             if not simulation.failure or simulation.failure.code != "NONCE" or trio.current_time() > deadline:
                 return simulation
-            leg = submission.transactions[len(simulation.results) - 1]
+            leg = next(leg for leg, each in zip(submission.transactions, simulation.results, strict=True) if each.code)
             if leg.nonce < (await self._find_source(leg.chain_id, "$").read_account(leg.sender)).nonce:
                 return simulation
             await trio.sleep(NONCE_POLL_SECONDS)

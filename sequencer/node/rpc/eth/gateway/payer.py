@@ -32,6 +32,10 @@ ABORT_BURST, ABORTS_PER_SECOND = 64, 0.5
 MAX_SENDERS = 16_384
 
 
+class UnfundedError(UnavailableError):
+    """The fee balance of the gateway does not cover a wrapper."""
+
+
 class Payer:
     """Signs and submits wrappers. A development network has no rations."""
 
@@ -88,7 +92,8 @@ class Payer:
         if rejection.reason is Reason.OVERSIZE:
             raise make_error(f"oversized data: the wrapper {rejection.detail}")
         problem = f"{rejection.reason.value} at {rejection.path}: {rejection.detail}"
-        raise UnavailableError(f"the wrapper of the gateway {to_hex(self.address)} was rejected: {problem}")
+        error = UnfundedError if rejection.reason is Reason.UNFUNDED else UnavailableError
+        raise error(f"the wrapper of the gateway {to_hex(self.address)} was rejected: {problem}")
 
     def get_status(self, wrapper_id: Digest) -> Status:
         """Return the fate of a recent wrapper. It is INADMISSIBLE if the mempool has dropped it."""

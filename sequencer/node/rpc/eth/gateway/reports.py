@@ -10,7 +10,7 @@ from sequencer.api import ethereum as api
 from sequencer.api.errors import RpcError, describe_code
 from sequencer.api.results.submissions import BundleStatus
 from sequencer.node.rpc.bundle_trace import BundleTrace
-from sequencer.node.rpc.eth.gateway.simulation import SourceFinder
+from sequencer.node.rpc.eth.simulation.external import SourceFinder
 from sequencer.protocol.codec import encode
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.items.evm_bundle import compute_evm_bundle_id

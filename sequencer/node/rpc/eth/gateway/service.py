@@ -11,19 +11,19 @@ from sequencer.api.errors import RpcError
 from sequencer.api.results.submissions import BundleStatus
 from sequencer.node.rpc.backend import RpcBackend
 from sequencer.node.rpc.eth.backend import EvmBackend
-from sequencer.node.rpc.eth.chain import make_error
+from sequencer.node.rpc.eth.chain import make_error, refuse_invalid, require
 from sequencer.node.rpc.eth.gateway.bundles import BundleTable
 from sequencer.node.rpc.eth.gateway.index import WrapperIndex
-from sequencer.node.rpc.eth.gateway.payer import PLAIN_NONCE_KEY, Payer
-from sequencer.node.rpc.eth.gateway.simulation import SourceFinder
+from sequencer.node.rpc.eth.gateway.payer import PLAIN_NONCE_KEY, Payer, UnfundedError
 from sequencer.node.rpc.eth.gateway.transactions import ENTRY_HEADER_BYTES, MAX_PAYLOAD_BYTES, Entry, TransactionPool
 from sequencer.node.rpc.eth.scheduling import ExecutionSlots, run_sliced
+from sequencer.node.rpc.eth.simulation.external import SourceFinder
 from sequencer.node.rpc.eth.sources.interface import ChainSource
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.crypto.signatures import Signer
 from sequencer.protocol.errors import DecodeError, LocalError
+from sequencer.protocol.ethereum import admission
 from sequencer.protocol.ethereum.transaction import (
-    InvalidTransactionError,
     Transaction,
     check_initcode,
     parse_transaction,
@@ -96,15 +96,12 @@ class Gateway:
         raw, rules = params.data, self._node.genesis.item_rules
         if len(raw) > (limit := MAX_PAYLOAD_BYTES - ENTRY_HEADER_BYTES):
             raise make_error(f"oversized data: transaction size {len(raw)}, limit {limit}")
-        try:
+        with refuse_invalid():
             transaction = recover_sender(parse_transaction(raw, get_fork(self.rollup.id, rules)))
             check_initcode(transaction)
-        except InvalidTransactionError as error:
-            raise make_error(str(error)) from None
         if rejection := check_transaction_rules(transaction, self.rollup.id, True, rules):
             raise make_error(rejection.detail)
-        if transaction.gas > MAX_WRAPPER_GAS:
-            raise make_error(f"transaction gas limit too high (cap: {MAX_WRAPPER_GAS}, tx: {transaction.gas})")
+        require(admission.check_gas_cap(transaction.gas, MAX_WRAPPER_GAS))
         if self._problem is not None and self._pool.entries:
             raise make_error(self._problem)
         legs = (make_plain_leg(self.rollup.id, [transaction], self._payer.address),)
@@ -205,7 +202,7 @@ class Gateway:
             self._wrappers[await self._payer.send((leg,), PLAIN_NONCE_KEY)] = entries
         except _FAILURES as error:
             self._pool.settle(entries, False, trio.current_time())
-            self._problem = str(error) if "UNFUNDED" in str(error) else None
+            self._problem = str(error) if isinstance(error, UnfundedError) else None
             raise
         self._problem = None
         return True

@@ -3,5 +3,8 @@
 completion    chooses a transaction's missing nonce, gas and fees
 access_lists  lists the state that a transaction uses
 blocks        runs calls in hypothetical blocks
-bundles       runs bundles and estimates the gas of their legs
+bundles       reads and admits a bundle, and passes it to one of two runners, which also estimate gas
+embedded      runs a bundle on embedded rollups as a block would
+external      runs a bundle leg after leg on any combination of rollups
+outcome       the result of either runner, and the report on it
 """

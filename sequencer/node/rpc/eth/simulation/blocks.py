@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import enum
 from collections.abc import Iterator
 from functools import partial
 
@@ -10,10 +9,10 @@ import msgspec
 from msgspec import structs
 
 from sequencer.api import ethereum as api
-from sequencer.api.errors import ErrorCode, RpcError
+from sequencer.api.errors import ErrorCode, RpcError, SimulationCode
 from sequencer.node.http.cpu_budget import cpu_checkpoint, run_metered_thread
 from sequencer.node.rpc.eth.calls import CallState, open_next_block
-from sequencer.node.rpc.eth.chain import Chain
+from sequencer.node.rpc.eth.chain import AdmissionError, Chain
 from sequencer.node.rpc.eth.objects import BlockFormatter, Json
 from sequencer.node.rpc.eth.overrides import override_block
 from sequencer.node.rpc.eth.scheduling import ExecutionSlots
@@ -37,26 +36,10 @@ LOG_BYTES = 1_200
 MIN_CALL_GAS = 21_000
 
 
-class SimulationCode(enum.IntEnum):
-    """The error codes that ethereum/execution-apis defines for this method."""
-
-    VM_ERROR = -32015
-    NONCE_TOO_LOW = -38010
-    NONCE_TOO_HIGH = -38011
-    FEE_TOO_LOW = -38012
-    INTRINSIC_GAS = -38013
-    INSUFFICIENT_FUNDS = -38014
-    BLOCK_FULL = -38015
-    BLOCK_NUMBER = -38020
-    TIMESTAMP = -38021
-    CLIENT_LIMIT = -38026
-
-
-_CODES_BY_MESSAGE = {
-    "max fee per gas less than": SimulationCode.FEE_TOO_LOW,
-    "intrinsic gas too low": SimulationCode.INTRINSIC_GAS,
-    "insufficient gas for floor": SimulationCode.INTRINSIC_GAS,
-    "insufficient funds": SimulationCode.INSUFFICIENT_FUNDS,
+_CODES_BY_FAILURE = {
+    "UNDERPRICED": SimulationCode.FEE_TOO_LOW,
+    "INTRINSIC_GAS": SimulationCode.INTRINSIC_GAS,
+    "INSUFFICIENT": SimulationCode.INSUFFICIENT_FUNDS,
 }
 
 
@@ -129,9 +112,8 @@ class _Simulation:
         try:
             transaction = state.read(call, max_gas, path)
             state.check(transaction, min(call.gas or 0, max_gas))
-        except RpcError as error:
-            codes = (code for start, code in _CODES_BY_MESSAGE.items() if str(error).startswith(start))
-            raise RpcError(next(codes, error.code), f"{error} (at {path})") from None
+        except AdmissionError as error:
+            raise RpcError(_CODES_BY_FAILURE.get(error.failure, error.code), f"{error} (at {path})") from None
         if self._request.validation:
             nonce, base_fee = layout.read_account(state.vm.state, transaction.sender).nonce, state.environment.base_fee
             if problem := admission.check_nonce(transaction.nonce, nonce):

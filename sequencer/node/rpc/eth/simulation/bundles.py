@@ -1,206 +1,208 @@
 """`seq_simulateRawBundle`, which runs a bundle as the only item of the next block and estimates the gas of its legs.
 
-`eth_estimateGas` cannot do this, because a leg may depend on the writes and messages of earlier legs.
+`eth_estimateGas` cannot do this, because a leg may depend on the writes and messages of earlier legs. This module reads
+and admits the bundle in the same way for all rollups, and then `embedded` or `external` runs it.
 """
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Mapping, Sequence
-from dataclasses import replace
+from collections.abc import Sequence
+from dataclasses import dataclass, field
 
 from msgspec import structs
 
 from sequencer.api import ethereum as api
 from sequencer.api.encoding import from_json
 from sequencer.api.erc7796 import expand_evm_conditions
-from sequencer.execution.atomicity.evm_bundles import EvmResult, EvmRunner
+from sequencer.execution.atomicity.evm_bundles import EvmRunner
 from sequencer.node.http.cpu_budget import cpu_checkpoint
-from sequencer.node.rpc.eth.calls import check_call, guess_gas_limit, read_call
-from sequencer.node.rpc.eth.chain import Chain, make_error
-from sequencer.node.rpc.eth.objects import format_log
-from sequencer.node.rpc.eth.scheduling import ExecutionSlots, run_sliced
-from sequencer.node.rpc.eth.submission import describe_leg, encode_bundle, make_rejection_error
+from sequencer.node.rpc.eth.calls import read_call, read_sender, set_gas
+from sequencer.node.rpc.eth.chain import make_error, refuse_invalid, require
+from sequencer.node.rpc.eth.scheduling import ExecutionSlots
+from sequencer.node.rpc.eth.simulation import embedded, external
+from sequencer.node.rpc.eth.simulation.external import SourceFinder
+from sequencer.node.rpc.eth.simulation.outcome import describe_simulation
+from sequencer.node.rpc.eth.sources.interface import ChainSource
+from sequencer.node.rpc.eth.submission import encode_bundle, make_rejection_error
 from sequencer.protocol.chain.genesis import ItemRules
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import DecodeError
-from sequencer.protocol.ethereum.binding import add_marker, get_markers
-from sequencer.protocol.ethereum.state import make_account_key, read_account, read_head
+from sequencer.protocol.ethereum import admission
+from sequencer.protocol.ethereum.admission import Problem
+from sequencer.protocol.ethereum.binding import (
+    add_marker,
+    check_markers,
+    check_nonce_order,
+    compute_binding,
+    get_markers,
+)
+from sequencer.protocol.ethereum.state import EMPTY_CODE_HASH, Account
 from sequencer.protocol.ethereum.transaction import (
-    InvalidTransactionError,
+    SET_CODE,
+    Fork,
     Transaction,
     check_initcode,
+    check_transaction,
+    get_impersonated_sender,
     parse_transaction,
     recover_sender,
+    set_sender,
 )
-from sequencer.protocol.items.evm_bundle import EvmBundle, EvmTerms, make_evm_bundle
+from sequencer.protocol.items.evm_bundle import EvmBundle, EvmTerms, hash_conditions, make_evm_bundle
 from sequencer.protocol.items.item import check_item
-from sequencer.protocol.items.outcome import Rejection, Status
+from sequencer.protocol.items.outcome import Rejection
+from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS, get_fork
 from sequencer.protocol.parameters import MAX_ITEM_BYTES
 from sequencer.protocol.primitives import RollupId
-from sequencer.protocol.state.journal import Journal
-from sequencer.vm.interface import BlockContext
 
 
-async def simulate_bundle(slots: ExecutionSlots, chain: Chain, params: api.BundleParams) -> api.SimulatedBundle:
+def parse_leg(value: object, path: str) -> Transaction:
+    """Decode a signed transaction without its sender, under the wider limits of both forks."""
+    raw = api.read_data(value, path, MAX_ITEM_BYTES, 1)
+    with refuse_invalid(path):
+        return parse_transaction(raw, Fork.OSAKA if raw[0] == SET_CODE else Fork.CANCUN)
+
+
+async def simulate_bundle(slots: ExecutionSlots, draft: Draft, raw: api.RawBundle) -> api.SimulatedBundle:
     """Return the outcome of a bundle and of each leg. An inadmissible bundle raises the error of a submission."""
-    async with slots.hold():
-        base = chain.backend.make_runner()
-        bundle, open_legs = await _read_bundle(params.bundle, base, chain.genesis.item_rules)
-        result = await _run(base, bundle)
-        estimates = await _estimate(base, bundle, result, open_legs)
-        if open_legs and any(_repeats_timestamp(base, rollup) for rollup in bundle.rollups):
-            estimates = await _cover_next_second(base, bundle, result, estimates)
-    legs = []
-    for index, (transaction, receipt) in enumerate(zip(bundle.transactions, result.receipts, strict=True)):
-        execution = result.executions[index] if index < len(result.executions) else None
-        remote_logs = execution.remote_logs if execution else ()
-        leg: api.SimulatedLeg = {
-            "chainId": hex(transaction.chain_id or 0),
-            "hash": transaction.hash,
-            **describe_leg(index, receipt, result.failure),
-            "gasEstimate": hex(estimates.get(index, transaction.gas)),
-            "output": execution.output if execution else b"",
-            "logs": [format_log(log) for log in execution.logs] if execution else [],
-            "remoteLogs": [{"chainId": hex(key), "logs": list(map(format_log, logs))} for key, logs in remote_logs],
-        }
-        if not transaction.hash:
-            del leg["hash"]
-        legs.append(leg)
-    is_committed = result.outcome.status is Status.COMMIT
-    return {"status": "committed" if is_committed else "aborted", "reason": result.outcome.reason, "legs": legs}
-
-
-async def _read_bundle(raw: api.RawBundle, runner: EvmRunner, rules: ItemRules) -> tuple[EvmBundle, list[int]]:
-    """Return the bundle and the indices of the legs whose gas limit is to be estimated."""
-    if raw.valid_until is not None and not any(isinstance(leg, dict) for leg in raw.txs):
-        checked = check_item(encode_bundle(raw), rules, verify_ed25519)
-        if isinstance(checked, Rejection):
-            raise make_rejection_error(checked)
-        assert isinstance(checked, EvmBundle)
-        return checked, []
-    legs: list[Transaction] = []
-    for index, value in enumerate(raw.txs):
+    for value in raw.txs:
         await cpu_checkpoint()
-        legs.append(_read_leg(value, legs, runner, rules, f"$.bundle.txs[{index}]"))
-    open_legs = [index for index, leg in enumerate(raw.txs) if _lacks_gas_limit(leg)]
+        await draft.add_leg(value)
+    legs, rules = draft.legs, draft.rules
     terms = EvmTerms(raw.valid_until or U64_MAX, expand_evm_conditions(raw.conditions or (), "$.bundle.conditions"))
-    bundle = make_evm_bundle(_set_gas(legs, {index: legs[index].min_gas for index in open_legs}), terms, rules)
-    if isinstance(bundle, Rejection):
-        raise make_rejection_error(bundle)
-    limits = _find_affordable_gas(bundle, open_legs, runner)
-    return replace(bundle, transactions=_set_gas(legs, limits)), open_legs
+    if is_complete := raw.valid_until is not None and all(leg.hash for leg in legs):
+        binding = compute_binding(rules.network_id, terms.valid_until, hash_conditions(terms.conditions), legs)
+        _refuse_leg(check_markers(legs, binding))
+    runner, offered = draft.runner, draft.offer_gas()
+    require(admission.check_expiry(terms.valid_until, runner.block.time_ms // 1_000))
+    if draft.needs_wrapper:
+        simulation = await external.simulate(set_gas(legs, offered), draft.find_source, offered, is_admitted=True)
+    else:
+        item = (
+            check_item(encode_bundle(raw), rules, verify_ed25519)
+            if is_complete
+            else make_evm_bundle(legs, terms, rules)
+        )
+        if isinstance(item, Rejection):
+            raise make_rejection_error(item)
+        assert isinstance(item, EvmBundle)
+        async with slots.hold():
+            simulation = await embedded.simulate(runner, item, offered)
+    estimated = set_gas(legs, simulation.limits)
+    if not simulation.reason:
+        draft.check_gas(estimated)
+    return describe_simulation(simulation, estimated)
 
 
-def _lacks_gas_limit(leg: object) -> bool:
-    """As in `read_call`, a limit of zero counts as none."""
-    return isinstance(leg, dict) and not api.read_quantity(leg.get("gas") or 0, "$")
+@dataclass(slots=True)
+class _Sender:
+    """An account on one chain, and what the legs so far need from it. Amounts are in wei."""
+
+    account: Account
+    base_fee: int
+    fees: int = 0
+    value: int = 0
+    open_legs: list[int] = field(default_factory=list)
+    """The indices of its legs whose gas limit is to be estimated."""
 
 
-def _read_leg(
-    value: object, earlier: Sequence[Transaction], runner: EvmRunner, rules: ItemRules, path: str
-) -> Transaction:
-    if not isinstance(value, dict):
-        try:  # A bundle with authorizations is refused, so their signers are not worth recovering.
-            leg = parse_transaction(api.read_data(value, path, MAX_ITEM_BYTES))
-            if not rules.is_development:  # There `EvmRunner.check` applies the limit.
+class Draft:
+    """The legs of a bundle, each completed and checked against its sender's account (A31)."""
+
+    def __init__(self, rules: ItemRules, runner: EvmRunner, find_source: SourceFinder, needs_wrapper: bool) -> None:
+        self.rules, self.find_source, self.needs_wrapper = rules, find_source, needs_wrapper
+        self.runner = runner
+        """The next block of the embedded rollups. A bundle without a wrapper is read and run on this one state."""
+        self.legs: list[Transaction] = []
+        """A leg without a gas limit has its minimum gas."""
+        self._max_gas = MAX_WRAPPER_GAS if needs_wrapper else rules.max_item_gas
+        self._senders: dict[tuple[RollupId, bytes], _Sender] = {}
+
+    async def add_leg(self, value: object) -> None:
+        """Append a signed transaction or a call object, or raise `DecodeError` or `RpcError`."""
+        index = len(self.legs)
+        path = f"$.bundle.txs[{index}]"
+        given = from_json(value, api.CallObject, path) if isinstance(value, dict) else self._recover(value, path)
+        source = self.find_source(given.chain_id, f"{path}.chainId")
+        if given.sender is None:
+            raise DecodeError(f"{path}.from", "is missing")
+        if given.authorizations if isinstance(given, Transaction) else given.authorization_list:
+            raise DecodeError(
+                f"{path}.authorizationList", "is not supported in a bundle; send the transaction alone first"
+            )
+        if (key := (source.rollup.id, given.sender)) not in self._senders:
+            self._senders[key] = await self._read_sender(source, given.sender)
+        sender = self._senders[key]
+        leg = given if isinstance(given, Transaction) else self._complete(given, sender, path)
+        with refuse_invalid(path):
+            check_transaction(leg, get_fork(source.rollup.id, self.rules))
+            if not self.rules.is_development:  # There the limit is part of the state, and the runner applies it.
                 check_initcode(leg)
-            return recover_sender(leg)
-        except InvalidTransactionError as error:
-            raise make_error(f"{error} (at {path})") from None
-    call = from_json(value, api.CallObject, path)
-    if call.chain_id is None or call.chain_id not in rules.evm_rollups:
-        raise DecodeError(f"{path}.chainId", f"must be one of {', '.join(map(hex, rules.evm_rollups))}")
-    if call.sender is None:
-        raise DecodeError(f"{path}.from", "is missing")
-    if call.authorization_list:
-        raise DecodeError(f"{path}.authorizationList", "is not supported in a bundle; send the transaction alone first")
-    vm = runner.vms[rules.evm_rollups[call.chain_id]]
-    leg = read_call(call, vm.state, vm.base_fee, rules.max_item_gas, path)
-    leg = structs.replace(leg, max_fee_per_gas=leg.max_fee_per_gas or vm.base_fee)
-    nonces = [each.nonce for each in earlier if (each.chain_id, each.sender) == (leg.chain_id, leg.sender)]
-    if call.nonce is None and nonces:
-        leg = structs.replace(leg, nonce=nonces[-1] + 1)
-    if not get_markers(leg):
-        leg = add_marker(leg, bytes(32))
-    check_call(leg, vm)
-    return structs.replace(leg, raw=bytes((leg.type,)))  # A receipt takes its type from the first byte.
+        self.legs.append(leg)
+        self.check_gas(self.legs)
+        _refuse_leg(check_nonce_order(self.legs))
+        require(self._charge(sender, leg), f"txs[{index}]")
+        if not given.gas:
+            sender.open_legs.append(index)
 
+    async def _read_sender(self, source: ChainSource, address: bytes) -> _Sender:
+        if self.needs_wrapper:
+            return _Sender(await source.read_account(address), await source.get_base_fee())
+        vm = self.runner.vms[source.rollup.id]
+        return _Sender(read_sender(vm.state, address), vm.base_fee)
 
-def _set_gas(legs: Sequence[Transaction], limits: Mapping[int, int]) -> tuple[Transaction, ...]:
-    return tuple(structs.replace(leg, gas=limits.get(index, leg.gas)) for index, leg in enumerate(legs))
+    def _find_impersonated(self, leg: Transaction) -> bytes | None:
+        return get_impersonated_sender(leg) if self.rules.allows_state_edits and not self.needs_wrapper else None
 
+    def _recover(self, value: object, path: str) -> Transaction:
+        leg = parse_leg(value, path)
+        with refuse_invalid(path):
+            return set_sender(leg, sender) if (sender := self._find_impersonated(leg)) else recover_sender(leg)
 
-def _find_affordable_gas(bundle: EvmBundle, open_legs: Sequence[int], runner: EvmRunner) -> dict[int, int]:
-    """Add to each open leg's minimal limit what the bundle has left, as far as its sender can pay for it."""
-    accounts = [account for account, _ in bundle.nonces]
-    fees, values, shares = Counter[object](), Counter[object](), Counter(accounts[index] for index in open_legs)
-    for account, leg in zip(accounts, bundle.transactions, strict=True):
-        fees[account] += leg.gas * leg.max_fee_per_gas
-        values[account] += leg.value
-    limits = {}
-    for index in open_legs:
-        leg, account = bundle.transactions[index], accounts[index]
-        spare = read_account(runner.vms[bundle.rollups[index]].state, leg.sender).balance - fees[account]
-        if spare >= values[account]:  # Otherwise the value has to come from an earlier leg.
-            spare -= values[account]
-        room = min(runner.config.parameters.evm_max_item_gas, runner.vms[bundle.rollups[index]].gas_limit) - bundle.gas
-        extra = max(spare, 0) // shares[account] // leg.max_fee_per_gas if leg.max_fee_per_gas else room
-        limits[index] = leg.gas + max(0, min(extra, room))
-    return limits
+    def _complete(self, call: api.CallObject, sender: _Sender, path: str) -> Transaction:
+        leg = read_call(call, {}, sender.base_fee, self._max_gas, path)
+        if not get_markers(leg):
+            leg = add_marker(leg, bytes(32))
+        return structs.replace(
+            leg,
+            nonce=sender.account.nonce if call.nonce is None else call.nonce,
+            gas=leg.gas if call.gas else leg.min_gas,
+            max_fee_per_gas=leg.max_fee_per_gas or sender.base_fee,
+            raw=bytes((leg.type,)),  # A receipt takes its type from the first byte.
+        )
 
+    def _charge(self, sender: _Sender, leg: Transaction) -> Problem | None:
+        nonce, balance, code_hash = sender.account
+        sender.account = sender.account._replace(nonce=leg.nonce + 1)
+        sender.fees += leg.gas * leg.max_fee_per_gas
+        sender.value += leg.value
+        return (
+            admission.check_nonce(leg.nonce, nonce, may_be_ahead=True)
+            or admission.check_eoa(code_hash != EMPTY_CODE_HASH and not self._find_impersonated(leg))
+            # Only a bundle without a wrapper can wait for a lower base fee.
+            or admission.check_fee(leg.max_fee_per_gas, sender.base_fee if self.needs_wrapper else 0)
+            or admission.check_funds(leg.sender, balance, sender.fees)
+        )
 
-def _copy_runner(base: EvmRunner, delay_ms: int = 0) -> EvmRunner:
-    vms = {rollup: base.config.vm_factories[rollup](vm.snapshot()) for rollup, vm in base.vms.items()}
-    block = BlockContext(base.block.height, base.block.time_ms + delay_ms)
-    return EvmRunner(base.config, block, Journal(base.system.base), vms)
+    def check_gas(self, legs: Sequence[Transaction]) -> None:
+        """Raise `RpcError` if these legs together exceed the cap."""
+        require(admission.check_gas_cap(sum(leg.gas for leg in legs), self._max_gas, "bundle"))
 
-
-def _repeats_timestamp(runner: EvmRunner, rollup: RollupId) -> bool:
-    vm = runner.vms[rollup]
-    return vm.get_environment(runner.evm_block).timestamp == read_head(vm.state).timestamp
-
-
-async def _cover_next_second(
-    base: EvmRunner, bundle: EvmBundle, first: EvmResult, limits: dict[int, int]
-) -> dict[int, int]:
-    """Raise the limits to those of the next second, in which contracts such as Uniswap's pairs use more gas."""
-    later = _copy_runner(base, 1_000)
-    if later.check(bundle, reserved={}) or (result := await _run(later, bundle)).outcome != first.outcome:
+    def offer_gas(self) -> dict[int, int]:
+        """Add to each open leg's minimum gas what the bundle has left, as far as its sender can pay for it."""
+        limits, room = {}, self._max_gas - sum(leg.gas for leg in self.legs)
+        for sender in self._senders.values():
+            spare = sender.account.balance - sender.fees
+            if spare >= sender.value:  # Otherwise the value has to come from an earlier leg.
+                spare -= sender.value
+            for index in sender.open_legs:
+                leg = self.legs[index]
+                extra = spare // len(sender.open_legs) // leg.max_fee_per_gas if leg.max_fee_per_gas else room
+                limits[index] = leg.gas + min(extra, room)
         return limits
-    return {
-        index: max(gas, limits[index]) for index, gas in (await _estimate(later, bundle, result, [*limits])).items()
-    }
 
 
-async def _run(base: EvmRunner, bundle: EvmBundle) -> EvmResult:
-    """Run the bundle on a copy of the untouched runner `base`. Its nonces may be ahead of the state."""
-    runner = _copy_runner(base)
-    if rejection := base.check(bundle, reserved={}):
-        raise make_rejection_error(rejection)
-    for rollup, leg in reversed(list(zip(bundle.rollups, bundle.transactions, strict=True))):
-        vm = runner.vms[rollup]  # In this order, each sender is left with the nonce of its first leg.
-        account = read_account(vm.state, leg.sender)._replace(nonce=leg.nonce)
-        vm.apply_writes({make_account_key(leg.sender): account.to_bytes()})
-    return await run_sliced(runner.apply(bundle))
-
-
-async def _estimate(base: EvmRunner, bundle: EvmBundle, first: EvmResult, open_legs: Sequence[int]) -> dict[int, int]:
-    """Return gas limits for the open legs with which the bundle has the same outcome as in its first run."""
-    limits = {}
-    for index in open_legs:
-        leg = bundle.transactions[index]
-        spent = first.executions[index].gas_spent if index < len(first.executions) else leg.min_gas
-        limits[index] = min(guess_gas_limit(leg, spent), leg.gas)
-    while growable := [index for index in open_legs if limits[index] < bundle.transactions[index].gas]:
-        result = await _run(base, replace(bundle, transactions=_set_gas(bundle.transactions, limits)))
-        if result.outcome == first.outcome:
-            break
-        last = len(result.executions) - 1
-        for index in [last] if last in growable else growable:
-            limits[index] = min(limits[index] * 5 // 4, bundle.transactions[index].gas)
-    gas = sum(leg.gas for leg in _set_gas(bundle.transactions, limits))
-    if gas > (cap := base.config.parameters.evm_max_item_gas):
-        raise make_error(f"transaction gas limit too high (cap: {cap}, tx: {gas}); the cap covers a whole bundle")
-    return limits
+def _refuse_leg(found: tuple[int, str] | None) -> None:
+    if found is not None:
+        raise make_error(f"{found[1]} (at txs[{found[0]}])")

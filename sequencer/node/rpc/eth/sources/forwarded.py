@@ -6,10 +6,9 @@ from abc import ABC, abstractmethod
 from typing import Any
 
 from sequencer.api import ethereum as api
-from sequencer.api.errors import BytesDataError, ErrorCode, RpcError
+from sequencer.api.errors import BytesDataError, ErrorCode, RpcError, SimulationCode
 from sequencer.node.rpc.eth.logs import LogMatcher
 from sequencer.node.rpc.eth.objects import Json
-from sequencer.node.rpc.eth.simulation.blocks import SimulationCode
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.primitives import Digest
 from sequencer.sdk.errors import ResponseError

@@ -14,7 +14,7 @@ import trio
 from msgspec import Struct, structs
 
 from sequencer.api import ethereum as api
-from sequencer.api.encoding import from_json
+from sequencer.api.encoding import from_json, to_hex
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.node.http.cpu_budget import without_cpu_waits
 from sequencer.node.http.limits import RpcLimits
@@ -150,7 +150,7 @@ class GethSource(ForwardedSource):
         return self._base_fee
 
     async def run_steps(self, steps: Sequence[api.LegStep]) -> api.StepResult:
-        if problem := await self._check_admission([step.call for step in steps]):
+        if problem := await self._check_admission(steps):
             return api.StepResult(*problem)
         calls, delivered = list[Json](), set[bytes]()
         for step in steps:
@@ -161,25 +161,34 @@ class GethSource(ForwardedSource):
                     calls.append({"from": COURIER, "to": MAILBOX_ADDRESS, "input": data})
             gas = min(step.call.gas or MAX_WRAPPER_GAS, MAX_WRAPPER_GAS)
             calls.append(format_call(structs.replace(step.call, gas=gas)))
+        # geth derives the address of a new contract from the account's nonce, so each sender starts at its first one.
+        nonces = {to_hex(step.call.sender or bytes(20)): {"nonce": hex(step.call.nonce or 0)} for step in steps[::-1]}
         # Only the wrapper's limit applies, which the legs need not respect together while their gas is estimated.
-        block = {"calls": calls, "blockOverrides": {"gasLimit": hex(len(calls) * MAX_WRAPPER_GAS)}}
+        block = {
+            "calls": calls,
+            "stateOverrides": nonces,
+            "blockOverrides": {"gasLimit": hex(len(calls) * MAX_WRAPPER_GAS)},
+        }
         (simulated,) = await self.call("eth_simulateV1", [{"blockStateCalls": [block]}, "latest"])
         results = from_json(simulated["calls"], list[_CallResult], "result")
         return _describe(next((each for each in results if each.error), results[-1]))
 
-    async def _check_admission(self, calls: Sequence[api.CallObject]) -> Problem | None:
+    async def _check_admission(self, steps: Sequence[api.LegStep]) -> Problem | None:
         """Apply the checks with which a block admits transactions. They read the accounts at the parent (A38)."""
         accounts, costs = dict[bytes, Account](), Counter[bytes]()
-        for call in calls:
+        for step in steps:
+            call = step.call
             sender = call.sender or bytes(20)
             nonce, balance, code_hash = account = accounts.get(sender) or await self.read_account(sender)
             accounts[sender] = account._replace(nonce=nonce + 1)
             costs[sender] += (call.gas or 0) * (call.max_fee_per_gas or 0) + (call.value or 0)
-            problem = admission.check_eoa(code_hash != EMPTY_CODE_HASH)
-            if call.max_fee_per_gas is not None:
-                problem = problem or admission.check_fee(call.max_fee_per_gas, await self.get_base_fee())
-            if call.nonce is not None:
-                problem = problem or admission.check_nonce(call.nonce, nonce)
+            problem = None
+            if not step.is_admitted:
+                problem = (
+                    admission.check_eoa(code_hash != EMPTY_CODE_HASH)
+                    or admission.check_fee(call.max_fee_per_gas or 0, await self.get_base_fee())
+                    or admission.check_nonce(call.nonce or 0, nonce)
+                )
             if problem := problem or admission.check_funds(sender, balance, costs[sender]):
                 return problem
         return None

@@ -4,20 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from msgspec import structs
-
 from sequencer.api import ethereum as api
 from sequencer.node.http.cpu_budget import cpu_checkpoint
 from sequencer.node.rpc.backend import RpcBackend
 from sequencer.node.rpc.eth import logs, receipts
-from sequencer.node.rpc.eth.calls import check_call, read_call
+from sequencer.node.rpc.eth.calls import check_call, read_call, read_sender, skip_to_nonce
 from sequencer.node.rpc.eth.chain import Chain
 from sequencer.node.rpc.eth.objects import Json, format_header, format_log
 from sequencer.node.rpc.eth.scheduling import ExecutionSlots, run_sliced
 from sequencer.protocol.ethereum import admission
 from sequencer.protocol.ethereum import state as layout
-from sequencer.protocol.ethereum.admission import Problem
-from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.primitives import Digest
 from sequencer.vm.evm.execution import REVERTED, Environment, Execution
 from sequencer.vm.evm.legs import check_sender, describe_output
@@ -62,9 +58,7 @@ class LocalSource:
         return self._chain.pool.list_arrivals(seen)
 
     async def read_account(self, address: bytes) -> layout.Account:
-        state = await self.chain.get_state(None)
-        account = layout.read_account(state, address)
-        return account._replace(code_hash=layout.EMPTY_CODE_HASH) if layout.is_delegated(state, account) else account
+        return read_sender(await self.chain.get_state(None), address)
 
     async def get_base_fee(self) -> int:
         return self.chain.next_base_fee
@@ -76,11 +70,15 @@ class LocalSource:
                 vm, environment = chains.get(step.call.chain_id or 0) or chains[self.rollup.chain_id]
                 transaction = read_call(step.call, vm.state, vm.base_fee, self._chain.max_gas, f"$.steps[{index}].call")
                 check_call(transaction, vm)
-                if problem := _check_sender(vm, transaction):
+                if step.is_admitted:
+                    skip_to_nonce(vm, transaction)
+                nonce, balance, _ = layout.read_account(vm.state, transaction.sender)
+                problem = None if step.is_admitted else check_sender(vm, transaction)
+                if problem := problem or admission.check_account(transaction, nonce, balance):
                     return api.StepResult(*problem)
                 inbox = Mailbox({key: (0, payload) for key, payload in step.inbox}).make_transient_storage()
                 running = vm.execute_transaction(transaction, environment, inbox, None, chains.get)
-                if (result := _describe(await run_sliced(running))).code:
+                if (result := describe_execution(await run_sliced(running))).code:
                     break
             return result
 
@@ -93,14 +91,8 @@ class LocalSource:
         return {self.rollup.chain_id: (vm, vm.get_environment(runner.block))}
 
 
-def _check_sender(vm: EvmVM, transaction: Transaction) -> Problem | None:
-    """Apply the checks of A47. A transaction without fees is free."""
-    nonce, balance, _ = layout.read_account(vm.state, transaction.sender)
-    priced = structs.replace(transaction, max_fee_per_gas=transaction.max_fee_per_gas or vm.base_fee)
-    return check_sender(vm, priced) or admission.check_account(transaction, nonce, balance)
-
-
-def _describe(execution: Execution) -> api.StepResult:
+def describe_execution(execution: Execution) -> api.StepResult:
+    """Return the result of a leg that ran in this program."""
     code, error = "HALT" if execution.error else "", execution.error or ""
     if execution.error == REVERTED:
         code, error = "REVERT", describe_output(execution.output)

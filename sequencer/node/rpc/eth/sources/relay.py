@@ -73,5 +73,7 @@ class RelaySource(ForwardedSource):
         return api.read_quantity(history["baseFeePerGas"][-1], "result")
 
     async def run_steps(self, steps: Sequence[api.LegStep]) -> api.StepResult:
-        encoded = [{"call": format_call(step.call), "inbox": step.inbox} for step in steps]
+        encoded = [
+            {"call": format_call(step.call), "inbox": step.inbox, "is_admitted": step.is_admitted} for step in steps
+        ]
         return from_json(await self.call(SIMULATE_LEGS, [encoded]), api.StepResult, "result")

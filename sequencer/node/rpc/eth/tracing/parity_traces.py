@@ -13,7 +13,7 @@ from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.ethereum import MAX_CALL_AUTHORIZATIONS, HashParams
 from sequencer.node.http.cpu_budget import cpu_checkpoint, run_metered_thread
 from sequencer.node.rpc.eth.calls import UNTAKEN_MESSAGE, open_state
-from sequencer.node.rpc.eth.chain import Chain, make_error, require
+from sequencer.node.rpc.eth.chain import Chain, make_error, refuse_invalid, require
 from sequencer.node.rpc.eth.scheduling import ExecutionSlots
 from sequencer.node.rpc.eth.tracing.recorder import (
     UNDONE,
@@ -29,7 +29,6 @@ from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum import admission
 from sequencer.protocol.ethereum.state import read_account
 from sequencer.protocol.ethereum.transaction import (
-    InvalidTransactionError,
     parse_transaction,
     recover_authorities,
     recover_sender,
@@ -165,12 +164,9 @@ async def trace_raw_transaction(slots: ExecutionSlots, chain: Chain, params: api
     """Return the trace of a signed transaction, which by default runs in the next block, without sending it."""
     if len(params.data) > MAX_ITEM_BYTES:
         raise make_error(f"oversized data: transaction size {len(params.data)}, limit {MAX_ITEM_BYTES}")
-    try:
+    with refuse_invalid():
         transaction = recover_sender(parse_transaction(params.data))
-    except InvalidTransactionError as error:
-        raise make_error(str(error)) from None
-    if transaction.gas > (cap := chain.limits.max_call_gas):
-        raise make_error(f"transaction gas limit too high (cap: {cap}, tx: {transaction.gas})")
+    require(admission.check_gas_cap(transaction.gas, chain.limits.max_call_gas))
     if (count := len(transaction.authorizations)) > MAX_CALL_AUTHORIZATIONS:
         raise make_error(f"too many authorizations to trace (limit: {MAX_CALL_AUTHORIZATIONS}, tx: {count})")
     transaction = recover_authorities(transaction)

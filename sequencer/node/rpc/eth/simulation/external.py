@@ -1,0 +1,103 @@
+"""Simulate a bundle leg after leg, each on the source of its rollup, and carry the messages between them (A39).
+
+Sources keep no state between calls, so each leg repeats the earlier ones that can affect it. Those are the legs on its
+own external rollup, or the legs on all embedded rollups, which can call each other.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Sequence
+from dataclasses import replace
+from typing import TypeAlias
+
+from msgspec import structs
+
+from sequencer.api import ethereum as api
+from sequencer.node.rpc.eth.calls import guess_gas_limit
+from sequencer.node.rpc.eth.simulation.outcome import Simulation
+from sequencer.node.rpc.eth.sources.interface import ChainSource
+from sequencer.node.rpc.eth.submission import UNTAKEN_ERROR
+from sequencer.protocol.ethereum.admission import Problem
+from sequencer.protocol.ethereum.block import Log
+from sequencer.protocol.ethereum.mailbox import Message, read_sent
+from sequencer.protocol.ethereum.transaction import (
+    Transaction,
+)
+from sequencer.vm.evm.legs import make_failure
+from sequencer.vm.evm.mailbox import Mailbox
+
+SourceFinder: TypeAlias = Callable[[int | None, str], ChainSource]
+"""Returns the source for a chain id, or raises `DecodeError` at the given path."""
+
+
+async def simulate(
+    legs: Sequence[Transaction], find_source: SourceFinder, open_legs: Collection[int] = (), is_admitted: bool = False
+) -> Simulation:
+    """Run the legs in the next blocks of their rollups, and estimate the gas of the `open_legs`.
+
+    `is_admitted` is that of each `LegStep`.
+    """
+    simulation, mailbox = Simulation([api.StepResult()] * len(legs)), Mailbox()
+    steps: dict[int, list[api.LegStep]] = {}
+    destinations: dict[bytes, int] = {}
+    for index, leg in enumerate(legs):
+        source = find_source(leg.chain_id, f"$.bundle.txs[{index}].chainId")
+        earlier = steps.setdefault(source.rollup.id if source.rollup.executors else 0, [])
+        inbox = tuple((key, each) for key, (_, each) in mailbox.open.items() if destinations[key] == leg.chain_id)
+        step = api.LegStep(_make_call(leg), inbox, is_admitted)
+        result = await source.run_steps([*earlier, step])
+        if index in open_legs:
+            step = await _lower_gas(source, earlier, step, leg, result)
+            simulation.limits[index] = step.call.gas or 0
+        earlier.append(step)
+        simulation.results[index] = result
+        if result.code:
+            return _abort(simulation, source, index, (result.code, result.error))
+        logs = _list_logs([*result.logs, *(log for each in result.remote_logs for log in each["logs"])])
+        if problem := mailbox.apply_logs(index, logs):
+            return _abort(simulation, source, index, problem)
+        for log in logs:
+            if (sent := read_sent(log)) is not None:
+                simulation.messages.setdefault(index, []).append(message := Message.from_log(log))
+                destinations[sent[0]] = message.chain_id
+    for index, _ in mailbox.open.values():
+        source = find_source(legs[index].chain_id, "$")
+        return _abort(simulation, source, index, ("UNTAKEN_MESSAGE", UNTAKEN_ERROR))
+    return simulation
+
+
+def _abort(simulation: Simulation, source: ChainSource, index: int, problem: Problem) -> Simulation:
+    failure = make_failure(source.rollup.id, index, problem)
+    return replace(simulation, failure=failure, reason=f"NO:{source.rollup.name}:{failure.reason}")
+
+
+def _list_logs(logs: Iterable[api.LogFields]) -> list[Log]:
+    return [Log(each["address"], each["topics"], each["data"]) for each in logs]
+
+
+def _make_call(leg: Transaction) -> api.CallObject:
+    return api.CallObject(
+        sender=leg.sender,
+        to=leg.to or None,
+        gas=leg.gas,
+        max_fee_per_gas=leg.max_fee_per_gas,
+        max_priority_fee_per_gas=leg.max_priority_fee_per_gas,
+        value=leg.value,
+        input=leg.data,
+        nonce=leg.nonce,
+        chain_id=leg.chain_id,
+        access_list=tuple(api.AccessListEntry(*entry) for entry in leg.access_list),
+    )
+
+
+async def _lower_gas(
+    source: ChainSource, earlier: Sequence[api.LegStep], step: api.LegStep, leg: Transaction, first: api.StepResult
+) -> api.LegStep:
+    """Return the step with a limit that gives the same outcome. An eighth is added, as the state may yet change."""
+    gas = guess_gas_limit(leg, max(first.gas_spent, leg.min_gas)) * 9 // 8
+    while gas < leg.gas:
+        lowered = structs.replace(step, call=structs.replace(step.call, gas=gas))
+        if first.code or not (await source.run_steps([*earlier, lowered])).code:
+            return lowered
+        gas = gas * 3 // 2
+    return step

@@ -1,0 +1,48 @@
+"""What both runners of a simulated bundle return, and the report on it."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+from sequencer.api import ethereum as api
+from sequencer.node.rpc.eth.submission import describe_leg
+from sequencer.protocol.ethereum.mailbox import Message
+from sequencer.protocol.ethereum.transaction import (
+    Transaction,
+)
+from sequencer.vm.interface import LegFailure
+
+
+@dataclass(slots=True)
+class Simulation:
+    """The outcome of a bundle."""
+
+    results: list[api.StepResult]
+    """One for each leg. That of a leg which did not run has no output or logs."""
+    limits: dict[int, int] = field(default_factory=dict)
+    """The estimated gas limits, by the index of their leg."""
+    failure: LegFailure | None = None
+    reason: str = ""
+    """The abort reason, or empty if the bundle commits."""
+    messages: dict[int, list[Message]] = field(default_factory=dict)
+    """What a wrapper must declare for each leg, by its index."""
+
+
+def describe_simulation(simulation: Simulation, legs: Sequence[Transaction]) -> api.SimulatedBundle:
+    """Return the result of `seq_simulateRawBundle` for legs that have their estimated gas limits."""
+    reports = []
+    for index, (leg, result) in enumerate(zip(legs, simulation.results, strict=True)):
+        report: api.SimulatedLeg = {
+            "chainId": hex(leg.chain_id or 0),
+            "hash": leg.hash,
+            **describe_leg(index, result.gas_used, result.output if result.code else b"", simulation.failure),
+            "gasEstimate": hex(leg.gas),
+            "output": result.output,
+            "logs": list(result.logs),
+            "remoteLogs": list(result.remote_logs),
+        }
+        if not leg.hash:
+            del report["hash"]
+        reports.append(report)
+    return {"status": "aborted" if simulation.reason else "committed", "reason": simulation.reason, "legs": reports}
