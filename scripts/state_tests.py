@@ -24,7 +24,8 @@ from typing import Any, TypeAlias
 from sequencer.execution.atomicity.evm_bundles import EvmRunner
 from sequencer.execution.atomicity.outcome import ExecutionConfig
 from sequencer.execution.staking.unbonding import StakingRules
-from sequencer.protocol.chain.genesis import EVM_VM, Rollup, RollupKind
+from sequencer.protocol.chain.genesis import Rollup, RollupKind
+from sequencer.protocol.chain.kinds import EVM_VM
 from sequencer.protocol.ethereum import rlp
 from sequencer.protocol.ethereum import state as layout
 from sequencer.protocol.ethereum.block import Log

@@ -22,7 +22,7 @@ import msgspec
 
 from examples.markets.routing import VALID_HEIGHTS, Holding, Order, Pool, Route, add_fill, fetch_pools, find_route
 from sequencer.node.store.disk import Disk
-from sequencer.protocol.chain.genesis import Genesis, RollupKind
+from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import U64_MAX, decode
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.items.bundle import MAX_NONCE_KEY, Bundle, InRange
@@ -182,7 +182,7 @@ class Agent:
         usable = {
             rollup.name
             for rollup in client.genesis.rollups
-            if rollup.kind is RollupKind.EMBEDDED and {"burn", "mint"} <= find_standard_operations(rollup)
+            if not rollup.supports.attestations and {"burn", "mint"} <= find_standard_operations(rollup)
         }
         for holding in policy.targets:
             if holding.rollup not in usable:

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import combinations
 
-from sequencer.protocol.chain.genesis import Genesis, RollupKind
+from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.items.bundle import Argument, Bundle, Operation
@@ -106,7 +106,7 @@ async def fetch_pools(client: Client, assets: Iterable[str], height: Height) -> 
     pairs = list(combinations(sorted(set(assets)), 2))
     pools = []
     for rollup in client.genesis.rollups:
-        if rollup.kind is RollupKind.EMBEDDED and {"swap", "burn", "mint"} <= find_standard_operations(rollup):
+        if not rollup.supports.attestations and {"swap", "burn", "mint"} <= find_standard_operations(rollup):
             for first, second in pairs:
                 if reserve := await fetch_reserve(rollup.name, first, second):
                     reserves = (reserve, await fetch_reserve(rollup.name, second, first))

@@ -22,7 +22,8 @@ from scripts.benchmarks.hostile_programs import PROGRAMS, TARGET
 from sequencer.api.mnemonic import derive_key
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.node.process import GC_THRESHOLDS
-from sequencer.protocol.chain.genesis import EVM_VM, Rollup, RollupKind
+from sequencer.protocol.chain.genesis import Rollup, RollupKind
+from sequencer.protocol.chain.kinds import EVM_VM
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE, EvmBlock
 from sequencer.protocol.ethereum.state import list_account_entries
 from sequencer.protocol.ethereum.transaction import Transaction, sign_transaction

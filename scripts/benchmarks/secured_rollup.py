@@ -10,7 +10,8 @@ from typing import Any, NamedTuple
 
 from scripts.benchmarks.harness import make_genesis
 from sequencer.api.mnemonic import derive_key
-from sequencer.protocol.chain.genesis import EVM_VM, MIN_GAS_PER_SECOND, GenesisExecutor, Rollup, RollupKind, Security
+from sequencer.protocol.chain.genesis import GenesisExecutor, Rollup, RollupKind
+from sequencer.protocol.chain.kinds import EVM_VM, MIN_GAS_PER_SECOND, Security
 from sequencer.protocol.chain.l1 import L1Config
 from sequencer.protocol.ethereum import rlp
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE

@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec import Struct
 
 from sequencer.api.encoding import Hex32
-from sequencer.protocol.chain.genesis import Security
+from sequencer.protocol.chain.kinds import Security
 
 MAX_LISTED_WINDOWS = 16
 

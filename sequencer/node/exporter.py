@@ -46,9 +46,8 @@ def export_home(home: Home, height: Height | None = None) -> Export:
     Raises:
         LocalError: The node is running, cannot prove the block, or has a rollup whose state it does not hold.
     """
-    if client := next((rollup.name for rollup in home.genesis.rollups if rollup.has_execution_client), None):
-        problem = f"{client} has the VM geth, whose state is outside the node, so the network cannot be exported"
-        raise HomeError(home.path, problem, "geth_rollup")
+    for rollup in home.genesis.rollups:
+        rollup.require("export")
     config = make_replica_config(home)
     with closing(open_store(home)) as store:
         loaded, reader = store.load(), store.reader

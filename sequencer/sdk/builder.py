@@ -13,7 +13,7 @@ from dataclasses import replace
 from sequencer.api.encoding import from_json
 from sequencer.api.erc7796 import ConditionalOptions
 from sequencer.protocol.chain.directory import ExecutorKey, RollupRequest
-from sequencer.protocol.chain.genesis import Genesis, RollupKind
+from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.staking import Registration
 from sequencer.protocol.codec import encode
 from sequencer.protocol.crypto.hashing import Tag, hash_tagged
@@ -244,8 +244,8 @@ class BundleBuilder:
             decide_within: The timeout for verdicts, in blocks. The default is 64, or 0 if no rollup is external.
             no_wait: Abort with CONTENDED instead of waiting for a conflicting bundle or an undecided dependency.
         """
-        kinds = {self._genesis.get_rollup(leg.rollup).kind for leg in self._legs if leg.rollup != SYSTEM_NAMESPACE}
-        default_timeout = DEFAULT_DECIDE_WITHIN if RollupKind.EXTERNAL in kinds else 0
+        rollups = [self._genesis.get_rollup(leg.rollup) for leg in self._legs if leg.rollup != SYSTEM_NAMESPACE]
+        default_timeout = DEFAULT_DECIDE_WITHIN if any(each.supports.attestations for each in rollups) else 0
         bundle = Bundle(
             network_id=self._genesis.network_id,
             payer=payer.address if isinstance(payer, Account) else payer,
@@ -293,11 +293,11 @@ def _trace_access(leg: Leg, index: int, genesis: Genesis) -> Mapping[str, Access
     try:
         definition = load_rollup_vm(rollup)
     except LocalError:
-        if rollup.kind is RollupKind.EXTERNAL:
+        if rollup.supports.attestations:
             return None
         raise
     access = make_vm_factory(definition, rollup, genesis)(StateTree()).trace_access(leg)
-    if access is None and rollup.kind is RollupKind.EMBEDDED:
+    if access is None and not rollup.supports.attestations:
         raise LocalError(f"legs[{index}].access: the VM {rollup.vm!r} cannot predict this leg's keys; declare them")
     return access
 

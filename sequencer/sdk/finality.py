@@ -134,7 +134,7 @@ class FinalityVerifier:
         return final
 
     def _verify_data(self, message: BlockMessage) -> tuple[Publication, ...]:
-        if self.namespace not in self._genesis.item_rules.data_rollups:
+        if self.namespace is None or not self._genesis.item_rules.takes_entries(self.namespace):
             return ()
         if message.commitment.height < self._genesis.get_first_height(self.namespace):
             return ()

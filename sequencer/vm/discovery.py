@@ -10,7 +10,8 @@ from contextlib import contextmanager
 from functools import cache, partial
 from importlib.metadata import EntryPoints, entry_points
 
-from sequencer.protocol.chain.genesis import EVM_VM, Genesis, Plugin, Rollup
+from sequencer.protocol.chain.genesis import Genesis, Plugin, Rollup
+from sequencer.protocol.chain.kinds import EVM_VM
 from sequencer.protocol.codec import convert
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.items.bundle import BURN, MINT, SEND, validate_name
@@ -56,6 +57,11 @@ def load_vm(name: str) -> VMDefinition:
         return _validate(entries[name].load())
 
 
+def describe_plugin(name: str) -> Plugin | None:
+    """Return what a genesis records about an installed VM, or None if it is built in. Raise `PluginError` otherwise."""
+    return None if name in BUILTIN_VMS else load_vm(name).describe()
+
+
 def load_rollup_vm(rollup: Rollup) -> VMDefinition:
     """Return the VM of an existing rollup. Raise `LocalError` if it is unavailable or has another version."""
     if is_builtin(rollup):
@@ -71,7 +77,7 @@ def load_node_vms(genesis: Genesis, external_rollups: Collection[RollupId] = ())
     evm = VMDefinition(make_factory=partial(make_rollup_factory, wait_seconds=RESPONSIVE_WAIT_SECONDS))
     vms = {**BUILTIN_VMS, EVM_VM: evm}
     for rollup in list_executed(genesis, external_rollups):
-        if rollup.has_builtin_evm:
+        if rollup.supports.evm_state:
             require_engine(rollup.name)
         elif rollup.plugin is not None:
             vms[rollup.vm] = load_rollup_vm(rollup)

@@ -8,7 +8,8 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from functools import partial
 
-from sequencer.protocol.chain.genesis import DATA_VM, EVM_VM, GETH_VM, Genesis, Rollup, RollupKind
+from sequencer.protocol.chain.genesis import Genesis, Rollup
+from sequencer.protocol.chain.kinds import DATA_VM, EVM_VM, GETH_VM
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.items.bundle import WITHDRAW
 from sequencer.protocol.primitives import RollupId
@@ -53,7 +54,7 @@ def list_executed(genesis: Genesis, external_rollups: Collection[RollupId] = ())
     return [
         each
         for each in genesis.rollups
-        if each.kind is RollupKind.EMBEDDED or each.is_secured or each.id in external_rollups
+        if not each.supports.attestations or each.supports.steps or each.id in external_rollups
     ]
 
 
@@ -77,13 +78,13 @@ def make_vm_factory(definition: VMDefinition, rollup: Rollup, genesis: Genesis) 
         factory = definition.make_factory(rollup, genesis)
     elif rollup.plugin is None:
         operations = definition.operations
-        if WITHDRAW in operations and (genesis.l1 is None or (rollup.executors and not rollup.is_secured)):
+        if WITHDRAW in operations and (genesis.l1 is None or not rollup.supports.bridge):
             operations = {**operations, WITHDRAW: withdrawal.refuse_withdrawal}
         factory = partial(BuiltinVM, operations, destinations)
     else:
         factory = partial(TableVM, check_operations(definition.operations), definition.dynamic_operations, destinations)
     checked: VMFactory = factory if rollup.plugin is None else lambda state: CheckedVM(factory(state))
-    if rollup.is_secured:
+    if rollup.supports.steps:
         return partial(StepVM, StepFunction(rollup, checked, destinations, genesis.l1 is not None))
     return checked
 

@@ -7,7 +7,8 @@ from typing import Annotated, Literal
 from msgspec import Struct
 
 from sequencer.api.encoding import U64, Hex32, documented_as
-from sequencer.protocol.chain.genesis import RollupKind, Security
+from sequencer.protocol.chain.genesis import RollupKind
+from sequencer.protocol.chain.kinds import Security
 
 
 class RollupStatus(Struct, frozen=True):

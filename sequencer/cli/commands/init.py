@@ -451,7 +451,7 @@ def _init_node(
     keys = make_full_node_keys(None, name) if address is None else make_validator_keys(secrets.token_bytes(32), name)
     account = {}
     if watched is not None:
-        if not genesis.get_rollup_by_name(watched).is_secured:
+        if not genesis.get_rollup_by_name(watched).supports.steps:
             raise CommandError(f"--executes {watched}: only a secured rollup can be executed without a seat")
         keys, settings["executor.rollup"] = replace(keys, executor=(seed := secrets.token_bytes(32))), watched
         account = {"account": "0x" + Ed25519Signer(seed).public_key.hex()}

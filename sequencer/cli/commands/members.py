@@ -139,8 +139,10 @@ def describe_genesis(genesis: Genesis) -> dict[str, object]:
     optional = {
         "allowed_validators": [to_hex(account) for account in genesis.allowed_validators or ()],
         "fee_units": sum(amount for _, amount in genesis.fee_balances),
-        "executors": {rollup.name: [each.name for each in rollup.executors] for rollup in rollups if rollup.executors},
-        "state_quotas": {rollup.name: rollup.state_quota for rollup in rollups if not rollup.executors},
+        "executors": {
+            rollup.name: [each.name for each in rollup.executors] for rollup in rollups if rollup.supports.attestations
+        },
+        "state_quotas": {rollup.name: rollup.state_quota for rollup in rollups if not rollup.supports.attestations},
         "call_groups": {rollup.name: rollup.call_group for rollup in rollups if rollup.call_group},
         "parameters": {name: value for name, value in asdict(genesis.parameters).items() if value != defaults[name]},
         "contract": genesis.l1 and to_hex(genesis.l1.contract),

@@ -70,9 +70,8 @@ def prove(
 
 
 def _select_rollups(genesis: Genesis, names: list[str]) -> list[Rollup]:
-    from sequencer.protocol.chain.genesis import Security
 
-    available = {rollup.name: rollup for rollup in genesis.rollups if rollup.security is Security.VALIDITY}
+    available = {rollup.name: rollup for rollup in genesis.rollups if rollup.supports.validity_proofs}
     if not available:
         remedy = "create one with --rollups NAME:transfer:executors=3:security=validity"
         raise CommandError(f"this network has no validity rollup; {remedy}")

@@ -12,6 +12,7 @@ from sequencer.cli.common import CommandError, JsonFlag, PassphraseFile, RpcUrl,
 from sequencer.cli.light import Trust, TrustedGenesis, format_time, make_client
 from sequencer.cli.output import print_diagnostic, print_json, print_line, print_result
 from sequencer.cli.tracing.bundle_trace import print_outcome
+from sequencer.protocol.chain.kinds import VM_NAMES, find_kind
 
 if TYPE_CHECKING:
     from p2p.addresses import HostPort
@@ -32,9 +33,7 @@ WaitFlag = Annotated[bool, Option("--wait", help="Return only once the epoch has
 @app.command()
 def register(
     name: Name,
-    vm: Annotated[
-        str, Option("--vm", metavar="VM", help="data, transfer, key_value, amm, evm, geth or an installed plug-in.")
-    ],
+    vm: Annotated[str, Option("--vm", metavar="VM", help=f"{', '.join(VM_NAMES)} or an installed plug-in.")],
     key: Annotated[str, Option("--key", metavar="ACCOUNT", help="The account that pays the deposit, which is burned.")],
     executors: Annotated[
         int, Option(metavar="N", min=0, max=16, help="The number of seats that the payer owns.", show_default=False)
@@ -68,24 +67,22 @@ def register(
     from sequencer.cli.sending.evm import parse_address
     from sequencer.cli.sending.wallet import run_with_wallet
     from sequencer.protocol.chain.directory import QUOTA_UNIT, RollupRequest
-    from sequencer.protocol.chain.genesis import DATA_VM, EVM_VM, GETH_VM
     from sequencer.protocol.codec import convert
     from sequencer.sdk.builder import BundleBuilder
     from sequencer.testing.devnet.genesis.rollups import DEFAULT_GAS_PER_SECOND
-    from sequencer.vm.discovery import load_vm
-    from sequencer.vm.registry import BUILTIN_VMS
+    from sequencer.vm.discovery import describe_plugin
 
-    is_ethereum = vm in (EVM_VM, GETH_VM)
-    if is_ethereum and fund is None:
+    supports = find_kind(vm, bool(executors or seat))
+    if supports.ethereum and fund is None:
         raise CommandError(f"--vm {vm} needs --fund ADDRESS, because nobody could pay for gas otherwise")
     if wait and (executors or seat):
         raise CommandError("--wait: the rollup starts only once its seats have keys; pass --wait to `set-executor`")
     draft = RollupRequest(
         name,
         vm,
-        plugin=None if vm in BUILTIN_VMS else load_vm(vm).describe(),
-        state_quota=state_quota or (0 if executors or seat or vm == DATA_VM else QUOTA_UNIT),
-        gas_per_second=gas_per_second or DEFAULT_GAS_PER_SECOND * is_ethereum,
+        plugin=describe_plugin(vm),
+        state_quota=state_quota or QUOTA_UNIT * supports.state_quota,
+        gas_per_second=gas_per_second or DEFAULT_GAS_PER_SECOND * supports.ethereum,
         funded_address=parse_address("--fund", fund) if fund else b"",
         recovery_address=parse_address("--recovery-address", recovery_address) if recovery_address else b"",
     )
@@ -274,7 +271,7 @@ def print_genesis(
 
     node = read_home(home, read_passphrase(passphrase_file))
     rollup = node.genesis.get_rollup_by_name(node.config.executor.rollup) if node.keys.executor else None
-    if rollup is None or not rollup.has_execution_client:
+    if rollup is None or not rollup.supports.engine_api:
         raise CommandError(f"--home {home}: pass the home of an executor whose rollup has the VM geth")
     if flags:
         print(*list_required_flags(get_block_gas_limit(rollup)))

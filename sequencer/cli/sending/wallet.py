@@ -31,7 +31,6 @@ from sequencer.api.results.submissions import TransactionInfo, TransactionStatus
 from sequencer.api.transactions import RawTransaction, make_transaction_object, read_bundle, read_item
 from sequencer.cli import keyring
 from sequencer.cli.common import CommandError, resolve_url
-from sequencer.protocol.chain.genesis import RollupKind
 from sequencer.protocol.codec import U64_MAX, decode
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import DecodeError
@@ -145,7 +144,7 @@ class Wallet:
         genesis = self.client.genesis
         payer, nonce_key = self._resolve(draft["payer"], "$.payer"), draft.get("nonce_key", 0)
         height = (await self.client.get_status()).height
-        external = {rollup.name for rollup in genesis.rollups if rollup.kind is RollupKind.EXTERNAL}
+        external = {rollup.name for rollup in genesis.rollups if rollup.supports.attestations}
         needs_deadline = any(isinstance(leg, dict) and str(leg.get("rollup")) in external for leg in draft["legs"])
         bundle = {
             "network_id": to_hex(genesis.network_id),

@@ -221,7 +221,6 @@ def devnet(
 
         from sequencer.cli.testing.reporters import JsonReporter, TextReporter
         from sequencer.node.executor.geth_runner import check_geth
-        from sequencer.protocol.chain.genesis import EVM_VM
         from sequencer.protocol.native import LOAD_ERROR
         from sequencer.testing.devnet.directory import (
             RunOptions,
@@ -299,7 +298,7 @@ def devnet(
             )
         if not config.is_development:
             reject_options("requires --profile development", **chain_options)
-        if not any(each.vm == EVM_VM and not each.executors for each in parse_rollups(config.rollups)):
+        if not any(each.supports.controls for each in parse_rollups(config.rollups)):
             reject_options("requires an embedded EVM rollup; add NAME:evm to --rollups", **chain_options)
         if config.l1 is None:
             reject_options("requires --l1", freeze_delay=freeze_delay)

@@ -17,7 +17,7 @@ from sequencer.execution.engine.snapshot_verification import verify_snapshot
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.commitment import CertifiedChain, Commitment, CommitmentCertificate
 from sequencer.protocol.chain.epoch_change import EpochChange
-from sequencer.protocol.chain.genesis import Genesis, Rollup, RollupKind
+from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.chain.inherited_state import States, compute_state_hash, decode_states, encode_states
 from sequencer.protocol.codec import CHUNK_LENGTH, WireStruct, decode, encode, join_chunks, split_chunks
 from sequencer.protocol.committee import Committee
@@ -95,11 +95,10 @@ def make_export(
 
     Raises:
         LocalError: The executor has frozen its rollup, and so has no state to offer (A12), or the network has a
-            secured rollup, whose open steps a continuation could not inherit (W1).
+            rollup in its genesis that cannot be exported.
     """
-    if engine.genesis.item_rules.securities:
-        remedy = "move its funds out with withdrawals or messages instead"
-        raise LocalError(f"a network with a secured rollup cannot be exported; {remedy}", check="export.secured")
+    for rollup in engine.genesis.original.rollups:
+        rollup.require("export")
     snapshot, signed = engine.capture_snapshot(), None
     started = {each.id for each in engine.genesis.rollups}
     for external in (each for each in snapshot.external_states if each.rollup in started):
@@ -151,7 +150,7 @@ def verify_exports(
     external_states: States = {}
     assert snapshot.namespaces[0].state is not None
     genesis, restarted = read_amended_genesis(snapshot.namespaces[0].state.get, genesis), []
-    for rollup in (each for each in genesis.rollups if each.kind is RollupKind.EXTERNAL):
+    for rollup in (each for each in genesis.rollups if each.supports.attestations):
         try:
             external_states |= _read_external_state(rollup, exports, verifier)
         except LocalError as error:

@@ -32,6 +32,7 @@ from sequencer.execution.security.context import RollupContext
 from sequencer.execution.security.step_log import StepLog
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.commitment import Commitment
+from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.ethereum.block_inputs import BlockInputs
 from sequencer.protocol.ethereum.chain_settings import read_chain_settings
 from sequencer.protocol.ethereum.state import is_delegated, read_account, read_head
@@ -54,8 +55,6 @@ from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.protocol.state.witness import PartialTree
 from sequencer.vm.evm.execution import Sliced
-from sequencer.vm.evm.external import ExternalEvmVM
-from sequencer.vm.evm.vm import EvmVM
 from sequencer.vm.interface import BlockContext, LegFailure
 from sequencer.vm.steps import StepVM
 from sequencer.vm.versioned_vm import SealedBlock
@@ -91,14 +90,11 @@ class ExecutedState:
         """The blocks that this executor sealed at the latest height."""
         self.evm_histories: dict[RollupId, EvmHistory] = {}
         """The recent states of each EVM rollup that this node executes."""
-        self._add_evm_histories(is_restored=self.height > 0)
 
-    def _add_evm_histories(self, is_restored: bool) -> None:
+    def _add_evm_histories(self, genesis: Genesis, is_restored: bool) -> None:
         for rollup in sorted(self.local_rollups - self.evm_histories.keys()):
-            state = self.get_state(rollup)
-            vm = self._config.vm_factories[rollup](state)
-            if vm.function.rollup.has_builtin_evm if isinstance(vm, StepVM) else isinstance(vm, EvmVM | ExternalEvmVM):
-                self.evm_histories[rollup] = EvmHistory(state, self.height, is_restored)
+            if genesis.get_rollup(rollup).supports.evm_state:
+                self.evm_histories[rollup] = EvmHistory(self.get_state(rollup), self.height, is_restored)
 
     def _advance(self, version: StateVersion, decided_height: DecidedHeight, decided: Sequence[DecidedItem]) -> None:
         """Publish the next height."""

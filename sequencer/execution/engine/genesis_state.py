@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from sequencer.execution.messaging.reserves import make_genesis_reserves
 from sequencer.execution.staking.genesis import make_genesis_stakes, map_genesis_bonds, map_genesis_stakes
-from sequencer.protocol.chain.genesis import Genesis, Rollup, Security
+from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.chain.inherited_state import States, read_inherited_state
 from sequencer.protocol.codec import U64_MAX, encode
 from sequencer.protocol.errors import LocalError
@@ -39,9 +39,9 @@ def make_genesis_states(genesis: Genesis, inherited_state: bytes | None = None) 
     system.update((make_size_key(namespace), size) for namespace, size in sizes.items() if size)
     system.update(make_genesis_stakes(genesis) + make_genesis_reserves(genesis))
     states = {rollup.id: make_initial_state(genesis, rollup, entries[rollup.id]) for rollup in genesis.rollups}
-    for rollup, security in genesis.item_rules.securities.items():
+    for rollup in genesis.item_rules.securities:
         root = states[rollup].root
-        if security is Security.VALIDITY:
+        if genesis.get_rollup(rollup).supports.validity_proofs:
             record = ValidityRecord.from_genesis(genesis.network_id, rollup, entries[rollup].items())
             system[make_proven_key(rollup)], root = encode(record), record.proven.root
         system[make_progress_key(rollup)] = encode(Progress(root, root))
@@ -51,7 +51,7 @@ def make_genesis_states(genesis: Genesis, inherited_state: bytes | None = None) 
 def make_initial_state(genesis: Genesis, rollup: Rollup, entries: Mapping[str, StateValue]) -> StateTree:
     """Return the state with which a rollup starts, at height 0 or once it has registered (A53)."""
     state = build_tree(entries.items())
-    return seal_genesis(state, rollup, genesis) if rollup.has_builtin_evm else state
+    return seal_genesis(state, rollup, genesis) if rollup.supports.evm_state else state
 
 
 def deduct_stakes(genesis: Genesis, inherited: States) -> dict[str, StateValue]:

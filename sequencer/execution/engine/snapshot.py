@@ -24,7 +24,7 @@ from sequencer.execution.atomicity.system.directory import read_amended_genesis
 from sequencer.execution.engine.commitments import compute_exec_root, compute_outcome_root, compute_pending_root
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.commitment import Commitment
-from sequencer.protocol.chain.genesis import Genesis, RollupKind
+from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import (
     CHUNK_LENGTH,
     MAX_ARRAY_LENGTH,
@@ -206,7 +206,7 @@ def _find_problem(snapshot: EngineSnapshot, header: BlockHeader, genesis: Genesi
     if (system := snapshot.namespaces[0].state) is not None:
         genesis = read_amended_genesis(system.get, genesis)
     without_state = [namespace.entry.namespace for namespace in snapshot.namespaces if namespace.state is None]
-    if without_state != [rollup.id for rollup in genesis.rollups if rollup.kind is RollupKind.EXTERNAL]:
+    if without_state != [rollup.id for rollup in genesis.rollups if rollup.supports.attestations]:
         return "namespaces.state: must be omitted for exactly the external rollups"
     return None
 

@@ -9,7 +9,7 @@ from sequencer.execution.messaging.deliveries import get_in_flight
 from sequencer.execution.security import bonds
 from sequencer.execution.security.context import RollupContext
 from sequencer.execution.security.finality import finalize_segment
-from sequencer.protocol.chain.genesis import Rollup, Security
+from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.codec import encode
 from sequencer.protocol.items.attestation import Assertion
 from sequencer.protocol.items.outcome import Reason, Rejection
@@ -27,7 +27,7 @@ MAX_EXCLUSIVE_MS = 60_000
 def check_assertion(context: RollupContext, assertion: Assertion) -> Rejection | None:
     """Return a rejection unless the assertion is on the next segment and continues its predecessor."""
     progress, path = context.progress, "item.body.attestation"
-    if context.rollup.security is not Security.OPTIMISTIC:
+    if not context.rollup.supports.fraud_proofs:
         return Rejection(Reason.STALE, f"{path}.rollup", "is not an optimistic rollup")
     if not assertion.segment == progress.asserted < progress.closed:
         return Rejection(Reason.STALE, f"{path}.segment", "is not the first closed segment without an assertion")

@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import replace
 
 from sequencer.execution.security.context import RollupContext
-from sequencer.protocol.chain.genesis import Security
 from sequencer.protocol.codec import encode
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.items.bundle import Bundle
@@ -25,7 +24,7 @@ MAX_UNPROVEN_STEPS_FOR_ESCAPES = 4_096
 
 def check_room(context: RollupContext, bundle: Bundle) -> Rejection | None:
     """Return a rejection if the rollup has no room for the bundle."""
-    if context.rollup.security is Security.VALIDITY:
+    if context.rollup.supports.validity_proofs:
         record = read_validity(context.system.get, context.rollup.id)
         limit = MAX_UNPROVEN_STEPS_FOR_ESCAPES if is_escape(bundle, (context.rollup.id,)) else MAX_UNPROVEN_STEPS
         detail = f"rollup {context.rollup.name} has {limit} steps without a proof; run `sequencer prove`"
@@ -63,7 +62,7 @@ def close_if_due(context: RollupContext) -> None:
     """
     progress = context.progress
     segment = read_segment(context.system.get, context.rollup.id, progress.closed)
-    is_next = progress.asserted == progress.closed or context.rollup.security is Security.VALIDITY
+    is_next = progress.asserted == progress.closed or context.rollup.supports.validity_proofs
     if segment and is_next and context.block.time_ms >= segment.opened_ms + SEGMENT_MS:
         _close(context, segment)
 

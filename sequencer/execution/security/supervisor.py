@@ -10,7 +10,8 @@ from sequencer.execution.security import assertions, bonds, challenges, segments
 from sequencer.execution.security.context import RollupContext
 from sequencer.execution.security.step_log import StepLog
 from sequencer.execution.security.uploads import Uploads
-from sequencer.protocol.chain.genesis import Rollup, Security
+from sequencer.protocol.chain.genesis import Rollup
+from sequencer.protocol.chain.kinds import Kind
 from sequencer.protocol.codec import decode
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.items.attestation import Assertion, ExecutorCertificate, VerdictAttestation
@@ -39,7 +40,7 @@ class SecurityConfig(NamedTuple):
     parameters: Parameters
     destinations: Container[RollupId]
     """Where exports can go."""
-    settings: Mapping[RollupId, Security]
+    settings: Mapping[RollupId, Kind]
     """The setting of each secured rollup."""
 
     def make_context(self, rollup: RollupId, system: Journal, block: BlockContext) -> RollupContext:
@@ -92,7 +93,7 @@ class Supervisor:
 
     def add_step(self, context: RollupContext, step: Step, signers: int) -> int:
         """Append a step whose YES the seats with these bits have certified, and return the number of its segment."""
-        if context.rollup.security is Security.VALIDITY:
+        if context.rollup.supports.validity_proofs:
             validity.record_payment(context, step, self._vm_factories[context.rollup.id])
         return segments.add_step(context, step, signers)
 

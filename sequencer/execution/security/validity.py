@@ -8,7 +8,6 @@ from functools import reduce
 
 from sequencer.execution.security.context import RollupContext
 from sequencer.execution.security.finality import finalize_segment
-from sequencer.protocol.chain.genesis import Security
 from sequencer.protocol.codec import encode
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.errors import VerificationError
@@ -85,7 +84,7 @@ def _set_effect(context: RollupContext, step: int, result: StepResult) -> None:
 def is_current(contexts: Mapping[RollupId, RollupContext], proof: ValidityProof) -> bool:
     """Return whether a proof starts from states that validators know, and advances each of its rollups."""
     for each in proof.rollups:
-        if (context := contexts.get(each.rollup)) is None or context.rollup.security is not Security.VALIDITY:
+        if (context := contexts.get(each.rollup)) is None or not context.rollup.supports.validity_proofs:
             return False
         progress = context.progress
         if not progress.final < each.end_segment <= progress.closed:

@@ -20,7 +20,8 @@ from sequencer.node.executor.payloads import MAX_PAGE_BYTES, PAYLOADS_FILE, Payl
 from sequencer.node.home.config_file import ConfigError
 from sequencer.node.home.home import Home
 from sequencer.node.runtime.driver import Driver
-from sequencer.protocol.chain.genesis import GETH_VM, Rollup
+from sequencer.protocol.chain.genesis import Rollup
+from sequencer.protocol.chain.kinds import GETH_VM
 from sequencer.protocol.primitives import Digest
 from sequencer.sdk.transport import Endpoint
 from sequencer.vm.geth.vm import get_block_gas_limit
@@ -40,7 +41,7 @@ def check_geth(home: Home) -> Rollup | None:
     settings = home.config.executor
     rollup = home.genesis.get_rollup_by_name(settings.rollup) if home.keys.executor else None
     given = [name for name in _SETTINGS if getattr(settings, name)]
-    if rollup is None or not rollup.has_execution_client:
+    if rollup is None or not rollup.supports.engine_api:
         if given:
             raise ConfigError(f"executor.{given[0]}", f"only an executor of the VM {GETH_VM} has geth; remove it")
         return None

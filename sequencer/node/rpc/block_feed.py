@@ -104,7 +104,7 @@ class BlockFeed:
         throttle.charge(READ_ITEM_UNITS * len(records[0].block.results))
         message = make_block_message(records[0], namespace)
         genesis = self._backend.genesis
-        if namespace in genesis.item_rules.data_rollups and height >= genesis.get_first_height(namespace):
+        if genesis.item_rules.takes_entries(namespace) and height >= genesis.get_first_height(namespace):
             message = replace(message, data=await self._prove_data(throttle, records[0].block, namespace))
         return encode(message)
 

@@ -20,20 +20,21 @@ from typing import Annotated, NamedTuple, TypeAlias
 from msgspec import Meta, structs
 
 from sequencer.protocol.chain.genesis import (
-    DATA_VM,
-    EVM_VM,
-    GETH_VM,
     MAX_CHAIN_ID,
     MAX_EXECUTORS,
-    MAX_GAS_PER_SECOND,
     MAX_ROLLUPS,
-    MIN_GAS_PER_SECOND,
     NAME_PATTERN,
     Genesis,
     GenesisExecutor,
     Plugin,
     Rollup,
     RollupKind,
+)
+from sequencer.protocol.chain.kinds import (
+    MAX_GAS_PER_SECOND,
+    VM_NAMES,
+    Kind,
+    find_kind,
 )
 from sequencer.protocol.codec import WireStruct, decode, encode
 from sequencer.protocol.committee import Committee, OptionalL1Address
@@ -55,8 +56,6 @@ from sequencer.protocol.primitives import (
 )
 
 DIRECTORY_KEY = "directory"
-OPERATION_VMS = ("amm", "key_value", "transfer")
-"""The built-in VMs whose legs hold operations. A registered rollup may run them on validators or on executors."""
 QUOTA_UNIT = 4 << 20
 """The state quota in bytes that one `rollup_deposit` pays for."""
 FUNDED_WEI = 10**27
@@ -90,28 +89,26 @@ class RollupRequest(WireStruct, frozen=True):
     """The L1 address that can claim the rollup's ether that no account with an exit address holds (S3)."""
 
     @property
-    def is_ethereum(self) -> bool:
-        """Whether the rollup executes Ethereum transactions."""
-        return self.vm in (EVM_VM, GETH_VM)
+    def supports(self) -> Kind:
+        """The row of the requested rollup in the table of kinds."""
+        return find_kind(self.vm, bool(self.seats))
 
     def validate(self) -> None:
-        is_builtin = self.is_ethereum or self.vm in (DATA_VM, *OPERATION_VMS)
-        has_state = not self.seats and self.vm != DATA_VM
-        is_rated = self.gas_per_second >= MIN_GAS_PER_SECOND if self.is_ethereum else not self.gas_per_second
+        supports = self.supports
+        if not supports.registration:
+            raise DecodeError("seats", supports.explain("registration"))
+        supports.check_gas_rate(self.gas_per_second)
         for field, is_valid, requirement in (
             ("name", self.name != SYSTEM_NAME, f"must not be {SYSTEM_NAME!r}, which is reserved"),
-            ("plugin", is_builtin == (self.plugin is None), "must be set exactly if the VM is not built in"),
-            ("seats", self.vm != DATA_VM or not self.seats, "must be empty for a data rollup, which executes nothing"),
+            ("plugin", (self.vm in VM_NAMES) == (self.plugin is None), "must be set exactly if the VM is not built in"),
             (
-                "seats",
-                not has_state or self.vm in OPERATION_VMS,
-                f"must not be empty, because validators run only {', '.join(OPERATION_VMS)} for a registered rollup",
+                "state_quota",
+                supports.state_quota == bool(self.state_quota),
+                "must be positive exactly if validators hold state",
             ),
-            ("state_quota", has_state == bool(self.state_quota), "must be positive exactly if validators hold state"),
-            ("gas_per_second", is_rated, f"must be at least {MIN_GAS_PER_SECOND} on Ethereum VMs, and 0 on others"),
             (
                 "funded_address",
-                len(self.funded_address) in (0, 20 * self.is_ethereum),
+                len(self.funded_address) in (0, 20 * supports.ethereum),
                 "must be empty, or have 20 bytes on an Ethereum VM",
             ),
             ("recovery_address", len(self.recovery_address) in (0, 20), "must be empty or have 20 bytes"),

@@ -12,6 +12,7 @@ from typing import Annotated, NamedTuple, TypeAlias, TypeVar
 from msgspec import Meta, structs
 
 from sequencer.protocol.chain.block import BlockHeader, make_genesis_header
+from sequencer.protocol.chain.kinds import MAX_GAS_PER_SECOND, Feature, Kind, Security, find_kind
 from sequencer.protocol.chain.l1 import L1Config
 from sequencer.protocol.codec import MAX_ARRAY_LENGTH, U32_MAX, U64, WireStruct, check_size, convert, decode, encode
 from sequencer.protocol.committee import Committee, EncryptionKey, OptionalL1Address, PeerId, Validator, make_committee
@@ -55,16 +56,6 @@ MAX_EXECUTORS = 16
 """Limit on the executors of one external rollup."""
 MIN_DECISION_HEIGHTS = 5
 """The blocks needed to decide a bundle on an external rollup under honest leaders, including one spare (A21)."""
-DATA_VM = "data"
-"""The VM of a data rollup, which orders opaque entries without executing them (A22)."""
-EVM_VM = "evm"
-"""The VM that executes Ethereum transactions in this program, on validators or on executors."""
-GETH_VM = "geth"
-"""The VM of an external rollup whose executors run an Ethereum client."""
-PAYMENT_VM = "transfer"
-"""The only VM whose execution a validity proof covers."""
-MIN_GAS_PER_SECOND, MAX_GAS_PER_SECOND = 4_000_000, 50_000_000
-"""The range of an external Ethereum rollup's gas rate. Two seconds of the lowest hold the largest wrapper (A36)."""
 MAX_CALL_GROUP = 255
 MAX_CHAIN_ID = 2**53 - 1
 """JavaScript tools represent chain ids as numbers."""
@@ -138,31 +129,6 @@ class RollupKind(str, enum.Enum):
     """Only the rollup's own executors execute it. Other nodes rely on their attestations."""
 
 
-class Security(str, enum.Enum):
-    """What stops the executors of an external rollup from taking what it holds (W1)."""
-
-    ATTESTED = "attested"
-    """Nothing but their honest majority. An embedded rollup, which has no executors, also has this setting."""
-    OPTIMISTIC = "optimistic"
-    """Value leaves only after a window in which anybody can prove fraud."""
-    VALIDITY = "validity"
-    """Value leaves only after validators have verified a proof of execution."""
-
-
-class LegFormat(enum.Enum):
-    """What the legs on a rollup contain. `RollupKind` says independently who decides them."""
-
-    OPERATIONS = enum.auto()
-    """Conditions and named operations, for built-in VMs and plug-ins."""
-    ETHEREUM = enum.auto()
-    """Signed Ethereum transactions."""
-    DATA = enum.auto()
-    """Opaque entries, which nobody executes."""
-
-
-_LEG_FORMATS = {DATA_VM: LegFormat.DATA, EVM_VM: LegFormat.ETHEREUM, GETH_VM: LegFormat.ETHEREUM}
-
-
 class Plugin(WireStruct, frozen=True):
     """What every node must know about a VM that is not built in, even if it does not execute that VM (A40)."""
 
@@ -200,22 +166,14 @@ class Rollup(WireStruct, frozen=True):
             raise DecodeError("name", f"must not be {SYSTEM_NAME!r}, which is reserved")
         if (self.kind is RollupKind.EXTERNAL) != bool(self.executors):
             raise DecodeError("executors", "must be non-empty for an external rollup and empty for an embedded one")
-        if self.vm == DATA_VM and self.executors:
-            raise DecodeError("executors", "must be empty for a data rollup, which has nothing to execute")
-        if bool(self.chain_id) != (self.vm in (EVM_VM, GETH_VM)):
-            raise DecodeError("chain_id", f"must be positive for the VMs {EVM_VM} and {GETH_VM}, and 0 for others")
-        if self.vm == GETH_VM and not self.executors:
-            raise DecodeError("executors", f"must be non-empty for the VM {GETH_VM}, which validators cannot run")
-        if self.is_secured and (not self.executors or self.vm == GETH_VM):
-            raise DecodeError("security", f"needs executors and a VM that validators can run, which {GETH_VM} is not")
-        if self.security is Security.VALIDITY and (self.vm != PAYMENT_VM or self.plugin is not None):
-            raise DecodeError("security", f"validity needs the VM {PAYMENT_VM}; use optimistic for any other")
-        has_gas_rate = self.is_external_ethereum or self.is_secured
-        if self.gas_per_second < MIN_GAS_PER_SECOND if has_gas_rate else self.gas_per_second:
-            detail = f"must be at least {MIN_GAS_PER_SECOND} for an external Ethereum or secured rollup, and else 0"
-            raise DecodeError("gas_per_second", detail)
-        if self.call_group and not self.is_embedded_evm:
-            raise DecodeError("call_group", "must be 0 for any rollup but an embedded EVM rollup")
+        supports = self.supports
+        if bool(self.chain_id) != supports.ethereum:
+            raise DecodeError("chain_id", "must be positive for an Ethereum rollup, and 0 for others")
+        if supports.validity_proofs and self.plugin is not None:
+            raise DecodeError("security", "validity proofs cover no plug-in; use optimistic")
+        supports.check_gas_rate(self.gas_per_second)
+        if self.call_group and not supports.calls:
+            raise DecodeError("call_group", supports.explain("calls"))
         _check_ascending("state", [key for key, _ in self.state])
         _check_ascending("executors", [executor.name for executor in self.executors])
 
@@ -224,44 +182,19 @@ class Rollup(WireStruct, frozen=True):
         return other.id != self.id and other.call_group == self.call_group != 0
 
     @property
-    def leg_format(self) -> LegFormat:
-        """What the rollup's legs contain. Code outside the genesis branches on this, and never on `vm`."""
-        return _LEG_FORMATS.get(self.vm, LegFormat.OPERATIONS)
+    def supports(self) -> Kind:
+        """The rollup's row in the table of kinds. Code branches on its capabilities, and never on `vm`."""
+        return find_kind(self.vm, self.kind is RollupKind.EXTERNAL, self.security)
 
-    @property
-    def is_embedded_evm(self) -> bool:
-        """Whether every node executes the rollup's Ethereum transactions."""
-        return self.leg_format is LegFormat.ETHEREUM and self.kind is RollupKind.EMBEDDED
-
-    @property
-    def is_external_ethereum(self) -> bool:
-        """Whether only the rollup's executors execute its Ethereum transactions."""
-        return self.leg_format is LegFormat.ETHEREUM and self.kind is RollupKind.EXTERNAL
-
-    @property
-    def is_secured(self) -> bool:
-        """Whether value leaves the rollup only after a challenge window or a validity proof (W1)."""
-        return self.security is not Security.ATTESTED
-
-    @property
-    def has_bridge(self) -> bool:
-        """Whether validators know or check the rollup's withdrawals, so that it can hold L1 ether (B6, W14)."""
-        return self.kind is RollupKind.EMBEDDED or self.is_secured
+    def require(self, feature: Feature) -> None:
+        """Raise `LocalError`, with the reason and a remedy, unless the rollup supports a feature."""
+        if not getattr(self.supports, feature):
+            raise LocalError(f"{self.name}: {self.supports.explain(feature)}", check=f"rollup.{feature}")
 
     @property
     def seat_accounts(self) -> tuple[Address, ...]:
         """The account that owns each executor's seat."""
         return tuple(each.account or each.public_key for each in self.executors)
-
-    @property
-    def has_builtin_evm(self) -> bool:
-        """Whether this program runs the rollup's Ethereum transactions, on validators or on executors."""
-        return self.vm == EVM_VM
-
-    @property
-    def has_execution_client(self) -> bool:
-        """Whether the rollup's executors run its Ethereum transactions in another program."""
-        return self.vm == GETH_VM
 
     def apply_gas_rate(self, parameters: Parameters) -> Parameters:
         """Return the parameters that govern this rollup's gas budget and base fee (A34, A36, A42)."""
@@ -313,12 +246,12 @@ class ItemRules:
     """One entry per external rollup."""
     min_decide_within: int
     """The shortest timeout, in blocks, of a bundle on an external rollup. It outlasts faulty leaders (A21)."""
-    data_rollups: frozenset[RollupId] = frozenset()
-    """The embedded rollups that accept opaque entries (A22)."""
+    kinds: Mapping[RollupId, Kind] = field(default_factory=dict)
+    """What each rollup supports."""
     evm_rollups: Mapping[int, RollupId] = field(default_factory=dict)
     """The embedded EVM rollups by chain id."""
-    geth_rollups: Mapping[int, RollupId] = field(default_factory=dict)
-    """The external rollups that an execution client runs, by chain id (A37)."""
+    chains: Mapping[int, Kind] = field(default_factory=dict)
+    """What each Ethereum rollup supports, by chain id."""
     l1: L1Config | None = None
     max_item_gas: int = Parameters().evm_max_item_gas
     is_development: bool = False
@@ -326,8 +259,12 @@ class ItemRules:
     """The chain id of every Ethereum rollup, whoever executes it."""
     directory_digest: bytes = b""
     """Tells apart the rules of one network's epochs. It is empty until the directory first changes (A50)."""
-    securities: Mapping[RollupId, Security] = field(default_factory=dict)
-    """The setting of each secured rollup (W1)."""
+    securities: Mapping[RollupId, Kind] = field(default_factory=dict)
+    """The kind of each secured rollup (W1)."""
+
+    def takes_entries(self, namespace: RollupId) -> bool:
+        """Return whether the namespace is a rollup whose legs hold opaque entries (A22)."""
+        return namespace in self.kinds and self.kinds[namespace].entries
 
     @property
     def allows_state_edits(self) -> bool:
@@ -385,7 +322,7 @@ class Genesis(WireStruct, frozen=True, dict=True):
             raise DecodeError("ethereum_state", "must hold only the bytes of accounts, code and storage")
         if self.predecessor is not None and (self.fee_balances or any(rollup.state for rollup in self.rollups)):
             raise DecodeError("predecessor", "must be nil in a genesis that has fee balances or state of its own")
-        seats = {account for rollup in self.rollups if rollup.is_secured for account in rollup.seat_accounts}
+        seats = {account for rollup in self.rollups if rollup.supports.steps for account in rollup.seat_accounts}
         if seats and self.predecessor is not None:
             raise DecodeError("rollups.security", "must be attested in a continuation, which inherits no open steps")
         if not seats.isdisjoint(each.account or each.public_key for each in self.validators):
@@ -437,7 +374,7 @@ class Genesis(WireStruct, frozen=True, dict=True):
 
     def has_controls(self, rollup: Rollup) -> bool:
         """Return whether test controls apply to a rollup (A43)."""
-        return self.is_development and rollup.is_embedded_evm
+        return self.is_development and rollup.supports.controls
 
     @cached_property
     def committee(self) -> Committee:
@@ -457,24 +394,24 @@ class Genesis(WireStruct, frozen=True, dict=True):
         """The inputs of the stateless item checks."""
         return ItemRules(
             self.network_id,
-            frozenset(rollup.id for rollup in self.rollups if rollup.kind is RollupKind.EMBEDDED),
-            {rollup.id: rollup.executor_set for rollup in self.rollups if rollup.kind is RollupKind.EXTERNAL},
+            frozenset(rollup.id for rollup in self.rollups if not rollup.supports.attestations),
+            {rollup.id: rollup.executor_set for rollup in self.rollups if rollup.supports.attestations},
             min(MAX_DECIDE_WITHIN, self.committee.max_faulty_leader_run + MIN_DECISION_HEIGHTS),
-            frozenset(rollup.id for rollup in self.rollups if rollup.leg_format is LegFormat.DATA),
-            {rollup.chain_id: rollup.id for rollup in self.rollups if rollup.is_embedded_evm},
-            {rollup.chain_id: rollup.id for rollup in self.rollups if rollup.has_execution_client},
+            {rollup.id: rollup.supports for rollup in self.rollups},
+            {rollup.chain_id: rollup.id for rollup in self.rollups if rollup.supports.evm_bundles},
+            {rollup.chain_id: rollup.supports for rollup in self.rollups if rollup.chain_id},
             self.l1,
             self.parameters.evm_max_item_gas,
             self.is_development,
             {rollup.id: rollup.chain_id for rollup in self.rollups if rollup.chain_id},
             directory_digest=self.directory_digest,
-            securities={rollup.id: rollup.security for rollup in self.rollups if rollup.is_secured},
+            securities={rollup.id: rollup.supports for rollup in self.rollups if rollup.supports.steps},
         )
 
     @property
     def state_quotas(self) -> dict[RollupId, int]:
         """The quota in bytes of the system state and of each embedded rollup (A28)."""
-        quotas = {rollup.id: rollup.state_quota for rollup in self.rollups if rollup.kind is RollupKind.EMBEDDED}
+        quotas = {rollup.id: rollup.state_quota for rollup in self.rollups if not rollup.supports.attestations}
         return {SYSTEM_NAMESPACE: self.parameters.system_state_quota, **quotas}
 
     @property
@@ -511,7 +448,7 @@ class Genesis(WireStruct, frozen=True, dict=True):
 
     def get_data_rollup(self, name: str) -> Rollup:
         """Return the data rollup with this name, or raise `LocalError`."""
-        rollups = {rollup.name: rollup for rollup in self.rollups if rollup.leg_format is LegFormat.DATA}
+        rollups = {rollup.name: rollup for rollup in self.rollups if rollup.supports.entries}
         if name not in rollups:
             remedy = f"choose from {', '.join(rollups)}" if rollups else "create a network with --rollups NAME:data"
             raise LocalError(f"no data rollup is called {name!r}; {remedy}")

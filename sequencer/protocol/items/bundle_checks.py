@@ -86,7 +86,7 @@ def _check_leg_format(leg: Leg, rules: ItemRules) -> tuple[str, str] | None:
         return None if leg.gas else ("rollup", f"rollup {leg.rollup} is an EVM rollup; {remedy}")
     if leg.gas:
         return "rollup", f"rollup {leg.rollup} is not an Ethereum rollup; remove the operation {TRANSACT}"
-    if leg.rollup not in rules.data_rollups:
+    if not rules.takes_entries(leg.rollup):
         return "entries", f"rollup {leg.rollup} is not a data rollup; publish to a rollup whose VM is 'data'"
     return None
 
@@ -125,9 +125,9 @@ def _check_encrypted_bundle(bundle: Bundle, max_gas: int) -> Rejection | None:
 
 def _check_external(bundle: Bundle, rules: ItemRules) -> Rejection | None:
     for index, leg in enumerate(bundle.legs):
-        if leg.rollup not in rules.embedded_rollups and leg.rollup not in rules.executor_sets:
+        if leg.rollup not in rules.kinds:
             return Rejection(Reason.UNKNOWN_ROLLUP, f"item.body.legs[{index}].rollup", f"{leg.rollup} does not exist")
-    may_escape = len(bundle.rollups) == 1 and bundle.rollups[0] in rules.securities and not bundle.deps
+    may_escape = len(bundle.rollups) == 1 and rules.kinds[bundle.rollups[0]].escapes and not bundle.deps
     if bundle.decide_within < rules.min_decide_within and (bundle.decide_within or not may_escape):
         detail = f"must be at least {rules.min_decide_within} with an external rollup, got {bundle.decide_within}"
         return Rejection(Reason.BAD_DECIDE_WITHIN, "item.body.decide_within", detail)

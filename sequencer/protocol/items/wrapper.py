@@ -116,10 +116,10 @@ def make_legs(
             legs.append(part)
             continue
         chain_id, sent = part.chain_id or 0, messages.get(index, ())
-        permit_gas = PERMIT_GAS if sent and chain_id in rules.geth_rollups else 0
+        permit_gas = PERMIT_GAS if sent and rules.chains[chain_id].engine_api else 0
         operation = Operation(TRANSACT, (part.gas + permit_gas + delivery_gas.pop(chain_id, 0),))
         for message in sent:
-            if message.chain_id in rules.geth_rollups:
+            if message.chain_id in rules.chains and rules.chains[message.chain_id].engine_api:
                 delivery_gas[message.chain_id] = delivery_gas.get(message.chain_id, 0) + compute_delivery_gas(message)
         access = () if chain_id in rules.evm_rollups else None
         window = TimeWindow(0, 1_000 * valid_until + 999)
@@ -158,7 +158,7 @@ def check_wrapper(bundle: Bundle, rules: ItemRules) -> Wrapper | Rejection:
 
 def get_fork(rollup: RollupId, rules: ItemRules) -> Fork:
     """Return the rules under which the transactions of an Ethereum rollup are decoded."""
-    return Fork.CANCUN if rules.chain_ids[rollup] in rules.geth_rollups else Fork.OSAKA
+    return Fork.CANCUN if rules.kinds[rollup].engine_api else Fork.OSAKA
 
 
 def check_transaction_rules(
@@ -173,7 +173,7 @@ def check_transaction_rules(
         return Rejection(Reason.WRONG_CHAIN, path, detail)
     if transaction.sender == COURIER:
         return Rejection(Reason.BAD_SIGNATURE, path, "invalid sender: only executors send from the courier's account")
-    has_own_fees = chain_id in rules.geth_rollups or (rules.is_development and chain_id in rules.evm_rollups)
+    has_own_fees = rules.chains[chain_id].engine_api or (rules.is_development and rules.chains[chain_id].controls)
     if not has_own_fees and (problem := admission.check_fee(transaction.max_fee_per_gas, MIN_BASE_FEE)):
         return Rejection(Reason.UNDERPRICED, path, problem[1])
     if any(address in (PLAINTEXT_MARKER_ADDRESS, FORCED_ONLY_ADDRESS) for address, _ in transaction.access_list):

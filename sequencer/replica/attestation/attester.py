@@ -22,7 +22,7 @@ from dataclasses import dataclass
 from msgspec import structs
 
 from sequencer.execution.engine.engine import ExecutionEngine
-from sequencer.protocol.chain.genesis import Genesis, Security
+from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import encode
 from sequencer.protocol.crypto.signatures import Signer
 from sequencer.protocol.host.effects import PublishExecutorVotes
@@ -110,11 +110,10 @@ class Attester:
         self._genesis = genesis
         self._engine = engine
         self._speculation = Speculation(engine, identity.rollup)
-        has_geth = identity.rollup in genesis.item_rules.geth_rollups.values()
-        self.geth = ExecutionSession(engine, identity.rollup) if has_geth else None
+        supports = genesis.get_rollup(identity.rollup).supports
+        self.geth = ExecutionSession(engine, identity.rollup) if supports.engine_api else None
         """Set if an execution client runs the rollup."""
-        is_optimistic = genesis.item_rules.securities.get(identity.rollup) is Security.OPTIMISTIC
-        self.watcher = Watcher(identity.rollup, identity.signer) if is_optimistic else None
+        self.watcher = Watcher(identity.rollup, identity.signer) if supports.fraud_proofs else None
         self._awaited_roots: deque[tuple[int, RootAttestation]] = deque(maxlen=MAX_ROOTS_AGE_HEIGHTS)
         """Roots that lack the hash of geth's block with this number (A38)."""
         self._signed: dict[Digest, _LatestVote] = {}

@@ -140,7 +140,8 @@ class ExecutionSession:
     def on_predicted(self, vm: VM | None, statuses: Mapping[Digest, Status]) -> None:
         """Note the outcomes that a speculation pass over this scratch VM predicted, and the verdict that it lacked."""
         self._missing, self._statuses = None, statuses
-        if isinstance(vm, GethVM):  # The engine replaces the cache when the set of rollups changes.
+        if vm is not None:  # The engine replaces the cache when the set of rollups changes.
+            assert isinstance(vm, GethVM)
             self._missing, self._verdicts = vm.missing, vm.verdicts
 
     def on_response(self, response: ExecutionClientResponded) -> None:

@@ -44,10 +44,10 @@ class RollupRecovery:
         genesis, rollup = restored.genesis, restored.genesis.get_rollup(self._rollup)
         changed = restored.get_system_value(make_changed_key(rollup.id))
         first_height = changed if isinstance(changed, int) else 0
-        if rollup.has_execution_client:
+        if rollup.supports.engine_api:
             if own_height < first_height or not is_at_rest(state):
                 first_height = restored.height
-        elif rollup.plugin is not None and config.vms[rollup.vm].make_factory is not None:
+        elif rollup.supports.operations and config.vms[rollup.vm].make_factory is not None:
             first_height = restored.height  # Such a VM can write at the end of any block.
         if own_height >= first_height:
             return None

@@ -86,7 +86,7 @@ class Bridge:
         """
         target = self._get_rollup(rollup)
         address = recipient.address if isinstance(recipient, Account) else recipient
-        if len(address) != (size := ADDRESS_BYTES if target.has_builtin_evm else 32):
+        if len(address) != (size := ADDRESS_BYTES if target.supports.ethereum else 32):
             raise LocalError(f"recipient: an address on {rollup} has {size} bytes, not {len(address)}")
         if isinstance(recipient, Account) and await self.get_exit(address) is None:
             await self.contract.prepare_deposit(key, target.id, address, gwei)  # Registering may cost a fee.
@@ -176,11 +176,11 @@ class Bridge:
             NotFinalError: The withdrawal may still happen.
         """
         target = self._get_rollup(rollup)
-        if isinstance(owner, Account) == target.has_builtin_evm:
-            needed = "a secp256k1 key" if target.has_builtin_evm else "an Ed25519 account"
+        if isinstance(owner, Account) == target.supports.ethereum:
+            needed = "a secp256k1 key" if target.supports.ethereum else "an Ed25519 account"
             raise LocalError(f"owner: a withdrawal from {rollup} needs {needed}")
-        if escape and not target.is_secured:
-            raise LocalError(f"escape: needs a secured rollup, which {rollup} is not")
+        if escape:
+            target.require("escapes")
         journal, sender = self.journal, owner.address if isinstance(owner, Account) else get_address(owner)
         step = f"withdraw/{rollup}/{sender.hex()}/{payee.hex()}/{gwei}"
         if not journal.get(step):
@@ -200,7 +200,7 @@ class Bridge:
         if receipt.status is not Status.COMMIT:
             journal.discard(step)
         remedy = " If the executors are silent or wrong, send it again with `bridge withdraw --escape`."
-        return _require_commit(receipt, remedy if target.is_secured else "").decided_height
+        return _require_commit(receipt, remedy if target.supports.escapes else "").decided_height
 
     async def _withdraw_asset(
         self, journal: PaymentJournal, step: str, owner: Account, rollup: str, payee: bytes, gwei: int, escape: bool
@@ -241,7 +241,7 @@ class Bridge:
         except ResponseError as error:
             if error.is_retryable or error.code == ErrorCode.INTERNAL_ERROR:  # The node may have it nevertheless.
                 raise
-            if self._get_rollup(rollup).is_secured:  # Only its executors know a transaction by its hash.
+            if self._get_rollup(rollup).supports.steps:  # Only its executors know a transaction by its hash.
                 is_known = (report := await evm.find_report(item)) is not None and report.status not in DROPPED_STATUSES
             else:
                 is_known = await self._is_known(item.id)
@@ -285,7 +285,7 @@ class Bridge:
         """
         poller = Poller()
         with anyio.move_on_after(seconds):
-            if rollup is not None and (target := self._get_rollup(rollup)).is_secured:
+            if rollup is not None and (target := self._get_rollup(rollup)).supports.steps:
                 problem = f"it is not yet final on {rollup}; see seq_getSecurity, and repeat the command later"
                 height = await self._wait_for_release(target, height)
             problem = "is a relayer running?"
@@ -317,8 +317,9 @@ class Bridge:
 
     def _get_rollup(self, name: str) -> Rollup:
         rollup = self.client.genesis.get_rollup_by_name(name)
-        if not rollup.has_bridge or not (rollup.has_builtin_evm or has_balances(rollup)):
-            raise LocalError(f"rollup: {name} has no bridge; choose an embedded or secured one with balances or an EVM")
+        rollup.require("bridge")
+        if not (rollup.supports.ethereum or has_balances(rollup)):
+            raise LocalError(f"rollup: {name} has no bridge, because its VM has no balances; choose another rollup")
         return rollup
 
 

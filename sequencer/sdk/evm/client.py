@@ -108,7 +108,7 @@ class EvmClient(AsyncResource):
     @property
     def rollups(self) -> list[Rollup]:
         """The network's embedded EVM rollups."""
-        return [rollup for rollup in self.client.genesis.rollups if rollup.is_embedded_evm]
+        return [rollup for rollup in self.client.genesis.rollups if rollup.supports.evm_bundles]
 
     def get_rollup(self, rollup: str | int) -> Rollup:
         """Return the embedded or external EVM rollup with this name or chain id, or raise `LocalError`."""
@@ -407,6 +407,8 @@ class EvmClient(AsyncResource):
         has_builders, is_external = len(calls) < len(parts), self._needs_wrapper(call.rollup for call in calls)
         if has_builders and (payer is None or encrypt):
             raise LocalError("payer: a bundle with legs on other rollups needs one, and cannot be encrypted")
+        for call in calls if encrypt else ():
+            self.get_rollup(call.rollup).require("encryption")
         if (has_builders or is_external) and conditions:
             raise LocalError("conditions: only bundles on embedded EVM rollups have them; check them in a contract")
         if (has_builders or is_external) and payer is not None and not encrypt:
@@ -555,8 +557,9 @@ class EvmClient(AsyncResource):
 
     async def make_withdrawal(self, rollup: str | int, gwei: int, *, key: bytes, payee: bytes | None = None) -> Call:
         """Return the call that `withdraw` sends."""
-        if not self.client.genesis.l1 or not self.get_rollup(rollup).has_bridge:
-            raise LocalError("rollup: ether can be withdrawn only from an embedded or secured rollup, and needs an L1")
+        self.get_rollup(rollup).require("bridge")
+        if not self.client.genesis.l1:
+            raise LocalError("rollup: a withdrawal needs an L1, which this network does not have")
         if await self.request(rollup, "eth_getCode", "0x" + WITHDRAWALS_ADDRESS.hex(), "latest") == "0x":
             raise LocalError("rollup: its genesis lacks the Withdrawals contract")
         data = encode_call("withdraw(address)", payee or get_address(key))

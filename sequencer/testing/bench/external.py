@@ -10,7 +10,8 @@ from collections.abc import Sequence
 from dataclasses import replace
 from itertools import cycle
 
-from sequencer.protocol.chain.genesis import MAX_GAS_PER_SECOND, Genesis
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.chain.kinds import MAX_GAS_PER_SECOND
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS

@@ -6,7 +6,7 @@ import random
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from sequencer.protocol.chain.genesis import Genesis, LegFormat
+from sequencer.protocol.chain.genesis import Genesis
 from sequencer.sdk.builder import Account
 from sequencer.testing.bench import erc20, external
 from sequencer.testing.devnet.network import DevnetConfig, NetworkSpec, generate_network
@@ -65,7 +65,7 @@ class BenchTraffic:
         payer, drafts, entries = self._accounts[index], [], []
         for rollup in self._legs.rollups:
             recipient = payer
-            if rollup.leg_format is LegFormat.DATA:
+            if rollup.supports.entries:
                 entries = [self._random.randbytes(ENTRY_BYTES) for _ in range(min(max_weight, MAX_ENTRIES_PER_TX))]
             else:
                 recipient = self._accounts[index - self._random.randrange(1, len(self._accounts))]

@@ -18,7 +18,7 @@ import trio
 
 from sequencer.api.encoding import to_hex
 from sequencer.api.keys import read_key
-from sequencer.protocol.chain.genesis import Genesis, Rollup, RollupKind
+from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.errors import SequencerError
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.items.bundle import MAX_NONCE_KEY
@@ -48,8 +48,8 @@ class BridgeWorkload:
         self.last_error = ""
         (entry,) = (each for each in ready["accounts"] if each["name"] == HOT_ACCOUNT)
         self._account = Account(read_key(Path(entry["key_file"])))
-        embedded = [rollup for rollup in genesis.rollups if rollup.kind is RollupKind.EMBEDDED]
-        self.rollups = [rollup for rollup in embedded if rollup.is_embedded_evm or has_balances(rollup)]
+        embedded = [rollup for rollup in genesis.rollups if not rollup.supports.attestations]
+        self.rollups = [rollup for rollup in embedded if rollup.supports.evm_bundles or has_balances(rollup)]
         call(ready["l1"]["rpc"], "anvil_setBalance", to_hex(self.payee), hex(L1_BALANCE_WEI))
 
     def run(self, draining: threading.Event, stopped: threading.Event) -> None:
@@ -84,15 +84,15 @@ class BridgeWorkload:
         await trio.sleep(PAUSE_SECONDS)
 
     async def _deposit(self, bridge: Bridge, rollup: Rollup) -> None:
-        recipient = self.payee if rollup.is_embedded_evm else self._account.address
+        recipient = self.payee if rollup.supports.evm_bundles else self._account.address
         await bridge.wait_for_entry(await bridge.deposit(self._key, rollup.name, recipient, DEPOSIT_GWEI))
 
     async def _withdraw(self, bridge: Bridge, rollup: Rollup) -> None:
-        owner = self._key if rollup.is_embedded_evm else self._account
+        owner = self._key if rollup.supports.evm_bundles else self._account
         await bridge.start_withdrawal(owner, rollup.name, self.payee, _draw_gwei())
 
     async def _force_withdrawal(self, bridge: Bridge, rollup: Rollup) -> None:
-        if rollup.is_embedded_evm:
+        if rollup.supports.evm_bundles:
             evm = EvmClient(bridge.client)
             signed = await evm.sign_transaction(await evm.make_withdrawal(rollup.name, _draw_gwei(), key=self._key))
             record = await bridge.force(self._key, signed.item_bytes)

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from sequencer.node.executor.geth_process import find_geth
-from sequencer.protocol.chain.genesis import GETH_VM
+from sequencer.protocol.chain.kinds import GETH_VM
 from sequencer.testing.chaos.checker import Checker, ViolationError
 from sequencer.testing.chaos.schedule import (
     EPOCH_SECONDS,

@@ -17,7 +17,7 @@ import random
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from sequencer.protocol.chain.genesis import GETH_VM
+from sequencer.protocol.chain.kinds import GETH_VM
 from sequencer.testing.devnet.genesis.executors import make_default_executors
 from sequencer.testing.devnet.genesis.rollups import parse_rollups
 

@@ -23,7 +23,7 @@ from sequencer.api.contracts import compute_create2_address
 from sequencer.api.encoding import to_hex
 from sequencer.api.keys import read_key
 from sequencer.execution.security.segments import MAX_UNPROVEN_STEPS
-from sequencer.protocol.chain.genesis import Genesis, LegFormat, Rollup
+from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.codec import decode
 from sequencer.protocol.committee import Committee, Validators, make_committee
 from sequencer.protocol.crypto.pvss import Recipients
@@ -84,9 +84,9 @@ class Workload:
         self._payments: Counter[str] = Counter()
         self._lock = threading.Lock()
         self._legs = Legs(self.genesis)
-        self.native_rollups = [rollup for rollup in self._legs.rollups if rollup.leg_format is LegFormat.OPERATIONS]
-        self.evm_rollups = [rollup for rollup in self.genesis.rollups if rollup.is_embedded_evm]
-        self.geth_rollups = [rollup for rollup in self.genesis.rollups if rollup.is_external_ethereum]
+        self.native_rollups = [rollup for rollup in self._legs.rollups if rollup.supports.operations]
+        self.evm_rollups = [rollup for rollup in self.genesis.rollups if rollup.supports.evm_bundles]
+        self.geth_rollups = [rollup for rollup in self.genesis.rollups if rollup.supports.gateway]
         self.geth_recipients: list[str] = []
         self._marker_bits = cycle(range(MARKERS_PER_RECIPIENT))
         self.groups = {"+".join(rollup.name for rollup in group): group for group in self._legs.groups}
@@ -184,7 +184,7 @@ class Workload:
         """A `load` account also pays for wrappers, because a gateway does not say whether a validator accepted one."""
         rollups, turn = self.groups[group], number % ABORT_PERIOD
         chains = [rollup for rollup in rollups if rollup.chain_id]
-        is_evm = all(rollup.is_embedded_evm for rollup in rollups)
+        is_evm = all(rollup.supports.evm_bundles for rollup in rollups)
         is_wrapper, must_abort = bool(chains) and not is_evm, turn == ABORT_PERIOD - 1
         encrypt = number % ENCRYPTION_PERIOD == 1 and bool(self._recipients) and not is_wrapper
         payer, sender = self._nonce_keys.popleft(), self._senders.popleft() if chains else None

@@ -70,7 +70,7 @@ def assemble_continuation(continuation: Continuation, members: Sequence[Member])
     """Return the genesis and the state that it inherits, without any private key, or raise `LocalError`."""
     export, name, parameters, quotas, allowed, stake = continuation
     old, states = export.genesis, derive_states(export, load_node_vms)
-    check_executor_rollups(members, [rollup.name for rollup in old.rollups if rollup.executors])
+    check_executor_rollups(members, [rollup.name for rollup in old.rollups if rollup.supports.attestations])
     sizes = dict(_parse_quota(entry, old) for entry in quotas)
     draft = replace(
         old.original,
@@ -94,7 +94,7 @@ def assemble_continuation(continuation: Continuation, members: Sequence[Member])
 def _update_rollup(old: Genesis, rollup: Rollup, members: Sequence[Member], quota: int) -> Rollup:
     """Return the rollup with its new executors and quota, and with the installed version of its plug-in."""
     executors = list_genesis_executors(members, rollup.name)
-    if rollup.executors and not executors:
+    if rollup.supports.attestations and not executors:
         if old.get_first_height(rollup.id):
             return rollup  # The accounts of a registered rollup keep their seats.
         raise LocalError(f"the external rollup {rollup.name} needs at least one executor among the members")
@@ -104,7 +104,7 @@ def _update_rollup(old: Genesis, rollup: Rollup, members: Sequence[Member], quot
 
 def _parse_quota(entry: str, genesis: Genesis) -> tuple[str, int]:
     name, _, size = entry.partition("=")
-    names = [rollup.name for rollup in genesis.rollups if not rollup.executors]
+    names = [rollup.name for rollup in genesis.rollups if not rollup.supports.attestations]
     if name not in names or not (size.isascii() and size.isdecimal() and len(size) < 20):
         raise LocalError(f"--state-quota {entry}: expected ROLLUP=BYTES with one of {', '.join(names)}")
     return name, int(size)

@@ -18,15 +18,7 @@ from sequencer.node.home.home import VALIDATOR_HOSTS, NodeKeys
 from sequencer.node.home.key_sets import KeySet
 from sequencer.node.home.member import ExecutorMember, Member, ValidatorMember, describe_validator
 from sequencer.protocol.chain.directory import DERIVED_CHAIN_IDS
-from sequencer.protocol.chain.genesis import (
-    DEVELOPMENT_TIME_MS,
-    EVM_VM,
-    GETH_VM,
-    Genesis,
-    Rollup,
-    RollupKind,
-    Security,
-)
+from sequencer.protocol.chain.genesis import DEVELOPMENT_TIME_MS, Genesis, Rollup, RollupKind
 from sequencer.protocol.codec import encode
 from sequencer.protocol.crypto.signatures import SCHEME
 from sequencer.protocol.errors import LocalError
@@ -55,8 +47,7 @@ from sequencer.testing.devnet.genesis.overrides import group_state_files, overri
 from sequencer.testing.devnet.genesis.rollups import divide_state_quota, parse_rollups
 from sequencer.testing.devnet.profile import DEVELOPMENT_PARAMETERS
 from sequencer.vm.builtin.assets import verify_genesis_assets
-from sequencer.vm.discovery import load_vm
-from sequencer.vm.registry import BUILTIN_VMS
+from sequencer.vm.discovery import describe_plugin
 
 MAX_LOCAL_VALIDATORS = 32
 GETH_BLOCKING_HEIGHTS = 64
@@ -166,9 +157,9 @@ def make_genesis(
 ) -> Genesis:
     """Assemble a genesis from public keys. `root` seeds its EVM chain ids. Raise `LocalError` if it is invalid."""
     validators = [each for each in members if isinstance(each, ValidatorMember)]
-    clients = {rollup.name for rollup in parse_rollups(config.rollups) if rollup.vm == GETH_VM}
+    clients = {rollup.name for rollup in parse_rollups(config.rollups) if rollup.supports.engine_api}
     chains = {rollup.name for rollup in parse_rollups(config.rollups) if rollup.chain_id}
-    watched = {rollup.name for rollup in parse_rollups(config.rollups) if rollup.security is Security.OPTIMISTIC}
+    watched = {rollup.name for rollup in parse_rollups(config.rollups) if rollup.supports.fraud_proofs}
     executors = [each for each in members if isinstance(each, ExecutorMember)]
     payers = [each.account for each in executors if each.rollup in chains]
     payers += [each.public_key for each in executors if each.rollup in watched]
@@ -183,7 +174,7 @@ def make_genesis(
         parameters = replace(parameters, evm_gas_per_second=DEVNET_GAS_PER_SECOND, evm_gas_burst=DEVNET_GAS_PER_SECOND)
     else:
         # Encrypted bundles have a budget besides those of the rollups (A34).
-        budgets = 1 + sum(rollup.vm == EVM_VM and not rollup.executors for rollup in parse_rollups(config.rollups))
+        budgets = 1 + sum(rollup.supports.evm_bundles for rollup in parse_rollups(config.rollups))
         parameters = replace(parameters, evm_gas_per_second=TOTAL_GAS_PER_SECOND // budgets)
     if config.has_public_keys:
         parameters = replace(parameters, **DEVNET_PARAMETERS)
@@ -256,18 +247,18 @@ def _make_rollups(
                 f"--executors: rollup {config.name!r} needs {config.executors} executors, got {len(executors)}"
             )
         kind = RollupKind.EXTERNAL if executors else RollupKind.EMBEDDED
-        has_bridge = network.l1 and (not config.executors or config.security is not Security.ATTESTED)
-        has_ether = network.has_public_keys and not (has_bridge and config.vm == EVM_VM)
-        entries = dict(make_rollup_state(config.vm, accounts, funded, network.accounts if has_ether else None))
+        has_bridge = network.l1 and config.supports.bridge
+        has_ether = network.has_public_keys and not has_bridge
+        entries = dict(make_rollup_state(config, accounts, funded, network.accounts if has_ether else None))
         if network.is_development and config.chain_id:
             entries |= make_development_contracts()
         entries = override_state(entries, files[config.name], is_ethereum=bool(config.chain_id))
-        if config.vm == EVM_VM and not executors and (network.base_fee, network.code_size_limit) != (None, None):
+        if config.supports.controls and (network.base_fee, network.code_size_limit) != (None, None):
             base_fee = None if network.base_fee is None else (1, network.base_fee)
             settings = ChainSettings(base_fee=base_fee, max_code_bytes=network.code_size_limit or MAX_CODE_BYTES)
             entries[CHAIN_SETTINGS_KEY] = encode(settings)
         state = tuple(sorted((key, value) for key, value in entries.items() if value))
-        plugin = None if config.vm in BUILTIN_VMS else load_vm(config.vm).describe()
+        plugin = describe_plugin(config.vm)
         fields = config.chain_id, plugin, b"", quota, config.call_group, config.gas_per_second, config.security
         rollups.append(Rollup(number, config.name, config.vm, kind, state, executors, *fields))
     return tuple(rollups)

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 import trio
 
 from sequencer.api.errors import ErrorCode
-from sequencer.protocol.chain.genesis import Genesis, LegFormat, Rollup
+from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.items.bundle import MAX_NONCE_KEY
@@ -72,8 +72,10 @@ class _Route(enum.Enum):
 
 def _list_ordered_groups(legs: Legs) -> list[list[Rollup]]:
     """Let only one external rollup share bundles with an embedded EVM rollup, because two could overtake each other."""
-    others = {rollup.id for rollup in [each for each in legs.rollups if each.is_external_ethereum][1:]}
-    return [[each for each in group if not (each.is_embedded_evm and group[0].id in others)] for group in legs.groups]
+    others = {rollup.id for rollup in [each for each in legs.rollups if each.supports.gateway][1:]}
+    return [
+        [each for each in group if not (each.supports.evm_bundles and group[0].id in others)] for group in legs.groups
+    ]
 
 
 def get_kind(number: int, bundle_share: float) -> TxKind:
@@ -131,7 +133,7 @@ class MixedTraffic:
         draft = self._legs.make_plain(rollup, payer.account.address, recipient, turn)
         if not isinstance(draft, Transaction):
             return self._signer.sign([draft], payer).item
-        if rollup.is_embedded_evm:
+        if rollup.supports.evm_bundles:
             return make_plain_item(rollup, sender.sign_plain(draft))
         return self._signer.wrap_plain(rollup, [sender.sign_plain(draft)], payer)
 
@@ -146,7 +148,7 @@ class MixedTraffic:
             )
             further = [operation("transfer", LOAD_ASSET, address, 1)] if is_hot else []
             drafts.append(self._legs.make_marked(rollup, self._hot.address if is_hot else address, mark, further))
-            if rollup.leg_format is not LegFormat.DATA:
+            if not rollup.supports.entries:
                 markers.append((rollup.name, mark.get_state_key(rollup)))
         if kind is TxKind.ABORTING:
             drafts = self._legs.add_failure(drafts, rollups[-1], address)
@@ -157,7 +159,7 @@ class MixedTraffic:
 
     def _take_accounts(self, rollups: Sequence[Rollup]) -> tuple[Payer, EthereumSender]:
         """Choose who signs legs on these rollups, and use up the payer's sequence number if the item needs it."""
-        if all(rollup.is_embedded_evm for rollup in rollups):
+        if all(rollup.supports.evm_bundles for rollup in rollups):
             route = _Route.EVM_PLAIN if len(rollups) == 1 else _Route.EVM_BUNDLE
         elif rollups[0].chain_id:
             route = _Route.EXTERNAL_WRAPPER if rollups[0].executors else _Route.EMBEDDED_WRAPPER

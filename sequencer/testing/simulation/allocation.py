@@ -5,7 +5,8 @@ from __future__ import annotations
 import random
 from collections.abc import Iterable, Iterator
 
-from sequencer.protocol.chain.genesis import DATA_VM, Genesis, GenesisExecutor, Rollup, RollupKind
+from sequencer.protocol.chain.genesis import Genesis, GenesisExecutor, Rollup, RollupKind
+from sequencer.protocol.chain.kinds import DATA_VM
 from sequencer.protocol.primitives import Address, RollupId, Signature
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme, SimulatedSigner
 from sequencer.testing.simulation.workload import ASSETS, Mix, Workload

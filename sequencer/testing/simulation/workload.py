@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 from random import Random
 from typing import TypeAlias
 
-from sequencer.protocol.chain.genesis import Genesis, LegFormat, Rollup
+from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.items.bundle import (
     PAY,
     AccessMode,
@@ -94,8 +94,8 @@ class Workload:
     @property
     def rollups(self) -> list[Rollup]:
         """The rollups that execute operations."""
-        rollups = (each for each in self.genesis.rollups if each.leg_format is LegFormat.OPERATIONS)
-        return [each for each in rollups if self.uses_secured or not each.is_secured]
+        rollups = (each for each in self.genesis.rollups if each.supports.operations)
+        return [each for each in rollups if self.uses_secured or not each.supports.steps]
 
     def make_item(self, height: Height) -> bytes:
         """Return the next item, made for inclusion near `height`."""

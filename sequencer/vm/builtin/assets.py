@@ -6,7 +6,7 @@ it (A20), so the engine only needs to check at startup that the genesis supply f
 
 from __future__ import annotations
 
-from sequencer.protocol.chain.genesis import Genesis, Rollup, Security
+from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.state import read_account
@@ -24,7 +24,7 @@ from sequencer.vm.builtin.context import MAX_ASSET_LENGTH
 
 
 def _holds_ether(rollup: Rollup) -> bool:
-    if not (rollup.is_embedded_evm or (rollup.has_builtin_evm and rollup.is_secured)):
+    if not (rollup.supports.ethereum and rollup.supports.bridge):
         return sum_assets(rollup.state)[ETHER] > 0
     state = dict(rollup.state)
     return any(read_account(state, bytes.fromhex(key[2:])).balance for key in state if key.startswith("a/"))
@@ -40,12 +40,12 @@ def verify_genesis_assets(genesis: Genesis) -> None:
                 raise LocalError(f"genesis.rollups.{rollup.name}: {key}: must be an amount")
             if key.startswith(WITHDRAWN_PREFIX):
                 raise LocalError(f"genesis.rollups.{rollup.name}: {key}: nothing can be withdrawn at genesis")
-            if rollup.security is Security.VALIDITY and not key.startswith(BALANCE_PREFIX):
+            if rollup.supports.validity_proofs and not key.startswith(BALANCE_PREFIX):
                 raise LocalError(f"genesis.rollups.{rollup.name}: {key}: a validity rollup holds only balances")
         if genesis.l1 is not None and _holds_ether(rollup):
             remedy = "every unit must be backed by the contract, so fund accounts by deposits"
             raise LocalError(f"genesis.rollups.{rollup.name}: must hold no ether in a network with an L1; {remedy}")
-    limit = AMOUNT_LIMIT - 1 if Security.VALIDITY in genesis.item_rules.securities.values() else U64_MAX  # Z1
+    limit = AMOUNT_LIMIT - 1 if any(each.supports.validity_proofs for each in genesis.rollups) else U64_MAX  # Z1
     for asset, total in sorted(sum_genesis_assets(genesis).items()):
         if len(asset) > MAX_ASSET_LENGTH:
             raise LocalError(f"genesis.rollups: the asset name {asset} must have at most {MAX_ASSET_LENGTH} characters")

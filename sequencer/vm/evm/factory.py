@@ -19,7 +19,7 @@ def make_evm_factory(rollup: Rollup, genesis: Genesis, wait_seconds: float | Non
     """
     require_engine(rollup.name)
     engine = Engine(
-        wait_seconds=wait_seconds, shares_code=not rollup.is_secured, records_console=genesis.is_development
+        wait_seconds=wait_seconds, shares_code=not rollup.supports.steps, records_console=genesis.is_development
     )
     parameters = rollup.apply_gas_rate(genesis.parameters)
     return partial(EvmVM, rollup, parameters, engine, has_controls=genesis.has_controls(rollup))
@@ -27,8 +27,8 @@ def make_evm_factory(rollup: Rollup, genesis: Genesis, wait_seconds: float | Non
 
 def make_rollup_factory(rollup: Rollup, genesis: Genesis, wait_seconds: float | None = None) -> VMFactory:
     """Return the factory of the VMs with which the engine executes the rollup."""
-    if rollup.is_embedded_evm:
+    if rollup.supports.evm_bundles:
         return make_evm_factory(rollup, genesis, wait_seconds)
     # Only the replay of a secured rollup's step pauses between slices.
-    make_vm = make_evm_factory(rollup, genesis, wait_seconds if rollup.is_secured else None)
+    make_vm = make_evm_factory(rollup, genesis, wait_seconds if rollup.supports.steps else None)
     return partial(ExternalEvmVM, rollup.id, make_vm)

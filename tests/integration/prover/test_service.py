@@ -14,7 +14,8 @@ import trio
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.node.prover.service import ProverService
 from sequencer.node.rpc.methods import validity as handlers
-from sequencer.protocol.chain.genesis import MAX_GAS_PER_SECOND, GenesisExecutor, RollupKind, Security
+from sequencer.protocol.chain.genesis import GenesisExecutor, RollupKind
+from sequencer.protocol.chain.kinds import MAX_GAS_PER_SECOND, Security
 from sequencer.protocol.errors import LocalError, VerificationError
 from sequencer.protocol.host.effects import SubmissionResult
 from sequencer.protocol.security.payments import read_validity

@@ -7,7 +7,8 @@ from dataclasses import replace
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.chain.block import FLAG_CLOSING
 from sequencer.protocol.chain.epoch_change import EpochChange
-from sequencer.protocol.chain.genesis import EVM_VM, Genesis, Rollup, RollupKind
+from sequencer.protocol.chain.genesis import Genesis, Rollup, RollupKind
+from sequencer.protocol.chain.kinds import EVM_VM
 from sequencer.protocol.items.bundle import Leg
 from sequencer.protocol.items.inbox import Entry
 from sequencer.protocol.items.item import check_item

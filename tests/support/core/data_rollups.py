@@ -5,7 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 
 from sequencer.execution.proofs import build_data_proof, list_decisions
-from sequencer.protocol.chain.genesis import DATA_VM, Genesis, Rollup, RollupKind
+from sequencer.protocol.chain.genesis import Genesis, Rollup, RollupKind
+from sequencer.protocol.chain.kinds import DATA_VM
 from sequencer.protocol.codec import convert
 from sequencer.protocol.items.bundle import Leg
 from sequencer.protocol.light.data import Publication, verify_data

@@ -8,7 +8,8 @@ from dataclasses import replace
 from typing import Any
 
 from sequencer.api.mnemonic import derive_key
-from sequencer.protocol.chain.genesis import EVM_VM, Genesis, Rollup, RollupKind
+from sequencer.protocol.chain.genesis import Genesis, Rollup, RollupKind
+from sequencer.protocol.chain.kinds import EVM_VM
 from sequencer.protocol.ethereum.authorization import Authorization
 from sequencer.protocol.ethereum.binding import add_marker, compute_binding
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE

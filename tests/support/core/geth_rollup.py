@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Any
 
 from sequencer.execution.engine.engine import ExecutionEngine
-from sequencer.protocol.chain.genesis import GETH_VM
+from sequencer.protocol.chain.kinds import GETH_VM
 from sequencer.protocol.ethereum.binding import add_marker, compute_binding
 from sequencer.protocol.ethereum.mailbox import Message
 from sequencer.protocol.ethereum.state import list_account_entries

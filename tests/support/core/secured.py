@@ -11,7 +11,8 @@ from dataclasses import replace
 
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.staking.ledger import read_stake
-from sequencer.protocol.chain.genesis import MIN_GAS_PER_SECOND, Genesis, Rollup, RollupKind, Security
+from sequencer.protocol.chain.genesis import Genesis, Rollup, RollupKind
+from sequencer.protocol.chain.kinds import MIN_GAS_PER_SECOND, Security
 from sequencer.protocol.crypto.signatures import Signer
 from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.items.attestation import Assertion, Attestation, make_executor_certificate

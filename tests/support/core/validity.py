@@ -5,7 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 
 from sequencer.node.prover.folding import Folded, SavedFold, fold_backlog, make_ledger
-from sequencer.protocol.chain.genesis import MAX_GAS_PER_SECOND, Genesis, Security
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.chain.kinds import MAX_GAS_PER_SECOND, Security
 from sequencer.protocol.items.bundle import Argument, Bundle, Leg, Operation
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.primitives import Address, RollupId

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from sequencer.ordering.mempool.tables import FeeReservations
-from sequencer.protocol.chain.genesis import DATA_VM
+from sequencer.protocol.chain.kinds import DATA_VM
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.errors import DecodeError, LocalError
 from sequencer.protocol.items.bundle import Leg

@@ -13,7 +13,7 @@ import pytest
 
 from scripts.benchmarks.hostile_programs import GAS, HELPER, PROGRAMS, TARGET, call, op, repeat, store
 from scripts.benchmarks.secured_rollup import CHAIN_ID, RESERVE, SECURED, SENDER, SIGNER
-from sequencer.protocol.chain.genesis import Security
+from sequencer.protocol.chain.kinds import Security
 from sequencer.protocol.errors import InvariantViolation, LocalError
 from sequencer.protocol.ethereum import rlp
 from sequencer.protocol.ethereum import state as layout

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from scripts.benchmarks.secured_rollup import OTHER, SECURED, SIGNER
-from sequencer.protocol.chain.genesis import Security
+from sequencer.protocol.chain.kinds import Security
 from sequencer.protocol.items.assets import make_balance_key, make_outbox_key, make_withdrawn_key
 from sequencer.protocol.items.bundle import Bundle, Leg, Operation, OutputReference
 from sequencer.protocol.items.cross_rollup import CrossRollupMessage

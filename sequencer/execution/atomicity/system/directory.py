@@ -76,7 +76,7 @@ class _Operations:
             raise Revert("NAME_TAKEN", "a name that no rollup has", request.name)
         if request.state_quota > (free := self._free_bytes - system.get_amount(_QUOTAS_KEY)):
             raise Revert("QUOTA_FULL", f"a state quota of at most {free} bytes, or seats", str(request.state_quota))
-        chain_id = derive_chain_id(self._genesis.network_id, rollup, context.signer) if request.is_ethereum else 0
+        chain_id = derive_chain_id(self._genesis.network_id, rollup, context.signer) if request.supports.ethereum else 0
         if chain_id:
             if chain_id in self._chain_ids or system.get(f"rollup_chain/{chain_id}"):
                 raise Revert("CHAIN_ID_TAKEN", "a new chain id, which another payer would get", str(chain_id))

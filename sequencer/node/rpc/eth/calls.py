@@ -212,7 +212,7 @@ async def open_next_block(
     On a development network, the tag `pending` first runs the waiting transactions in that block.
     """
     runner = await chain.open_pending() if block == "pending" and chain.open_pending else chain.backend.make_runner()
-    if chain.rollup.executors:
+    if chain.rollup.supports.attestations:
         vm, next_block = chain.make_vm(chain.backend.get_latest_state(chain.rollup.id)), runner.block
     else:
         vm, next_block = runner.vms[chain.rollup.id], runner.evm_block

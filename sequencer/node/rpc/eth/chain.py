@@ -113,7 +113,11 @@ class Chain:
     @property
     def max_gas(self) -> int:
         """The highest gas limit of a transaction."""
-        return MAX_WRAPPER_GAS if self.rollup.executors else self.settings.gas_limit or self.parameters.evm_max_item_gas
+        return (
+            MAX_WRAPPER_GAS
+            if self.rollup.supports.attestations
+            else self.settings.gas_limit or self.parameters.evm_max_item_gas
+        )
 
     @property
     def next_base_fee(self) -> int:

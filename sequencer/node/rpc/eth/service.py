@@ -106,7 +106,7 @@ class EthereumService:
 
     def _get_endpoint(self, rollup: Rollup) -> Endpoint:
         if rollup.name not in self._endpoints:
-            if not rollup.executors:
+            if not rollup.supports.attestations:
                 endpoint = self._make_embedded(rollup)
             elif self._role is not None and self._role.rollup == rollup.name:
                 endpoint = self._make_executed(rollup, self._role)
@@ -157,7 +157,7 @@ class EthereumService:
         endpoint = Endpoint(self._node, source := relay.RelaySource(rollup, connections))
         reads = [name for name, _, _ in list_chain_methods(self._node, self._slots)]
         endpoint.add_forwarded(
-            (*POOL_METHODS, *(geth.READ_METHODS if rollup.has_execution_client else reads)), source.call
+            (*POOL_METHODS, *(geth.READ_METHODS if rollup.supports.engine_api else reads)), source.call
         )
         return endpoint
 
@@ -169,7 +169,7 @@ class EthereumService:
 
     def _list_external(self, bundle: api.RawBundle) -> list[ChainSource]:
         """Return the sources of a bundle's external rollups. A malformed leg is left to the later checks."""
-        external, found = {rollup.chain_id for rollup in self.rollups if rollup.executors}, []
+        external, found = {rollup.chain_id for rollup in self.rollups if rollup.supports.attestations}, []
         for leg in bundle.txs if external else ():
             with suppress(RpcError, DecodeError):
                 is_call = isinstance(leg, dict)
@@ -185,7 +185,9 @@ class EthereumService:
     def _get_embedded_chain(self) -> Chain:
         """Return a chain for the methods that handle all embedded rollups alike, or raise `DecodeError`."""
         for rollup in self.rollups:
-            if not rollup.executors and isinstance(source := self._get_endpoint(rollup).source, LocalSource):
+            if not rollup.supports.attestations and isinstance(
+                source := self._get_endpoint(rollup).source, LocalSource
+            ):
                 return source.chain
         if not (known := ", ".join(hex(rollup.chain_id) for rollup in self.rollups)):
             raise DecodeError("$.bundle.txs", "need an Ethereum rollup, and this network has none; register one")

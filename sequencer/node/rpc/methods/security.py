@@ -24,7 +24,7 @@ from sequencer.protocol.security.records import StepStatus
 async def get_security(call: CallContext, _: NoParams) -> list[SecurityInfo]:
     """Return the progress of each secured rollup."""
     genesis, state = call.backend.genesis, call.backend.get_executed_state()
-    return [_describe(each, state, genesis.parameters) for each in genesis.rollups if each.is_secured]
+    return [_describe(each, state, genesis.parameters) for each in genesis.rollups if each.supports.steps]
 
 
 def _describe(rollup: Rollup, state: ExecutedState, parameters: Parameters) -> SecurityInfo:
@@ -80,5 +80,5 @@ def describe_steps(backend: RpcBackend, proof: bytes | None) -> dict[str, StepSt
     return {
         each.name: records.read_step_status(read, each.id, receipt.outcome.bundle_id, height)
         for each in genesis.rollups
-        if each.is_secured and each.id in rollups
+        if each.supports.steps and each.id in rollups
     }

@@ -15,7 +15,7 @@ from sequencer.api.validity import (
     ProvenBalancesResponse,
 )
 from sequencer.node.rpc.dispatch import CallContext, handles
-from sequencer.protocol.chain.genesis import Rollup, Security
+from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.security.payments import read_backlog, read_validity
 from sequencer.vm.steps.payments import count_balances, iterate_balances
@@ -45,6 +45,6 @@ async def get_proven_balances(call: CallContext, params: ProvenBalancesParams) -
 
 def _read_validity_rollup(call: CallContext, name: str) -> Rollup:
     rollup = call.backend.genesis.get_rollup(read_rollup(name, call.backend.genesis))
-    if rollup.security is not Security.VALIDITY:
+    if not rollup.supports.validity_proofs:
         raise DecodeError("$.rollup", "must name a validity rollup")
     return rollup

@@ -51,7 +51,7 @@ def _start(given: Json) -> Json:
         items = [(item, check_item(item, genesis.item_rules, verify_ed25519)) for item in map(from_hex, given["items"])]
         engine.begin(replace(parent, view=1, height=1, parent_digest=parent.digest, time_ms=time_ms), items)
         finish_block(engine, (), WORK_PER_STEP)
-    namespaces = (SYSTEM_NAMESPACE, *(rollup.id for rollup in genesis.rollups if not rollup.executors))
+    namespaces = (SYSTEM_NAMESPACE, *(rollup.id for rollup in genesis.rollups if not rollup.supports.attestations))
     states = {str(each): _render(engine.get_state(each).get_entries()) for each in namespaces}
     return {"valid": True, "commitment": to_hex(commitment.digest), "states": states}
 

@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 
 from sequencer.api.results.state import DevAccount
-from sequencer.protocol.chain.genesis import EVM_VM, GETH_VM
 from sequencer.protocol.codec import convert
 from sequencer.protocol.crypto.signatures import Ed25519Signer
 from sequencer.protocol.items.assets import make_balance_key
@@ -17,6 +16,7 @@ from sequencer.protocol.items.bundle import validate_key
 from sequencer.protocol.primitives import Address, StateValue, StoredValue
 from sequencer.sdk.faucet import FAUCET_ACCOUNT
 from sequencer.testing.devnet.genesis.evm_genesis import FundedAccounts, make_evm_state
+from sequencer.testing.devnet.genesis.rollups import RollupConfig
 from sequencer.vm.builtin.amm import make_reserve_key, swap
 from sequencer.vm.discovery import load_vm, report_plugin_errors
 
@@ -65,14 +65,17 @@ def make_fee_balances(
 
 
 def make_rollup_state(
-    vm: str, accounts: Sequence[DevAccount], unnamed: Sequence[Address] = (), ethereum: FundedAccounts | None = None
+    config: RollupConfig,
+    accounts: Sequence[DevAccount],
+    unnamed: Sequence[Address] = (),
+    ethereum: FundedAccounts | None = None,
 ) -> tuple[tuple[str, StateValue], ...]:
     """Return a rollup's initial state, sorted by key. Raise `LocalError` if the VM is unknown."""
-    if vm in (EVM_VM, GETH_VM):
+    if config.supports.ethereum:
         return tuple(
             sorted((make_evm_state(has_public_keys=False) | (ethereum.make_entries() if ethereum else {})).items())
         )
-    definition = load_vm(vm)
+    definition = load_vm(config.vm)
     operations = definition.operations
     state: dict[str, StateValue] = {}
     if definition.describe().has_balances:
@@ -81,7 +84,7 @@ def make_rollup_state(
     if operations.get("swap") is swap:
         state.update(_make_pools())
     if definition.genesis is not None:
-        with report_plugin_errors(vm):
+        with report_plugin_errors(config.vm):
             entries = definition.genesis({account.name: account.address for account in accounts})
             for key, value in entries.items():
                 state[validate_key(key, f"genesis key {key!r}")] = value and convert(value, StoredValue, key)

@@ -11,21 +11,17 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from itertools import count
+from typing import Any, NamedTuple
 
-from sequencer.protocol.chain.genesis import (
-    DATA_VM,
-    EVM_VM,
-    GETH_VM,
-    MAX_CALL_GROUP,
-    MAX_CHAIN_ID,
-    MAX_EXECUTORS,
+from sequencer.protocol.chain.genesis import MAX_CALL_GROUP, MAX_CHAIN_ID, MAX_EXECUTORS, NAME_PATTERN
+from sequencer.protocol.chain.kinds import (
     MAX_GAS_PER_SECOND,
     MIN_GAS_PER_SECOND,
-    NAME_PATTERN,
-    PAYMENT_VM,
+    Kind,
     Security,
+    find_kind,
 )
-from sequencer.protocol.errors import LocalError
+from sequencer.protocol.errors import DecodeError, LocalError
 from sequencer.protocol.parameters import MAX_STATE_BYTES
 
 MAX_ROLLUPS = 64
@@ -41,20 +37,33 @@ FIRST_CHAIN_ID = 901
 REGISTRATION_BYTES = 64 << 20
 """The default quotas leave this much to the embedded rollups that register later."""
 MAX_DEFAULT_STATE_QUOTA = 128 << 20
-ETHEREUM_VMS = (EVM_VM, GETH_VM)
 DEFAULT_CALL_GROUP = 1
 DEFAULT_GAS_PER_SECOND = 15_000_000
-SYNTAX = (
-    "NAME[:VM][:executors=N][:security=optimistic|validity][:chain_id=N][:state_quota=BYTES][:call_group=N]"
-    "[:gas_per_second=N]"
-)
-_OPTION_RANGES = {
-    "executors": (1, MAX_EXECUTORS),
-    "chain_id": (1, MAX_CHAIN_ID),
-    "state_quota": (1, MAX_STATE_BYTES),
-    "call_group": (0, MAX_CALL_GROUP),
-    "gas_per_second": (MIN_GAS_PER_SECOND, MAX_GAS_PER_SECOND),
+
+
+class _Option(NamedTuple):
+    lowest: int
+    highest: int
+    capability: str
+    """The attribute of `Kind` that a rollup needs for this option."""
+    meaning: str
+
+
+_OPTIONS = {
+    "executors": _Option(1, MAX_EXECUTORS, "attestations", "the number of nodes that execute it instead of validators"),
+    "chain_id": _Option(1, MAX_CHAIN_ID, "ethereum", "the chain id of an Ethereum rollup"),
+    "state_quota": _Option(1, MAX_STATE_BYTES, "state_quota", "the bytes of state that validators hold at most"),
+    "call_group": _Option(
+        0, MAX_CALL_GROUP, "calls", "the group of embedded EVM rollups that call each other (default 1, or 0 for none)"
+    ),
+    "gas_per_second": _Option(
+        MIN_GAS_PER_SECOND,
+        MAX_GAS_PER_SECOND,
+        "gas_rate",
+        "the gas rate of an external Ethereum rollup or a secured one",
+    ),
 }
+SYNTAX = f"NAME[:VM][:security={'|'.join(Security)}]" + "".join(f"[:{name}=N]" for name in _OPTIONS)
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,6 +84,11 @@ class RollupConfig:
     """The gas that an external Ethereum rollup or a secured one admits per second."""
     security: Security = Security.ATTESTED
 
+    @property
+    def supports(self) -> Kind:
+        """The rollup's row in the table of kinds."""
+        return find_kind(self.vm, bool(self.executors), self.security)
+
 
 def parse_rollups(text: str, chain_ids: Iterable[int] | None = None) -> tuple[RollupConfig, ...]:
     """Parse the option's value. Raise `LocalError` if it is invalid.
@@ -93,14 +107,14 @@ def parse_rollups(text: str, chain_ids: Iterable[int] | None = None) -> tuple[Ro
         raise LocalError(f"--rollups {text}: duplicate chain_id")
     free = (chain_id for chain_id in chain_ids or count(FIRST_CHAIN_ID) if chain_id not in chosen)
     return tuple(
-        replace(rollup, chain_id=next(free)) if rollup.vm in ETHEREUM_VMS and not rollup.chain_id else rollup
+        replace(rollup, chain_id=next(free)) if rollup.supports.ethereum and not rollup.chain_id else rollup
         for rollup in rollups
     )
 
 
 def divide_state_quota(rollups: Sequence[RollupConfig], system_quota: int) -> list[int]:
     """Return each rollup's quota. Those that have state and name none share what a snapshot has left (A28)."""
-    sharing = [each for each in rollups if not (each.state_quota or each.executors or each.vm == DATA_VM)]
+    sharing = [each for each in rollups if each.supports.state_quota and not each.state_quota]
     left = MAX_STATE_BYTES - system_quota - sum(each.state_quota for each in rollups)
     if left < len(sharing):
         limit = MAX_STATE_BYTES - system_quota
@@ -115,57 +129,33 @@ def _parse_rollup(part: str) -> RollupConfig:
     name, *options = part.split(":")
     if not NAME_PATTERN.match(name):
         raise LocalError(f"--rollups {part}: names must start with a letter and have 1..32 characters from [a-z0-9-]")
-    has_vm = options and not options[0].startswith((*_OPTION_RANGES, "security"))
+    has_vm = options and not options[0].startswith((*_OPTIONS, "security"))
     vm = options.pop(0) if has_vm else DEFAULT_VM_BY_ROLLUP.get(name, DEFAULT_VM)
-    settings = [option for option in options if option.startswith("security=")]
-    numbers = dict(_parse_option(part, option) for option in options if option not in settings)
-    if len(numbers) + bool(settings) < len(options):
+    given = dict(_parse_option(part, option) for option in options)
+    if len(given) < len(options):
         raise LocalError(f"--rollups {part}: an option is repeated")
-    if vm == EVM_VM and "executors" not in numbers:
-        numbers.setdefault("call_group", DEFAULT_CALL_GROUP)
-    elif "call_group" in numbers:
-        raise LocalError(f"--rollups {part}: only embedded EVM rollups can call each other; remove call_group")
-    security = _parse_security(part, settings[0], vm, "executors" in numbers) if settings else Security.ATTESTED
-    if security is not Security.ATTESTED:
-        numbers.setdefault(
-            "gas_per_second", MIN_GAS_PER_SECOND
-        )  # Faulty executors must not be able to outrun a watcher (W4).
-    elif vm in ETHEREUM_VMS and "executors" in numbers:
-        numbers.setdefault("gas_per_second", DEFAULT_GAS_PER_SECOND)
-    elif "gas_per_second" in numbers:
-        problem = "only external Ethereum rollups and secured ones have a gas rate"
-        raise LocalError(f"--rollups {part}: {problem}; remove gas_per_second")
-    config = RollupConfig(name, vm, security=security, **numbers)
-    if config.executors and vm == DATA_VM:
-        raise LocalError(f"--rollups {part}: a data rollup has nothing to execute; remove executors={config.executors}")
-    if vm == GETH_VM and not config.executors:
-        raise LocalError(f"--rollups {part}: only executors can run an execution client; add :executors=N")
-    if config.chain_id and vm not in ETHEREUM_VMS:
-        raise LocalError(f"--rollups {part}: only the VMs {EVM_VM} and {GETH_VM} have a chain_id")
-    if config.state_quota and (config.executors or vm == DATA_VM):
-        raise LocalError(f"--rollups {part}: validators hold no state of this rollup; remove state_quota")
-    return config
-
-
-def _parse_security(part: str, option: str, vm: str, has_executors: bool) -> Security:
     try:
-        security = Security(option.removeprefix("security="))
-    except ValueError:
-        raise LocalError(f"--rollups {part}: expected security={'|'.join(each.value for each in Security)}") from None
-    if not has_executors:
-        raise LocalError(f"--rollups {part}: validators run an embedded rollup themselves; add :executors=N")
-    if security is not Security.ATTESTED and vm == GETH_VM:
-        raise LocalError(f"--rollups {part}: validators cannot replay an execution client; use the VM {EVM_VM}")
-    if security is Security.VALIDITY and vm != PAYMENT_VM:
-        raise LocalError(f"--rollups {part}: proofs cover only the VM {PAYMENT_VM}; use security=optimistic")
-    return security
+        supports = RollupConfig(name, vm, **given).supports
+    except DecodeError as error:
+        raise LocalError(f"--rollups {part}: {error.reason}") from None
+    for key, option in _OPTIONS.items():
+        if key in given and not getattr(supports, option.capability):
+            problem = f"{key} is {option.meaning}, and does not apply to the kind {supports.name!r}"
+            raise LocalError(f"--rollups {part}: {problem}; remove {key}")
+    if supports.calls:
+        given.setdefault("call_group", DEFAULT_CALL_GROUP)
+    if supports.gas_rate:  # Faulty executors must not be able to outrun a watcher (W4).
+        given.setdefault("gas_per_second", MIN_GAS_PER_SECOND if supports.steps else DEFAULT_GAS_PER_SECOND)
+    return RollupConfig(name, vm, **given)
 
 
-def _parse_option(part: str, option: str) -> tuple[str, int]:
+def _parse_option(part: str, option: str) -> tuple[str, Any]:
     name, _, value = option.partition("=")
-    if name not in _OPTION_RANGES:
+    if name == "security" and value in list(Security):
+        return name, Security(value)
+    if name not in _OPTIONS:
         raise LocalError(f"--rollups {part}: expected {SYNTAX}")
-    lowest, highest = _OPTION_RANGES[name]
+    lowest, highest, _, _ = _OPTIONS[name]
     if not value.isdecimal() or len(value) > 20 or not lowest <= int(value) <= highest:
         raise LocalError(f"--rollups {part}: expected {name}=N with N in {lowest}..{highest}")
     return name, int(value)

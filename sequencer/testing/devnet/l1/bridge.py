@@ -148,8 +148,8 @@ def _list_deposits(network: NetworkSpec, accounts: FundedAccounts) -> Iterator[t
     """Yield the rollup, the recipient and the gwei of each deposit."""
     users = {account.address: ACCOUNT_BALANCE for account in network.accounts if account.name in USER_ACCOUNTS}
     for rollup in network.genesis.rollups:
-        if rollup.has_bridge and (rollup.has_builtin_evm or has_balances(rollup)):
-            balances = accounts.balances if rollup.has_builtin_evm else users
+        if rollup.supports.bridge and (rollup.supports.evm_state or has_balances(rollup)):
+            balances = accounts.balances if rollup.supports.evm_state else users
             yield from ((rollup.id, address, wei // WEI_PER_GWEI) for address, wei in balances.items() if wei)
 
 

@@ -70,7 +70,7 @@ class Dashboard:
     ) -> None:
         """`children` must always hold the latest process of each node."""
         self._children, self._list_faults = children, list_faults
-        self._evm_paths = [EVM_PATH_PREFIX + each.name for each in genesis.rollups if each.is_embedded_evm]
+        self._evm_paths = [EVM_PATH_PREFIX + each.name for each in genesis.rollups if each.supports.evm_bundles]
         self._samples = SampleSender(genesis)
         self._preferred = 0
         """The index of the node that serves the page's reads. It changes only if that node fails or falls behind."""

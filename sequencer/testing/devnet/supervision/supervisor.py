@@ -168,7 +168,7 @@ class Supervisor:
 
     async def _call_controls(self) -> None:
         for method, argument in self.controls.items():
-            rollup = next(each for each in self.homes[0].genesis.rollups if each.is_embedded_evm)
+            rollup = next(each for each in self.homes[0].genesis.rollups if each.supports.evm_bundles)
             async with aclosing(Endpoint(self.children[0].rpc)) as endpoint:
                 await endpoint.call(method, [argument], EVM_PATH_PREFIX + rollup.name)
 

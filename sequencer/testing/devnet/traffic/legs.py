@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from typing import NamedTuple, TypeAlias
 
 from sequencer.api.contracts import CREATE2_DEPLOYER
-from sequencer.protocol.chain.genesis import Genesis, LegFormat, Rollup, Security
+from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS
 from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS
@@ -39,7 +39,7 @@ Draft: TypeAlias = Leg | Transaction
 
 def takes_one_payment(rollup: Rollup) -> bool:
     """Return whether a bundle's part on the rollup must be a single payment. It admits few of them per second (Z8)."""
-    return rollup.security is Security.VALIDITY
+    return rollup.supports.validity_proofs
 
 
 class Mark(NamedTuple):
@@ -59,7 +59,7 @@ class Mark(NamedTuple):
         """Return the key that exists on a rollup with state once the leg has taken effect."""
         if takes_one_payment(rollup):
             return make_balance_key(LOAD_ASSET, self.recipient.rjust(32))
-        return make_account_key(self.recipient) if rollup.leg_format is LegFormat.ETHEREUM else self.key
+        return make_account_key(self.recipient) if rollup.supports.ethereum else self.key
 
 
 class Legs:
@@ -71,10 +71,10 @@ class Legs:
         self.rollups = [
             rollup
             for rollup in genesis.rollups
-            if rollup.leg_format is not LegFormat.OPERATIONS or "set" in self._operations[rollup.id]
+            if not rollup.supports.operations or "set" in self._operations[rollup.id]
         ]
         if not self.rollups:
-            raise LocalError("--rollups: add a rollup with the VM key_value, transfer, amm, data, evm or client")
+            raise LocalError("--rollups: add a rollup with the VM key_value, transfer, amm, data, evm or geth")
         self.groups = _list_groups(self.rollups)
         """The rollups that share a bundle. Every rollup is in a group, and Ethereum rollups come first in theirs."""
 
@@ -85,9 +85,9 @@ class Legs:
         self, rollup: Rollup, signer: Address, recipient: Address, number: int, entries: Sequence[bytes] = ()
     ) -> Draft:
         """Return a swap, a payment, a write or the publication of `entries`. `number` varies the leg."""
-        if rollup.leg_format is LegFormat.ETHEREUM:
+        if rollup.supports.ethereum:
             return _make_payment(rollup, recipient[:ADDRESS_BYTES], 1)
-        if rollup.leg_format is LegFormat.DATA:
+        if rollup.supports.entries:
             return Leg(rollup.id, signer, (), (), (), tuple(entries) or (f"load {number}".encode(),))
         if "swap" in self._operations[rollup.id]:
             pair = (LOAD_ASSET, OTHER_ASSET) if number % 2 else (OTHER_ASSET, LOAD_ASSET)
@@ -102,9 +102,9 @@ class Legs:
         """Return a leg that leaves the mark. It then runs the `further` operations, if the rollup allows any."""
         if takes_one_payment(rollup):
             return self.make_plain(rollup, signer, mark.recipient.rjust(32), 0)
-        if rollup.leg_format is LegFormat.ETHEREUM:
+        if rollup.supports.ethereum:
             return _make_payment(rollup, mark.recipient, mark.wei)
-        if rollup.leg_format is LegFormat.DATA:
+        if rollup.supports.entries:
             return Leg(rollup.id, signer, (), (), (), (mark.key.encode(),))
         return Leg(rollup.id, signer, (), (operation("set", mark.key, 1), *further), None)
 
@@ -116,9 +116,9 @@ class Legs:
 
     def make_failing(self, rollup: Rollup, signer: Address) -> Draft:
         """Return a leg that reverts, overdraws its account or has a false condition."""
-        if rollup.leg_format is LegFormat.ETHEREUM:
+        if rollup.supports.ethereum:
             return _make_payment(rollup, MAILBOX_ADDRESS, 1)  # The mailbox rejects payments.
-        if rollup.leg_format is LegFormat.DATA:
+        if rollup.supports.entries:
             return Leg(rollup.id, signer, (HeightWindow(0, 0),), (), (), (b"too late",))
         if self.has_transfers(rollup):
             return Leg(
@@ -141,17 +141,17 @@ def _make_payment(rollup: Rollup, recipient: bytes, wei: int) -> Transaction:
 
 
 def _list_groups(rollups: Sequence[Rollup]) -> list[list[Rollup]]:
-    native = [rollup for rollup in rollups if rollup.leg_format is LegFormat.OPERATIONS]
-    embedded = [rollup for rollup in native if not rollup.executors]
-    evm = [rollup for rollup in rollups if rollup.is_embedded_evm]
-    clients = [rollup for rollup in rollups if rollup.is_external_ethereum]
+    native = [rollup for rollup in rollups if rollup.supports.operations]
+    embedded = [rollup for rollup in native if not rollup.supports.attestations]
+    evm = [rollup for rollup in rollups if rollup.supports.evm_bundles]
+    wrapped = [rollup for rollup in rollups if rollup.supports.gateway]
     return [
         *_split(embedded),
-        *([*embedded[:1], rollup] for rollup in native if rollup.executors),
-        *([rollup, *embedded[:1]] for rollup in rollups if rollup.leg_format is LegFormat.DATA),
+        *([*embedded[:1], rollup] for rollup in native if rollup.supports.attestations),
+        *([rollup, *embedded[:1]] for rollup in rollups if rollup.supports.entries),
         *_split(evm),
-        *_split(clients),
-        *([rollup, *evm[:1], *embedded[:1]] for rollup in clients if evm or embedded),
+        *_split(wrapped),
+        *([rollup, *evm[:1], *embedded[:1]] for rollup in wrapped if evm or embedded),
         *([rollup, *embedded[:1]] for rollup in evm[:1] if embedded),
     ]
 

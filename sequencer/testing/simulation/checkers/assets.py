@@ -28,7 +28,7 @@ class AssetChecker(LogObserver):
         super().__init__(history, check)
         self._conserved = [each.id for each in allocation.rollups]
         self._held = Counter[tuple[RollupId, str]]()
-        for rollup in (each for each in history.genesis.rollups if each.is_secured or each.id in self._conserved):
+        for rollup in (each for each in history.genesis.rollups if each.supports.steps or each.id in self._conserved):
             self._held.update({(rollup.id, asset): total for asset, total in sum_assets(rollup.state).items()})
         self._in_outbox: Counter[tuple[RollupId, str]] = Counter()
         """The part of `_held` that has been sent but not yet delivered."""

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from hashlib import sha256
 
-from sequencer.protocol.chain.genesis import EVM_VM, GETH_VM, MIN_GAS_PER_SECOND, GenesisExecutor, Rollup, RollupKind
+from sequencer.protocol.chain.genesis import GenesisExecutor, Rollup, RollupKind
+from sequencer.protocol.chain.kinds import EVM_VM, GETH_VM, MIN_GAS_PER_SECOND
 from sequencer.protocol.ethereum.state import list_account_entries
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme

@@ -7,7 +7,8 @@ from collections import Counter
 from collections.abc import Sequence
 
 from sequencer.protocol.chain.directory import QUOTA_UNIT, RollupRequest, make_executor_key
-from sequencer.protocol.chain.genesis import DATA_VM, Genesis
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.chain.kinds import DATA_VM
 from sequencer.protocol.codec import encode
 from sequencer.protocol.items.bundle import REGISTER, SET_EXECUTOR, Bundle, Leg, Operation
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE
@@ -84,8 +85,8 @@ class RollupTeam:
         """Return legs that move an asset into or out of a new rollup, and publish an entry."""
         founders, account = self._workload.genesis.rollups, self._account
         started = self._reference.network.rollups[len(founders) :]
-        legs = [Leg(each.id, account, (), (), (), (key.encode(),)) for each in started if each.vm == DATA_VM]
-        if ledgers := [each.id for each in started if each.vm != DATA_VM]:
+        legs = [Leg(each.id, account, (), (), (), (key.encode(),)) for each in started if each.supports.entries]
+        if ledgers := [each.id for each in started if each.supports.operations]:
             source, target = self._rng.sample((founders[0].id, self._rng.choice(ledgers)), 2)
             asset, amount = ASSETS[0], self._rng.randint(1, 9)
             if self._rng.random() < 0.3:

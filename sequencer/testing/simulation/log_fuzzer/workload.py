@@ -6,15 +6,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from random import Random
 
-from sequencer.protocol.chain.genesis import (
-    MIN_GAS_PER_SECOND,
-    Genesis,
-    GenesisExecutor,
-    GenesisValidator,
-    Rollup,
-    RollupKind,
-    Security,
-)
+from sequencer.protocol.chain.genesis import Genesis, GenesisExecutor, GenesisValidator, Rollup, RollupKind
+from sequencer.protocol.chain.kinds import MIN_GAS_PER_SECOND, Security
 from sequencer.protocol.crypto.signatures import SCHEME as SIGNATURE_SCHEME
 from sequencer.protocol.crypto.signatures import Ed25519Signer
 from sequencer.protocol.items.bundle import AccessMode, AccessSet, Bundle, Leg, NonceIs, Operation, OutputReference

@@ -7,15 +7,8 @@ from collections.abc import Sequence
 from dataclasses import replace
 from hashlib import sha256
 
-from sequencer.protocol.chain.genesis import (
-    EVM_VM,
-    MIN_GAS_PER_SECOND,
-    Genesis,
-    GenesisExecutor,
-    Rollup,
-    RollupKind,
-    Security,
-)
+from sequencer.protocol.chain.genesis import Genesis, GenesisExecutor, Rollup, RollupKind
+from sequencer.protocol.chain.kinds import EVM_VM, MIN_GAS_PER_SECOND, Security, find_kind
 from sequencer.protocol.ethereum.state import list_account_entries
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.primitives import Address, RollupId, StateValue
@@ -47,7 +40,8 @@ def add_optimistic_rollup(
     # Ether can leave an EVM rollup only if there is an L1, so those seeds choose one more often.
     vm = rng.choice(("transfer", PLUGIN_VM, *(EVM_VM,) * allows_evm * (1 if genesis.l1 is None else 2)))
     keys = [scheme.make_signer(name).public_key for name in (*SEATS, WATCHER)]
-    state = _make_evm_state(genesis.l1 is None) if vm == EVM_VM else make_state(vm.replace(PLUGIN_VM, "amm"), accounts)
+    is_ethereum = find_kind(vm, True, Security.OPTIMISTIC).ethereum
+    state = _make_evm_state(genesis.l1 is None) if is_ethereum else make_state(vm.replace(PLUGIN_VM, "amm"), accounts)
     rollup = Rollup(
         OPTIMISTIC_ROLLUP,
         "omega",
@@ -55,7 +49,7 @@ def add_optimistic_rollup(
         RollupKind.EXTERNAL,
         tuple(sorted(state)),
         tuple(map(GenesisExecutor, SEATS, keys)),
-        chain_id=900 + OPTIMISTIC_ROLLUP if vm == EVM_VM else 0,
+        chain_id=900 + OPTIMISTIC_ROLLUP if is_ethereum else 0,
         plugin=VMS[vm].describe() if vm == PLUGIN_VM else None,
         gas_per_second=MIN_GAS_PER_SECOND,
         security=Security.OPTIMISTIC,

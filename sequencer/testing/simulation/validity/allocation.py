@@ -6,7 +6,8 @@ import random
 from collections.abc import Sequence
 from dataclasses import replace
 
-from sequencer.protocol.chain.genesis import MIN_GAS_PER_SECOND, Genesis, GenesisExecutor, Rollup, RollupKind, Security
+from sequencer.protocol.chain.genesis import Genesis, GenesisExecutor, Rollup, RollupKind
+from sequencer.protocol.chain.kinds import MIN_GAS_PER_SECOND, Security
 from sequencer.protocol.primitives import Address, RollupId
 from sequencer.testing.simulation.allocation import FEE_BALANCE, make_state
 from sequencer.testing.simulation.optimistic.allocation import BOND, DEPOSIT

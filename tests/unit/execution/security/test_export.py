@@ -16,4 +16,4 @@ def test_W1_network_with_a_secured_rollup_cannot_be_exported() -> None:
     certificate = CommitmentCertificate(0, 1, log.validator.commitment.digest, b"", ())
     with pytest.raises(LocalError) as raised:
         make_export(log.validator, certificate, (), None)
-    assert raised.value.check == "export.secured"
+    assert raised.value.check == "rollup.export"

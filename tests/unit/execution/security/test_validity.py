@@ -12,7 +12,7 @@ from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.security import segments
 from sequencer.execution.staking.ledger import read_stake
 from sequencer.node.prover.folding import SavedFold, fold_backlog, make_ledger
-from sequencer.protocol.chain.genesis import MIN_GAS_PER_SECOND
+from sequencer.protocol.chain.kinds import MIN_GAS_PER_SECOND
 from sequencer.protocol.codec import decode, encode
 from sequencer.protocol.errors import DecodeError, LocalError, VerificationError
 from sequencer.protocol.items.assets import make_balance_key, make_withdrawn_key
@@ -401,6 +401,8 @@ def test_Z8_rollup_with_too_many_unproven_steps_admits_only_escapes_and_deliveri
 
 
 def test_Z8_lowest_gas_rate_admits_eight_steps_at_once() -> None:
-    rollups = (replace(each, gas_per_second=MIN_GAS_PER_SECOND * each.is_secured) for each in VALIDITY_GENESIS.rollups)
+    rollups = (
+        replace(each, gas_per_second=MIN_GAS_PER_SECOND * each.supports.steps) for each in VALIDITY_GENESIS.rollups
+    )
     log = ValidityLog(replace(VALIDITY_GENESIS, rollups=tuple(rollups)))
     assert log.run(*[log.bundle(TRANSFER) for _ in range(9)]) == ["COMMIT"] * 8 + ["GAS_FULL"]

@@ -172,10 +172,10 @@ def test_rollups_without_a_state_quota_share_what_is_left_apart_from_room_for_re
 @pytest.mark.parametrize(
     ("rollup", "remedy"),
     [
-        ("r:security=optimistic", "add :executors=N"),
-        ("r:geth:executors=1:security=optimistic", "use the VM evm"),
-        ("r:amm:executors=1:security=validity", "use security=optimistic"),
-        ("r:executors=1:security=zk", "expected security=attested"),
+        ("r:security=optimistic", "NAME:transfer:executors=N:security=optimistic"),
+        ("r:geth:executors=1:security=optimistic", "use NAME:geth:executors=N$"),
+        ("r:amm:executors=1:security=validity", "NAME:amm:executors=N:security=optimistic"),
+        ("r:executors=1:security=zk", "security=attested"),
         ("r:executors=1:security=validity:security=optimistic", "repeated"),
     ],
 )

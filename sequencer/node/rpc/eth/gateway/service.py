@@ -106,7 +106,7 @@ class Gateway:
             raise make_error(self._problem)
         legs = (make_plain_leg(self.rollup.id, [transaction], self._payer.address),)
         self._payer.check_funds(legs, PLAIN_NONCE_KEY)
-        if self.rollup.is_secured:
+        if self.rollup.supports.steps:
             await self._check_step(self._payer.build(legs, PLAIN_NONCE_KEY))
         base_fee, account = await self.source.get_base_fee(), await self.source.read_account(transaction.sender)
         self._pool.add(transaction, account, base_fee, trio.current_time())
@@ -165,7 +165,7 @@ class Gateway:
             updates = await self._node.wait_for_update(updates)
 
     async def _follow_nonces(self) -> None:
-        updates, seconds = 0, GETH_SEAL_SECONDS * self.rollup.has_execution_client
+        updates, seconds = 0, GETH_SEAL_SECONDS * self.rollup.supports.engine_api
         while True:
             updates = await self._node.wait_for_update(updates)
             with suppress(*_FAILURES):
@@ -187,13 +187,13 @@ class Gateway:
                         packed_height = height
 
     def _has_room(self) -> bool:
-        if not self.rollup.is_secured:
+        if not self.rollup.supports.steps:
             return len(self._wrappers) < MAX_PLAIN_WRAPPERS
         gas = sum(entry.transaction.gas for (entry,) in self._wrappers.values())
         return len(self._wrappers) < MAX_SINGLE_WRAPPERS and gas < MAX_PLAIN_WRAPPERS * MAX_WRAPPER_GAS
 
     async def _send_wrapper(self) -> bool:
-        base_fee, is_single = await self.source.get_base_fee(), self.rollup.is_secured
+        base_fee, is_single = await self.source.get_base_fee(), self.rollup.supports.steps
         entries = self._pool.take(base_fee, lambda each: not self._payer.spend_gas(each.sender, each.gas), is_single)
         if not entries:
             return False

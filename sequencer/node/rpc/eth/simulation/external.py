@@ -42,7 +42,7 @@ async def simulate(
     destinations: dict[bytes, int] = {}
     for index, leg in enumerate(legs):
         source = find_source(leg.chain_id, f"$.bundle.txs[{index}].chainId")
-        earlier = steps.setdefault(source.rollup.id if source.rollup.executors else 0, [])
+        earlier = steps.setdefault(source.rollup.id if source.rollup.supports.attestations else 0, [])
         inbox = tuple((key, each) for key, (_, each) in mailbox.open.items() if destinations[key] == leg.chain_id)
         step = api.LegStep(_make_call(leg), inbox, is_admitted)
         result = await source.run_steps([*earlier, step])

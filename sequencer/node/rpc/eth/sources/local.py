@@ -85,7 +85,7 @@ class LocalSource:
     def _open_next_blocks(self) -> dict[int, tuple[EvmVM, Environment]]:
         chain = self.chain
         runner = chain.backend.make_runner()
-        if not self.rollup.executors:
+        if not self.rollup.supports.attestations:
             return {vm.rollup.chain_id: (vm, vm.get_environment(runner.evm_block)) for vm in runner.vms.values()}
         vm = chain.make_vm(chain.backend.get_latest_state(self.rollup.id))
         return {self.rollup.chain_id: (vm, vm.get_environment(runner.block))}

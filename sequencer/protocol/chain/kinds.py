@@ -1,0 +1,201 @@
+"""The kinds of rollup, and what each of them supports.
+
+A rollup's kind follows from its VM and from who executes it. Other code asks for a capability, as in
+`rollup.supports.calls`, so that `KINDS` is the only place that says which kinds have it.
+"""
+
+from __future__ import annotations
+
+import enum
+from dataclasses import dataclass
+from functools import cache
+from typing import Literal, TypeAlias
+
+from sequencer.protocol.errors import DecodeError
+
+DATA_VM = "data"
+"""The VM of a data rollup, which orders opaque entries without executing them (A22)."""
+EVM_VM = "evm"
+"""The VM that executes Ethereum transactions in this program, on validators or on executors."""
+GETH_VM = "geth"
+"""The VM of an external rollup whose executors run geth."""
+PAYMENT_VM = "transfer"
+"""The only VM whose execution a validity proof covers."""
+OPERATION_VMS = (PAYMENT_VM, "amm", "key_value")
+"""The built-in VMs whose legs hold operations."""
+VM_NAMES = (*OPERATION_VMS, DATA_VM, EVM_VM, GETH_VM)
+PLUGIN = "PLUGIN"
+"""Stands for the name of any VM that is not built in."""
+MIN_GAS_PER_SECOND, MAX_GAS_PER_SECOND = 4_000_000, 50_000_000
+"""The range of a rollup's own gas rate. Two seconds of the lowest hold the largest wrapper (A36)."""
+
+
+class Security(str, enum.Enum):
+    """What stops the executors of an external rollup from taking what it holds (W1)."""
+
+    ATTESTED = "attested"
+    """Nothing but their honest majority. An embedded rollup, which has no executors, also has this setting."""
+    OPTIMISTIC = "optimistic"
+    """Value leaves only after a window in which anybody can prove fraud."""
+    VALIDITY = "validity"
+    """Value leaves only after validators have verified a proof of execution."""
+
+
+Feature: TypeAlias = Literal["registration", "export", "encryption", "bridge", "calls", "controls", "escapes"]
+
+REFUSALS: dict[Feature, str] = {
+    "registration": "cannot register, because only the genesis can make validators run an EVM, a plug-in or proofs",
+    "export": "cannot be exported, because a continuation inherits neither geth's database nor open steps",
+    "encryption": "cannot take encrypted bundles, because anyone could resend their transactions after an abort",
+    "bridge": "has no bridge to the L1, because it has no balances that validators can read or check",
+    "calls": "cannot join a call group, because validators do not run Ethereum contracts for it",
+    "controls": "has no test controls, because validators do not hold Ethereum accounts for it",
+    "escapes": "has no escapes, because it has no steps that could run without executors",
+}
+"""Why a kind lacks each of the capabilities that users can ask for."""
+
+
+@dataclass(frozen=True, slots=True)
+class Kind:
+    """One row of the table. The fields are the features that users choose by, and the properties are mechanisms."""
+
+    name: str
+    vms: tuple[str, ...]
+    security: Security | None
+    """None if the rollup has no executors."""
+    registration: bool = False
+    """It can join a running network (A51)."""
+    export: bool = False
+    """A network that has it in its genesis can be exported for a continuation."""
+    encryption: bool = False
+    """Its legs can be in an encrypted bundle (H5)."""
+    bridge: bool = False
+    """It can hold L1 ether, if its VM has balances (B6, W14)."""
+    calls: bool = False
+    """Its contracts can call those of other rollups (A45)."""
+    controls: bool = False
+    """Test controls apply to it in a development network (A43)."""
+    escapes: bool = False
+    """A user can have a bundle executed without the consent of its executors."""
+
+    @property
+    def entries(self) -> bool:
+        """Whether its legs hold opaque entries, which nobody executes (A22)."""
+        return DATA_VM in self.vms
+
+    @property
+    def ethereum(self) -> bool:
+        """Whether its legs hold signed Ethereum transactions, so that it has a chain id."""
+        return self.evm_state or self.engine_api
+
+    @property
+    def operations(self) -> bool:
+        """Whether its legs hold named operations."""
+        return not (self.entries or self.ethereum)
+
+    @property
+    def evm_state(self) -> bool:
+        """Whether its state tree holds Ethereum accounts, on which this program runs transactions."""
+        return EVM_VM in self.vms
+
+    @property
+    def engine_api(self) -> bool:
+        """Whether its executors have another program build its blocks and keep its accounts (A37)."""
+        return GETH_VM in self.vms
+
+    @property
+    def attestations(self) -> bool:
+        """Whether only executors hold its state, so that other nodes wait for their verdicts and roots (A9)."""
+        return self.security is not None
+
+    @property
+    def evm_bundles(self) -> bool:
+        """Whether every node runs its Ethereum transactions, so that they need no wrapper (A29)."""
+        return self.ethereum and not self.attestations
+
+    @property
+    def gateway(self) -> bool:
+        """Whether its executors accept Ethereum transactions and send them in wrappers (A36)."""
+        return self.ethereum and self.attestations
+
+    @property
+    def fraud_proofs(self) -> bool:
+        """Whether its executors assert results that anybody can challenge (W12)."""
+        return self.security is Security.OPTIMISTIC
+
+    @property
+    def validity_proofs(self) -> bool:
+        """Whether its steps are single payments, which become final with a proof (Z1)."""
+        return self.security is Security.VALIDITY
+
+    @property
+    def steps(self) -> bool:
+        """Whether validators record its steps, and value leaves it only once they are final (W1)."""
+        return self.fraud_proofs or self.validity_proofs
+
+    @property
+    def gas_rate(self) -> bool:
+        """Whether it sets the gas that it admits per second (A36, W4)."""
+        return self.gateway or self.steps
+
+    @property
+    def state_quota(self) -> bool:
+        """Whether validators hold state of it, which a quota limits (A28)."""
+        return not (self.attestations or self.entries)
+
+    @property
+    def account_claims(self) -> bool:
+        """Whether validators can read what each of its accounts holds, so that each has a claim of its own (S3)."""
+        return self.state_quota and PLUGIN not in self.vms
+
+    @property
+    def example(self) -> str:
+        """An entry of `--rollups` that creates a rollup of this kind."""
+        entry = f"NAME:{self.vms[0]}:executors=N" if self.attestations else f"NAME:{self.vms[0]}"
+        return f"{entry}:security={self.security.value}" if self.security and self.steps else entry
+
+    def check_gas_rate(self, rate: int) -> None:
+        """Raise `DecodeError` unless a rollup of this kind can have this `gas_per_second`."""
+        if rate < MIN_GAS_PER_SECOND if self.gas_rate else rate:
+            detail = f"must be at least {MIN_GAS_PER_SECOND} for an external Ethereum or secured rollup, and else 0"
+            raise DecodeError("gas_per_second", detail)
+
+    def explain(self, feature: Feature) -> str:
+        """Say why this kind lacks a feature, and name the most similar kind that has it."""
+        others = (each for each in KINDS if getattr(each, feature))
+        other = max(others, key=lambda each: (each.vms == self.vms, each.ethereum == self.ethereum))
+        return f"a rollup of the kind {self.name!r} {REFUSALS[feature]}; use the kind {other.name!r} ({other.example})"
+
+
+KINDS = (
+    Kind("embedded built-in", OPERATION_VMS, None, registration=True, export=True, encryption=True, bridge=True),
+    Kind("embedded plug-in", (PLUGIN,), None, export=True, encryption=True, bridge=True),
+    Kind("embedded EVM", (EVM_VM,), None, export=True, encryption=True, bridge=True, calls=True, controls=True),
+    Kind("data", (DATA_VM,), None, registration=True, export=True, encryption=True),
+    Kind("attested built-in", OPERATION_VMS, Security.ATTESTED, registration=True, export=True, encryption=True),
+    Kind("attested plug-in", (PLUGIN,), Security.ATTESTED, registration=True, export=True, encryption=True),
+    Kind("attested EVM", (EVM_VM,), Security.ATTESTED, registration=True, export=True),
+    Kind("geth", (GETH_VM,), Security.ATTESTED, registration=True),
+    Kind("optimistic built-in", OPERATION_VMS, Security.OPTIMISTIC, encryption=True, bridge=True, escapes=True),
+    Kind("optimistic plug-in", (PLUGIN,), Security.OPTIMISTIC, encryption=True, bridge=True, escapes=True),
+    Kind("optimistic EVM", (EVM_VM,), Security.OPTIMISTIC, bridge=True, escapes=True),
+    Kind("validity", (PAYMENT_VM,), Security.VALIDITY, encryption=True, bridge=True, escapes=True),
+)
+
+
+def find_kind(vm: str, has_executors: bool, security: Security = Security.ATTESTED) -> Kind:
+    """Return the kind of a rollup with these settings, or raise `DecodeError` if they do not go together."""
+    return _find_kind(vm if vm in VM_NAMES else PLUGIN, has_executors, security)
+
+
+@cache
+def _find_kind(vm: str, has_executors: bool, security: Security) -> Kind:
+    kinds = [each for each in KINDS if vm in each.vms]
+    for kind in kinds:
+        if kind.attestations == has_executors and (kind.security or Security.ATTESTED) is security:
+            return kind
+    remedy = f"use {' or '.join(each.example.replace(each.vms[0], vm) for each in kinds)}"
+    if security is Security.ATTESTED:
+        problem = "has nothing to execute" if has_executors else "cannot run on validators"
+        raise DecodeError("executors", f"the VM {vm} {problem}; {remedy}")
+    raise DecodeError("security", f"{security.value} needs executors and a VM that its proofs cover; {remedy}")
