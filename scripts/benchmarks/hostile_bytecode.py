@@ -31,7 +31,7 @@ from sequencer.protocol.items.evm_bundle import encode_evm_item
 from sequencer.protocol.items.item import check_item
 from sequencer.protocol.parameters import Parameters
 from sequencer.testing.bench.interpreter import describe_interpreter
-from sequencer.testing.devnet.genesis.evm_genesis import make_evm_state
+from sequencer.testing.devnet.accounts import make_evm_state
 
 CHAIN_ID = 901
 TRANSFER_GAS = 21_000

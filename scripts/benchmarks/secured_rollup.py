@@ -24,7 +24,7 @@ from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS, make_plain_leg
 from sequencer.protocol.primitives import StateValue
 from sequencer.protocol.state.state_tree import StateTree, build_tree
 from sequencer.sdk.abi import encode_call
-from sequencer.testing.devnet.genesis.evm_genesis import make_evm_state
+from sequencer.testing.devnet.accounts import make_evm_state
 from sequencer.vm.definition import VMDefinition
 from sequencer.vm.evm.vm import seal_genesis
 from sequencer.vm.registry import BUILTIN_VMS, make_vm_factory

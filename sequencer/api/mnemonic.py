@@ -14,6 +14,7 @@ MNEMONIC = "test test test test test test test test test test test junk"
 ACCOUNT_COUNT = 10
 MAX_ACCOUNTS = 1_000
 _HARDENED = 1 << 31
+FAUCET_INDEX = ACCOUNT_COUNT - 1
 
 
 def derive_key(index: int, mnemonic: str = MNEMONIC) -> bytes:

@@ -211,7 +211,7 @@ def read_file(path: Path, max_bytes: int) -> bytes:
 
 def find_devnet() -> dict[str, Any]:
     """Return the description of the user's latest devnet, which is empty if none is running."""
-    from sequencer.testing.devnet.ready import read_published
+    from sequencer.api.discovery import read_published
 
     return read_published() or {}
 

@@ -1,5 +1,6 @@
 """Run one replica on a real machine, under trio. Start reading at `node.run_node`.
 
+genesis    the creation of a new network
 home       the settings and keys on disk
 runtime    the event loop, which performs the replica's effects
 peers      messages to and from other nodes

@@ -13,6 +13,7 @@ from typing import Any
 import httpx
 import trio
 
+from sequencer.node.genesis.files import get_public_addresses, write_homes
 from sequencer.node.home.config import NodeConfig, P2pConfig
 from sequencer.node.home.config_file import override
 from sequencer.node.home.home import Home, NodeKeys, read_home, write_home
@@ -29,7 +30,7 @@ from sequencer.protocol.light import VerifiedReceipt
 from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
 from sequencer.sdk.client import Client
 from sequencer.testing.byzantine.node_hooks import add_behaviours
-from sequencer.testing.devnet.configs import get_public_addresses, make_configs, write_homes
+from sequencer.testing.devnet.configs import make_configs
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
 from tests.support.memory_network import MemoryHub
 

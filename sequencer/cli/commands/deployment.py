@@ -15,6 +15,10 @@ import trio
 from sequencer.api.genesis_file import read_genesis
 from sequencer.cli.common import CommandError
 from sequencer.cli.sending.payments import guard_payment
+from sequencer.node.genesis.files import prepare_directory
+from sequencer.node.genesis.network import NetworkSpec
+from sequencer.node.genesis.settlement import check_settlement, name_contract
+from sequencer.node.home.home import GENESIS_FILE
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.l1 import L1Config
 from sequencer.protocol.errors import SequencerError
@@ -22,9 +26,6 @@ from sequencer.protocol.ethereum.transaction import Transaction, decode_transact
 from sequencer.sdk.bridge import L1Client, PaymentJournal
 from sequencer.sdk.bridge.contract import DEFAULT_FREEZE_DELAY_SECONDS, SettlementContract, prepare_deployment
 from sequencer.sdk.bridge.transactions import transact
-from sequencer.testing.devnet.directory import GENESIS_FILE, prepare_directory
-from sequencer.testing.devnet.l1.bridge import check_settlement, name_contract
-from sequencer.testing.devnet.network import NetworkSpec
 
 JOURNAL_FILE = "deployment.json"
 _STEP = "deploy"

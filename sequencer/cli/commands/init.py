@@ -49,11 +49,11 @@ from sequencer.protocol.errors import LocalError
 
 if TYPE_CHECKING:
     from p2p.addresses import HostPort
+    from sequencer.node.genesis.continuation import Continuation
+    from sequencer.node.genesis.executors import ExecutorConfig
+    from sequencer.node.genesis.network import NetworkConfig, NetworkSpec
     from sequencer.node.home.member import Member
     from sequencer.protocol.chain.genesis import Genesis
-    from sequencer.testing.devnet.continuation import Continuation
-    from sequencer.testing.devnet.genesis.executors import ExecutorConfig
-    from sequencer.testing.devnet.network import DevnetConfig, NetworkSpec
 
 PORTS_PER_VALIDATOR = 4
 """Consecutive ports for votes, bulk data, public peers and RPC."""
@@ -84,16 +84,16 @@ class _NewNetwork(NamedTuple):
     parameters: Sequence[str]
     staking: _StakingOptions
 
-    def make_config(self, validators: int) -> DevnetConfig:
-        from sequencer.testing.devnet.genesis.rollups import DEFAULT_ROLLUPS
-        from sequencer.testing.devnet.network import DevnetConfig
+    def make_config(self) -> NetworkConfig:
+        from sequencer.node.genesis.network import NetworkConfig, draw_chain_ids
+        from sequencer.node.genesis.rollups import DEFAULT_ROLLUPS, parse_rollups
 
-        rollups = DEFAULT_ROLLUPS if self.rollups is None else self.rollups
-        entries = (tuple(map(resolve_allocation, self.allocations)), tuple(self.state_files), tuple(self.parameters))
-        return DevnetConfig(validators, rollups, None, self.name, *entries, has_public_keys=False)
+        rollups = parse_rollups(DEFAULT_ROLLUPS if self.rollups is None else self.rollups, draw_chain_ids())
+        allocations = list(map(resolve_allocation, self.allocations))
+        return NetworkConfig(self.name, rollups, allocations, self.state_files, self.parameters)
 
     def add_stakes(self, genesis: Genesis) -> Genesis:
-        from sequencer.testing.devnet.genesis.stakes import set_stakes
+        from sequencer.node.genesis.stakes import set_stakes
 
         keeps_unit = any(entry.startswith("stake_unit=") for entry in self.parameters)
         return set_stakes(genesis, *self.staking, keeps_unit=keeps_unit)
@@ -275,7 +275,7 @@ def init(
         staking = _parse_staking_options(allow_validator, open_staking, stake)
         plan: _NewNetwork | Continuation
         if any(continuing.values()):
-            from sequencer.testing.devnet.continuation import Continuation
+            from sequencer.node.genesis.continuation import Continuation
 
             reject_options("cannot be used with --export, which determines it", **new_state, **deployment)
             plan, deploy = Continuation(read_export(), name, param or (), state_quota or (), *staking), None
@@ -344,15 +344,15 @@ def _generate(
     plan: _NewNetwork | Continuation, validators: str, executors: str | None
 ) -> tuple[NetworkSpec, list[Member]]:
     """Generate the genesis together with the keys of all its nodes."""
+    from sequencer.node.genesis.continuation import generate_continuation
+    from sequencer.node.genesis.network import create_network
     from sequencer.node.home.member import describe_validator
-    from sequencer.testing.devnet.continuation import generate_continuation
-    from sequencer.testing.devnet.network import generate_network
 
     addresses = parse_validators(validators)
     configs = None if executors is None else [_parse_executor(entry) for entry in executors.split(",")]
     _check_names("--executors", [*addresses, *(node.name for node in configs or ())])
     if isinstance(plan, _NewNetwork):
-        network = generate_network(plan.make_config(len(addresses)), list(addresses), configs)
+        network = create_network(plan.make_config(), list(addresses), configs)
         network = replace(network, genesis=plan.add_stakes(network.genesis))
     else:
         network = generate_continuation(plan, list(addresses), configs)
@@ -365,11 +365,10 @@ def _generate(
 
 def _assemble(plan: _NewNetwork | Continuation, paths: Sequence[Path]) -> tuple[NetworkSpec, list[Member]]:
     """Assemble the genesis from the members' public keys. It has no accounts but theirs and those of `--alloc`."""
-    import secrets
 
+    from sequencer.node.genesis.continuation import assemble_continuation
+    from sequencer.node.genesis.network import NetworkSpec, make_genesis
     from sequencer.node.home.member import ValidatorMember, read_members
-    from sequencer.testing.devnet.continuation import assemble_continuation
-    from sequencer.testing.devnet.network import NetworkSpec, make_genesis
 
     members = read_members(paths)
     validators = [f"{each.name}={each.address}" for each in members if isinstance(each, ValidatorMember)]
@@ -378,7 +377,7 @@ def _assemble(plan: _NewNetwork | Continuation, paths: Sequence[Path]) -> tuple[
     parse_validators(",".join(validators))
     if not isinstance(plan, _NewNetwork):
         return assemble_continuation(plan, members), members
-    genesis = make_genesis(plan.make_config(len(validators)), members, secrets.token_bytes(32))
+    genesis = make_genesis(plan.make_config(), members)
     return NetworkSpec(plan.add_stakes(genesis), (), ()), members
 
 
@@ -392,13 +391,14 @@ def _write_network(
 ) -> dict[str, object]:
     """Write the genesis and the homes whose keys are known, and deploy the contract if there is to be a new one."""
     from sequencer.cli.commands.deployment import deploy_network
+    from sequencer.node.genesis import files
+    from sequencer.node.home.home import GENESIS_FILE
     from sequencer.node.home.member import write_members
-    from sequencer.testing.devnet import directory as files
 
     settings = make_settings(members, overrides)
 
     def write(network: NetworkSpec) -> dict[str, object]:
-        result = {**describe_genesis(network.genesis), "genesis": str(directory / files.GENESIS_FILE)}
+        result = {**describe_genesis(network.genesis), "genesis": str(directory / GENESIS_FILE)}
         if not network.keys:
             files.prepare_directory(directory)
             files.write_public_files(directory, network, settings)
@@ -427,12 +427,12 @@ def _init_node(
     import secrets
 
     from sequencer.api.genesis_file import read_genesis
+    from sequencer.node.genesis.files import choose_listen_address
+    from sequencer.node.genesis.network import make_full_node_keys, make_validator_keys
     from sequencer.node.home.config import NodeConfig
     from sequencer.node.home.config_file import override
     from sequencer.node.home.home import compute_peer_ids, read_state_file, write_home
     from sequencer.protocol.crypto.signatures import Ed25519Signer
-    from sequencer.testing.devnet.configs import choose_listen_address
-    from sequencer.testing.devnet.network import make_full_node_keys, make_validator_keys
 
     genesis = read_genesis(genesis_file)
     validators = [validator.name for validator in genesis.validators]
@@ -478,7 +478,7 @@ def _parse_seed(entry: str) -> tuple[str, HostPort]:
 
 def _select_peers(requested: str | None, genesis_file: Path, validators: Sequence[str]) -> dict[str, HostPort]:
     """Parse `--peers`, and take the addresses that it omits from the list that `init` wrote beside the genesis."""
-    from sequencer.testing.devnet.directory import PEERS_FILE
+    from sequencer.node.genesis.files import PEERS_FILE
 
     path = genesis_file.with_name(PEERS_FILE)
     lines = read_file(path, MAX_PEERS_FILE_BYTES).decode(errors="replace").split() if path.is_file() else []
@@ -518,7 +518,7 @@ def parse_validators(text: str) -> dict[str, HostPort]:
 
 def _check_names(option: str, names: Sequence[str]) -> None:
     """Require names that can serve as distinct subdirectories of the network's directory."""
-    from sequencer.testing.devnet.directory import ACCOUNTS_DIRECTORY
+    from sequencer.node.genesis.files import ACCOUNTS_DIRECTORY
 
     for name in names:
         if name == ACCOUNTS_DIRECTORY or names.count(name) > 1:
@@ -537,8 +537,8 @@ def _parse_member(entry: str, option: str = "--validators", *, is_validator: boo
 
 
 def _parse_executor(entry: str) -> ExecutorConfig:
+    from sequencer.node.genesis.executors import ExecutorConfig
     from sequencer.protocol.chain.genesis import NAME_PATTERN
-    from sequencer.testing.devnet.genesis.executors import ExecutorConfig
 
     rollup, _, node = entry.partition("=")
     name, _, address = node.partition("@")

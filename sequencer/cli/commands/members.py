@@ -31,9 +31,9 @@ def create_member(
     home: Path, name: str, address: HostPort, account: bytes | None, rollup: str | None, passphrase: bytes | None
 ) -> dict[str, object]:
     """Generate the keys of an executor of `rollup`, or else of a validator. `account` owns its seat or stake."""
+    from sequencer.node.genesis.network import make_validator_keys
     from sequencer.node.home.home import MEMBER_FILE, NodeKeys, write_keys
     from sequencer.node.home.member import describe_executor, describe_validator, write_members
-    from sequencer.testing.devnet.network import make_validator_keys
 
     member: Member
     if rollup is not None:
@@ -51,9 +51,9 @@ def create_member(
 def make_settings(members: Sequence[Member], overrides: Mapping[str, object]) -> list[NodeConfig]:
     """Return the settings of the validators, followed by the executors."""
     from p2p.addresses import HostPort
+    from sequencer.node.genesis.files import make_member_configs
     from sequencer.node.home.config_file import override
     from sequencer.node.home.member import ExecutorMember, ValidatorMember
-    from sequencer.testing.devnet.configs import make_member_configs
 
     addresses = {each.name: HostPort.parse(each.address) for each in members if isinstance(each, ValidatorMember)}
     executors = [each for each in members if isinstance(each, ExecutorMember)]

@@ -66,10 +66,10 @@ def register(
     from sequencer.cli.commands.stake import get_signer, send_operation
     from sequencer.cli.sending.evm import parse_address
     from sequencer.cli.sending.wallet import run_with_wallet
+    from sequencer.node.genesis.rollups import DEFAULT_GAS_PER_SECOND
     from sequencer.protocol.chain.directory import QUOTA_UNIT, RollupRequest
     from sequencer.protocol.codec import convert
     from sequencer.sdk.builder import BundleBuilder
-    from sequencer.testing.devnet.genesis.rollups import DEFAULT_GAS_PER_SECOND
     from sequencer.vm.discovery import describe_plugin
 
     supports = find_kind(vm, bool(executors or seat))

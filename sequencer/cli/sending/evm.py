@@ -393,10 +393,9 @@ def fetch_balances(url: str | None, address: bytes, rollup: str | None, token: s
 
 def request_ether(url: str | None, address: bytes) -> dict[str, str]:
     """Pay an address from anvil's last account on every EVM rollup, and return the amounts by `ROLLUP/wei`."""
-    from sequencer.api.mnemonic import derive_key
+    from sequencer.api.mnemonic import FAUCET_INDEX, derive_key
     from sequencer.sdk.evm import Call
     from sequencer.sdk.faucet import send_from_shared_key
-    from sequencer.testing.devnet.genesis.evm_genesis import FAUCET_INDEX
 
     async def pay(client: EvmClient) -> dict[str, str]:
         calls = [Call(name, address, key=derive_key(FAUCET_INDEX), value=FAUCET_WEI) for name in _list_rollups(client)]

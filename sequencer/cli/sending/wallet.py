@@ -24,6 +24,7 @@ from typing import Any, TypeVar
 import trio
 
 from sequencer.api import methods
+from sequencer.api.discovery import get_discovery_path
 from sequencer.api.encoding import Amount, to_hex, to_json
 from sequencer.api.errors import ErrorCode
 from sequencer.api.keys import read_passphrase
@@ -51,7 +52,6 @@ from sequencer.sdk.encryption import EncryptedItem
 from sequencer.sdk.errors import ClientError, NotFinalError, ResponseError, UnreachableError
 from sequencer.sdk.submission import POLL_SECONDS
 from sequencer.sdk.transport import Backoff
-from sequencer.testing.devnet.ready import get_discovery_path
 from sequencer.vm.builtin.transfer import ADDRESS_POSITIONS
 from sequencer.vm.discovery import find_standard_operations
 

@@ -221,20 +221,16 @@ def devnet(
 
         from sequencer.cli.testing.reporters import JsonReporter, TextReporter
         from sequencer.node.executor.geth_runner import check_geth
+        from sequencer.node.genesis.files import prepare_directory
+        from sequencer.node.genesis.network import NetworkSpec
+        from sequencer.node.genesis.rollups import DEFAULT_ROLLUPS, ROLLUPS_WITHOUT_ENGINE, parse_rollups
+        from sequencer.node.genesis.settlement import check_settlement
         from sequencer.protocol.native import LOAD_ERROR
-        from sequencer.testing.devnet.directory import (
-            RunOptions,
-            check_genesis_options,
-            create,
-            is_devnet,
-            prepare_directory,
-            resume,
-        )
-        from sequencer.testing.devnet.genesis.evm_genesis import FundedAccounts
-        from sequencer.testing.devnet.genesis.rollups import DEFAULT_ROLLUPS, ROLLUPS_WITHOUT_ENGINE, parse_rollups
+        from sequencer.testing.devnet.accounts import FundedAccounts
+        from sequencer.testing.devnet.directory import RunOptions, check_genesis_options, create, is_devnet, resume
         from sequencer.testing.devnet.l1.anvil import DEFAULT_PORT
-        from sequencer.testing.devnet.l1.bridge import STATE_FILE, L1Access, check_settlement, open_l1, settle_devnet
-        from sequencer.testing.devnet.network import DevnetConfig, NetworkSpec, generate_network
+        from sequencer.testing.devnet.l1.bridge import STATE_FILE, L1Access, open_l1, settle_devnet
+        from sequencer.testing.devnet.network import DevnetConfig, generate_network
         from sequencer.testing.devnet.process import fork_node
         from sequencer.testing.devnet.supervision.supervisor import Supervisor
         from sequencer.testing.devnet.user_node import assign_seats, parse_commands

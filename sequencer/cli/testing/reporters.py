@@ -15,9 +15,9 @@ from typing import Any
 
 from sequencer import __version__
 from sequencer.cli.output import print_diagnostic, print_json, print_line, print_result
+from sequencer.node.genesis.accounts import USER_ACCOUNTS, USER_BALANCE
 from sequencer.protocol.chain.kinds import EVM_VM
 from sequencer.testing.devnet.fault_types import describe_fault
-from sequencer.testing.devnet.genesis.accounts import USER_ACCOUNTS, USER_BALANCE
 from sequencer.testing.devnet.supervision.blocks import BlockLog, BlockSummary
 from sequencer.testing.devnet.supervision.reports import CallReport
 from sequencer.testing.devnet.supervision.supervisor import Totals

@@ -13,7 +13,7 @@ import trio
 from sequencer.protocol.items.outcome import Status
 from sequencer.sdk import Account, BundleBuilder, Client, Completion, Fate, open_sender, operation, sign_bundle
 from sequencer.testing.bench.network import BenchNetwork
-from sequencer.testing.devnet.genesis.accounts import LOAD_ASSET
+from sequencer.testing.devnet.accounts import LOAD_ASSET
 from sequencer.testing.devnet.traffic.signer import VALID_HEIGHTS
 from sequencer.testing.load.generator import CONNECT_SECONDS, Phase
 from sequencer.testing.load.tracker import LoadReport

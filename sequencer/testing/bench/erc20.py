@@ -7,11 +7,12 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from sequencer.api.contracts import load_contract
+from sequencer.node.genesis.network import NetworkSpec
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.state import list_account_entries, make_storage_key
 from sequencer.protocol.ethereum.transaction import Transaction
-from sequencer.testing.devnet.network import DevnetConfig, NetworkSpec, generate_network
+from sequencer.testing.devnet.network import DevnetConfig, generate_network
 from sequencer.testing.devnet.traffic.signer import EthereumSender, make_plain_item
 from sequencer.testing.load.traffic import LoadTx, Traffic
 

@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from itertools import cycle
 
+from sequencer.node.genesis.network import NetworkSpec
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.kinds import MAX_GAS_PER_SECOND
 from sequencer.protocol.ethereum.transaction import get_address
@@ -17,7 +18,7 @@ from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS
 from sequencer.sdk.builder import Account
 from sequencer.testing.bench import erc20
-from sequencer.testing.devnet.network import DevnetConfig, NetworkSpec, generate_network
+from sequencer.testing.devnet.network import DevnetConfig, generate_network
 from sequencer.testing.devnet.traffic.signer import EthereumSender, Payer, Signer
 from sequencer.testing.load.traffic import LoadTx, Traffic
 

@@ -6,10 +6,11 @@ import random
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
+from sequencer.node.genesis.network import NetworkSpec
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.sdk.builder import Account
 from sequencer.testing.bench import erc20, external
-from sequencer.testing.devnet.network import DevnetConfig, NetworkSpec, generate_network
+from sequencer.testing.devnet.network import DevnetConfig, generate_network
 from sequencer.testing.devnet.traffic.legs import Legs
 from sequencer.testing.devnet.traffic.signer import Payer, Signer
 from sequencer.testing.load.traffic import LoadTx, Traffic

@@ -26,7 +26,7 @@ from sequencer.sdk.bridge import Bridge, L1Client, SettlementContract
 from sequencer.sdk.builder import Account, BundleBuilder
 from sequencer.sdk.client import Client
 from sequencer.sdk.evm import EvmClient
-from sequencer.testing.devnet.genesis.accounts import HOT_ACCOUNT
+from sequencer.testing.devnet.accounts import HOT_ACCOUNT
 from sequencer.testing.rpc import call
 from sequencer.vm.registry import has_balances
 

@@ -17,9 +17,9 @@ import random
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
+from sequencer.node.genesis.executors import make_default_executors
+from sequencer.node.genesis.rollups import parse_rollups
 from sequencer.protocol.chain.kinds import GETH_VM
-from sequencer.testing.devnet.genesis.executors import make_default_executors
-from sequencer.testing.devnet.genesis.rollups import parse_rollups
 
 MIN_TOLERANT_VALIDATORS = 4
 """The smallest committee that tolerates a faulty validator."""

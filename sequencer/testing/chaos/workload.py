@@ -35,8 +35,7 @@ from sequencer.protocol.primitives import Address
 from sequencer.protocol.share_allocation import allocate_shares
 from sequencer.sdk.builder import Account, operation, sign_bundle
 from sequencer.testing.chaos.external_state import MARKERS_PER_RECIPIENT, make_marker_key
-from sequencer.testing.devnet.genesis.accounts import LOAD_ASSET
-from sequencer.testing.devnet.genesis.evm_genesis import LOAD_KEYS
+from sequencer.testing.devnet.accounts import LOAD_ASSET, LOAD_KEYS
 from sequencer.testing.devnet.traffic.legs import Draft, Legs, Mark, make_creations, takes_one_payment
 from sequencer.testing.devnet.traffic.signer import EthereumSender, Payer, Signer
 from sequencer.testing.invariants import Decision, Marker

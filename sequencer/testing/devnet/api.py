@@ -21,8 +21,8 @@ from typing import Any, Literal, Self
 
 import msgspec
 
+from sequencer.api.discovery import read_published
 from sequencer.testing.devnet.errors import DevnetError
-from sequencer.testing.devnet.ready import read_published
 from sequencer.testing.devnet.temporary import temporary_directory
 from sequencer.testing.reports.model import Finding, NodeHistory, Report
 from sequencer.testing.reports.storage import make_failure_directory, write_report

@@ -14,6 +14,9 @@ import trio
 
 from p2p.addresses import HostPort
 from sequencer.api.keys import read_key, write_key
+from sequencer.node.genesis.accounts import STAKE_SUFFIX
+from sequencer.node.genesis.files import ACCOUNTS_DIRECTORY
+from sequencer.node.genesis.network import make_validator_keys
 from sequencer.node.home.config import DevnetFaultsConfig, ValidatorConfig
 from sequencer.node.home.config_file import override
 from sequencer.node.home.home import VALIDATOR_HOSTS, Home, compute_peer_ids, get_p2p_addresses, read_home, write_home
@@ -25,10 +28,7 @@ from sequencer.protocol.light import VerifiedReceipt
 from sequencer.sdk.builder import Account
 from sequencer.sdk.client import Client
 from sequencer.sdk.faucet import FEE_AMOUNT, request_funds
-from sequencer.testing.devnet.directory import ACCOUNTS_DIRECTORY
 from sequencer.testing.devnet.errors import DevnetError
-from sequencer.testing.devnet.genesis.accounts import STAKE_SUFFIX
-from sequencer.testing.devnet.network import make_validator_keys
 from sequencer.testing.devnet.ports import find_free_addresses
 
 

@@ -24,29 +24,36 @@ import msgspec
 from p2p.addresses import MAX_PORT, HostPort, is_peer_id
 from p2p.errors import ConfigurationError
 from p2p.sockets import describe_owner
-from sequencer.api.keys import write_key
 from sequencer.api.l1_urls import redact_urls
+from sequencer.node.genesis.files import (
+    get_public_addresses,
+    write_network,
+)
+from sequencer.node.genesis.network import NetworkSpec, make_full_node_keys
+from sequencer.node.genesis.rollups import parse_rollups
 from sequencer.node.home.config import BEHAVIOURS, NodeConfig, P2pConfig, Role
 from sequencer.node.home.config_file import ConfigError, edit_config, override, parse_config, render_config
-from sequencer.node.home.home import STATE_FILE, Home, get_p2p_addresses, read_home, write_config, write_home
+from sequencer.node.home.home import (
+    GENESIS_FILE,
+    Home,
+    get_p2p_addresses,
+    read_home,
+    write_config,
+    write_home,
+)
 from sequencer.node.http.config import RpcConfig
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.errors import LocalError
 from sequencer.testing.byzantine.registry import find_behaviour
-from sequencer.testing.devnet.configs import get_public_addresses, make_configs, write_homes
+from sequencer.testing.devnet.accounts import FundedAccounts
+from sequencer.testing.devnet.configs import make_configs
 from sequencer.testing.devnet.errors import DevnetError
-from sequencer.testing.devnet.genesis.evm_genesis import FundedAccounts
-from sequencer.testing.devnet.genesis.executors import get_executor_rollups
-from sequencer.testing.devnet.genesis.rollups import parse_rollups
-from sequencer.testing.devnet.network import DevnetConfig, NetworkSpec, generate_network, make_full_node_keys
+from sequencer.testing.devnet.network import DevnetConfig, generate_network
 from sequencer.testing.devnet.ports import HOST, find_free_addresses, is_port_free
 from sequencer.testing.devnet.profile import Profile, make_development_settings
 
 CONFIG_FILE = "devnet.json"
 L1_POLL_SECONDS = 1.0
-GENESIS_FILE = "genesis.bin"
-PEERS_FILE = "peers.txt"
-ACCOUNTS_DIRECTORY = "accounts"
 DEFAULT_RPC_PORT = 8_600
 FULL_NODE_PREFIX = "full"
 MAX_FULL_NODES = 16
@@ -124,38 +131,6 @@ def create(
     return tuple(read_home(directory / node.name) for node in configs)
 
 
-def prepare_directory(directory: Path) -> None:
-    """Create the directory of a new network. Raise `DevnetError` if it exists and is not empty."""
-    directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-    if any(directory.iterdir()):
-        raise DevnetError(f"{directory} is not empty; choose a new or empty directory", "directory_not_empty")
-
-
-def write_network(
-    directory: Path,
-    network: NetworkSpec,
-    configs: Sequence[NodeConfig],
-    is_devnet: bool = True,
-    passphrase: bytes | None = None,
-) -> None:
-    """Write the homes, genesis and account keys. Raise `DevnetError` unless the directory is new or empty."""
-    prepare_directory(directory)
-    write_homes(network, directory, configs, is_devnet, passphrase)
-    write_public_files(directory, network, configs)
-    (directory / ACCOUNTS_DIRECTORY).mkdir(mode=0o700)
-    for account in (*network.accounts, *network.stake_accounts, *(each.owner for each in network.executors)):
-        write_key(directory / ACCOUNTS_DIRECTORY / f"{account.name}.pem", account.seed, passphrase)
-
-
-def write_public_files(directory: Path, network: NetworkSpec, configs: Sequence[NodeConfig]) -> None:
-    """Write what a new node needs: the genesis, the state that it inherits, and the validators' addresses."""
-    peers = get_public_addresses(configs)
-    (directory / PEERS_FILE).write_text("".join(f"{name}={address}\n" for name, address in peers.items()))
-    (directory / GENESIS_FILE).write_bytes(network.genesis.to_bytes())
-    if network.inherited_state is not None:
-        (directory / STATE_FILE).write_bytes(network.inherited_state)
-
-
 def check_genesis_options(
     directory: Path,
     validators: int | None,
@@ -221,6 +196,11 @@ def resume(directory: Path, options: RunOptions) -> tuple[Home, ...]:
         if config != home.config:
             write_config(home.path, config)
     return tuple(replace(home, config=config) for home, config in zip(homes, configs, strict=True))
+
+
+def get_executor_rollups(genesis: Genesis) -> dict[str, str]:
+    """Map each executor's name to the name of its rollup."""
+    return {executor.name: rollup.name for rollup in genesis.rollups for executor in rollup.executors}
 
 
 def name_full_nodes(count: int) -> list[str]:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Any, Literal, TypeAlias
 
 from sequencer.node.http.limits import RpcLimits
-from sequencer.testing.devnet.genesis.evm_genesis import FundedAccounts
+from sequencer.testing.devnet.accounts import FundedAccounts
 
 Profile: TypeAlias = Literal["development", "public"]
 

@@ -1,19 +1,19 @@
 """Write and find the ready file, a JSON description of a running devnet.
 
 The supervisor writes the file once every node has executed a block. It also publishes a copy at a per-user discovery
-path, where CLI commands look for their default RPC URL. Those commands import this module, so it imports node code
-lazily.
+path, where CLI commands look for their default RPC URL.
 """
 
 from __future__ import annotations
 
 import json
 import os
-import tempfile
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
+
+from sequencer.api.discovery import get_discovery_path, read_published
 
 if TYPE_CHECKING:
     from sequencer.node.home.home import Home
@@ -28,7 +28,9 @@ def make_ready(
 
     `control` is the base URL of the control server.
     """
-    from sequencer.testing.devnet.directory import ACCOUNTS_DIRECTORY, GENESIS_FILE, read_config
+    from sequencer.node.genesis.files import ACCOUNTS_DIRECTORY
+    from sequencer.node.home.home import GENESIS_FILE
+    from sequencer.testing.devnet.directory import read_config
 
     genesis, ethereum = homes[0].genesis, read_config(directory).accounts
     nodes = [(home, _describe(home, child)) for home, child in zip(homes, children, strict=True)]
@@ -95,13 +97,6 @@ def write_ready(path: Path, ready: Mapping[str, object]) -> None:
     partial.replace(path)
 
 
-def get_discovery_path() -> Path:
-    """Return the path that describes the current user's most recently started devnet."""
-    runtime = os.environ.get("XDG_RUNTIME_DIR")
-    directory = Path(runtime) / "sequencer" if runtime else Path(tempfile.gettempdir()) / f"sequencer-{os.getuid()}"
-    return directory / "devnet.json"
-
-
 def publish(ready: Mapping[str, object]) -> None:
     """Write the discovery file, unless its directory is unwritable or belongs to another user."""
     path = get_discovery_path()
@@ -120,15 +115,3 @@ def unpublish(ready: Mapping[str, object]) -> None:
     """Remove the discovery file unless a newer devnet has replaced it."""
     if is_published(ready):
         get_discovery_path().unlink(missing_ok=True)
-
-
-def read_published() -> dict[str, object] | None:
-    """Read the discovery file. Return None if it is missing, invalid or owned by another user."""
-    path = get_discovery_path()
-    try:
-        if path.stat().st_uid != os.getuid():
-            return None
-        ready = json.loads(path.read_text())
-    except (OSError, ValueError):
-        return None
-    return ready if isinstance(ready, dict) else None

@@ -21,8 +21,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from sequencer.api.encoding import to_hex
-from sequencer.node.home.home import Home, compute_peer_ids, get_p2p_addresses
-from sequencer.testing.devnet.directory import GENESIS_FILE
+from sequencer.node.home.home import GENESIS_FILE, Home, compute_peer_ids, get_p2p_addresses
 from sequencer.testing.devnet.errors import DevnetError
 from sequencer.testing.devnet.faults.injector import STDIN, continue_when_orphaned
 from sequencer.testing.devnet.process import NODE_FILE, READ_BYTES, read_log_tail

@@ -25,8 +25,7 @@ from sequencer.sdk.builder import Account, operation
 from sequencer.sdk.client import Client
 from sequencer.sdk.errors import ResponseError, UnreachableError
 from sequencer.sdk.evm import EvmClient
-from sequencer.testing.devnet.genesis.accounts import HOT_ACCOUNT, LOAD_ASSET
-from sequencer.testing.devnet.genesis.evm_genesis import LOAD_KEYS
+from sequencer.testing.devnet.accounts import HOT_ACCOUNT, LOAD_ASSET, LOAD_KEYS
 from sequencer.testing.devnet.traffic.legs import Legs, Mark, takes_one_payment
 from sequencer.testing.devnet.traffic.signer import EthereumSender, Payer, Signer, make_plain_item
 from sequencer.testing.invariants import is_partial

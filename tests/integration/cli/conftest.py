@@ -15,6 +15,8 @@ import trio
 
 from sequencer.api.results.state import DevAccount
 from sequencer.cli.main import main
+from sequencer.node.genesis.network import NetworkSpec
+from sequencer.node.genesis.rollups import DEFAULT_ROLLUPS
 from sequencer.node.http.config import RpcConfig
 from sequencer.node.rpc.server import serve_rpc
 from sequencer.node.runtime.recent_blocks import BlockRecord
@@ -22,8 +24,7 @@ from sequencer.protocol.chain.commitment import CommitmentCertificate
 from sequencer.protocol.crypto.signatures import Ed25519Signer
 from sequencer.protocol.host.effects import SubmissionResult
 from sequencer.protocol.signing import SignatureKind, compute_signing_bytes, encode_signers
-from sequencer.testing.devnet.genesis.rollups import DEFAULT_ROLLUPS
-from sequencer.testing.devnet.network import DevnetConfig, NetworkSpec, generate_network
+from sequencer.testing.devnet.network import DevnetConfig, generate_network
 from tests.support.rpc_backend import InMemoryBackend
 
 

@@ -11,6 +11,7 @@ import trio
 
 from sequencer.api.keys import write_key
 from sequencer.cli.commands.bundle import EXAMPLE_DRAFT
+from sequencer.node.genesis.rollups import DEFAULT_ROLLUPS, ROLLUPS_WITHOUT_ENGINE
 from sequencer.node.http.config import RpcConfig
 from sequencer.node.rpc.server import serve_rpc
 from sequencer.protocol.codec import decode
@@ -18,7 +19,6 @@ from sequencer.protocol.items.bundle import Equals, NonceIs
 from sequencer.protocol.items.fees import compute_inclusion_fee
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.sdk import Account
-from sequencer.testing.devnet.genesis.rollups import DEFAULT_ROLLUPS, ROLLUPS_WITHOUT_ENGINE
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
 from tests.integration.cli.conftest import CommandResult, InstantNode, Shell
 from tests.unit.specs.markdown import read_document, read_fenced

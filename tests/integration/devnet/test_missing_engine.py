@@ -10,8 +10,9 @@ from pathlib import Path
 
 import pytest
 
+from sequencer.node.genesis.files import write_homes
 from sequencer.protocol.native import REMEDY
-from sequencer.testing.devnet.configs import write_homes
+from sequencer.testing.devnet.configs import make_configs
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
 from tests.support.devnet import start_devnet
 from tests.support.repository import ROOT
@@ -53,7 +54,8 @@ def test_default_devnet_runs_the_other_rollups_and_commands_explain_what_is_miss
 
 
 def test_requested_evm_rollup_is_refused_by_the_devnet_and_by_a_node(tmp_path: Path) -> None:
-    write_homes(generate_network(DevnetConfig(1, "alpha,mine:evm", None)), tmp_path)
+    network = generate_network(DevnetConfig(1, "alpha,mine:evm", None))
+    write_homes(network, tmp_path, make_configs(network))
     for command in (("devnet", "--port", "0", "--rollups", "mine:evm"), ("node", "--home", str(tmp_path / "val0"))):
         result = run_python("-m", "sequencer", *command)
         assert result.returncode == 2

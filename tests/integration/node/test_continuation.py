@@ -14,6 +14,7 @@ from sequencer.api import methods
 from sequencer.api.errors import ErrorCode
 from sequencer.api.mnemonic import derive_key
 from sequencer.api.transactions import RawTransaction
+from sequencer.node.genesis.accounts import USER_BALANCE
 from sequencer.node.home.config_file import ConfigError
 from sequencer.node.home.home import change_setting
 from sequencer.node.store.disk import Disk
@@ -25,7 +26,6 @@ from sequencer.protocol.items.outcome import Status
 from sequencer.sdk.bridge import Bridge, L1Client
 from sequencer.sdk.errors import ResponseError
 from sequencer.sdk.evm import Call, EvmClient
-from sequencer.testing.devnet.genesis.accounts import USER_BALANCE
 from sequencer.testing.devnet.l1.anvil import Anvil
 from tests.support.cli import JsonCli
 from tests.support.node_cluster import NAMES, NodeCluster

@@ -10,13 +10,13 @@ import pytest
 import trio
 
 from sequencer.cli.main import main
+from sequencer.node.genesis.network import make_validator_keys
 from sequencer.node.home.config import NodeConfig
 from sequencer.node.home.config_file import override
 from sequencer.node.home.home import Home, HomeError, NodeKeys, compute_peer_ids, read_home, write_home
 from sequencer.node.home.key_sets import KEY_SET_FILES
 from sequencer.node.home.registration import make_home_registration, rotate_keys
 from sequencer.protocol.items.outcome import Status
-from sequencer.testing.devnet.network import make_validator_keys
 from tests.support.node_cluster import NodeCluster
 from tests.support.waiting import wait_until
 

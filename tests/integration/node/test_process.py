@@ -16,7 +16,8 @@ import pytest
 
 from sequencer.api.keys import PASSPHRASE_VARIABLE, write_key
 from sequencer.cli.main import main
-from sequencer.testing.devnet.configs import write_homes
+from sequencer.node.genesis.files import write_homes
+from sequencer.testing.devnet.configs import make_configs
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
 from sequencer.testing.devnet.ports import find_free_addresses
 
@@ -28,7 +29,7 @@ STDIN_CLOSED = b"sequencer: val0 stopped: standard input was closed\n"
 @pytest.fixture
 def home(tmp_path: Path) -> Path:
     network = generate_network(DevnetConfig(1, "alpha", None))
-    write_homes(network, tmp_path)
+    write_homes(network, tmp_path, make_configs(network))
     return tmp_path / "val0"
 
 

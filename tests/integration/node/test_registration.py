@@ -18,6 +18,7 @@ from sequencer.cli.main import main
 from sequencer.execution.continuation.export import verify_exports
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.node.exporter import export_home
+from sequencer.node.genesis.continuation import Continuation, generate_continuation
 from sequencer.node.home.home import read_home
 from sequencer.ordering.consensus.core import Consensus
 from sequencer.protocol.chain.directory import RollupRequest, decode_directory
@@ -31,7 +32,6 @@ from sequencer.sdk import directory
 from sequencer.sdk.builder import Account, BundleBuilder, operation
 from sequencer.sdk.client import Client
 from sequencer.sdk.errors import ResponseError
-from sequencer.testing.devnet.continuation import Continuation, generate_continuation
 from tests.support.node_cluster import NodeCluster
 
 EPOCH_MS = 1_000

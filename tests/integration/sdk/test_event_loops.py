@@ -20,6 +20,7 @@ import trio
 
 from p2p.addresses import HostPort
 from sequencer.api.mnemonic import derive_key
+from sequencer.node.genesis.rollups import DEFAULT_ROLLUPS
 from sequencer.node.http.config import RpcConfig
 from sequencer.node.rpc.server import serve_rpc
 from sequencer.protocol.errors import LocalError
@@ -38,7 +39,6 @@ from sequencer.sdk import (
 )
 from sequencer.sdk.errors import UnreachableError
 from sequencer.sdk.evm import Call, SyncEvmClient
-from sequencer.testing.devnet.genesis.rollups import DEFAULT_ROLLUPS
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
 from tests.integration.cli.conftest import InstantNode
 from tests.support.devnet import start_devnet

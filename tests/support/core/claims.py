@@ -14,7 +14,7 @@ from sequencer.protocol.items.inbox import Entry
 from sequencer.protocol.items.item import check_item
 from sequencer.protocol.results.claims import ClaimKind, EpochClaims
 from sequencer.protocol.state.solvency_proof import iterate_payable
-from sequencer.testing.devnet.genesis.evm_genesis import make_evm_state
+from sequencer.testing.devnet.accounts import make_evm_state
 from tests.support.core.evm import CHAIN_A
 from tests.support.core.execution import make_child, sign_certificate, verify_token
 from tests.support.core.external_rollups import EXTERNAL_GENESIS, ExternalHarness

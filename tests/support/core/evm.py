@@ -18,7 +18,7 @@ from sequencer.protocol.ethereum.transaction import SET_CODE, Transaction, get_a
 from sequencer.protocol.items.evm_bundle import EvmCondition, encode_evm_item, hash_conditions
 from sequencer.protocol.items.item import CheckedItem, check_item
 from sequencer.protocol.results.executed import ExecutedBlock
-from sequencer.testing.devnet.genesis.evm_genesis import make_evm_state
+from sequencer.testing.devnet.accounts import make_evm_state
 from tests.support.core.execution import GENESIS, EngineHarness, verify_token
 
 CHAIN_A, CHAIN_B, CHAIN_C = 901, 902, 903

@@ -21,7 +21,7 @@ from sequencer.protocol.items.wrapper import compute_extra, make_legs, make_plai
 from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.replica.attestation.attester import Attester, ExecutorIdentity
-from sequencer.testing.devnet.genesis.evm_genesis import make_evm_state
+from sequencer.testing.devnet.accounts import make_evm_state
 from sequencer.vm.geth.blocks import Cursor, read_cursor
 from tests.support.core import executors
 from tests.support.core.committee import make_payer

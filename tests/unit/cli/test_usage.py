@@ -10,9 +10,10 @@ from p2p.addresses import compute_peer_id, encode_base58, is_peer_id
 from sequencer.cli.commands.init import parse_validators
 from sequencer.cli.common import CommandError
 from sequencer.cli.main import main
+from sequencer.node.genesis.files import write_homes
 from sequencer.node.home.home import read_home
 from sequencer.protocol.errors import LocalError
-from sequencer.testing.devnet.configs import write_homes
+from sequencer.testing.devnet.configs import make_configs
 from sequencer.testing.devnet.directory import RunOptions, choose_rpc_ports, create
 from sequencer.testing.devnet.errors import DevnetError
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
@@ -56,7 +57,8 @@ def test_identity_and_sha256_peer_ids_are_valid() -> None:
 
 
 def test_validator_without_its_consensus_key_is_not_treated_as_a_full_node(tmp_path: Path) -> None:
-    write_homes(generate_network(DevnetConfig(1, "alpha", None)), tmp_path)
+    network = generate_network(DevnetConfig(1, "alpha", None))
+    write_homes(network, tmp_path, make_configs(network))
     (tmp_path / "val0" / "keys" / "consensus.pem").unlink()
     with pytest.raises(LocalError, match=r"keys/consensus\.pem"):
         read_home(tmp_path / "val0")

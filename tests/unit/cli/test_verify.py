@@ -10,12 +10,13 @@ from typing import Any, NoReturn
 import pytest
 
 from sequencer.cli.main import main
+from sequencer.node.genesis.network import NetworkSpec
+from sequencer.node.genesis.rollups import DEFAULT_ROLLUPS
 from sequencer.protocol.chain.evidence import SignedDigest, encode_evidence, find_equivocation
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.crypto.signatures import Ed25519Signer
 from sequencer.protocol.signing import SignatureKind, compute_signing_bytes
-from sequencer.testing.devnet.genesis.rollups import DEFAULT_ROLLUPS
-from sequencer.testing.devnet.network import DevnetConfig, NetworkSpec, generate_network
+from sequencer.testing.devnet.network import DevnetConfig, generate_network
 
 NETWORK = generate_network(DevnetConfig(4, DEFAULT_ROLLUPS, 5))
 

@@ -22,7 +22,7 @@ from sequencer.protocol.items.inbox import Deposit, Entry, ForcedItem
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.errors import UnreachableError
 from sequencer.sdk.evm import Call
-from sequencer.testing.devnet.genesis.evm_genesis import make_evm_state
+from sequencer.testing.devnet.accounts import make_evm_state
 from tests.support.core.client_calls import ClientHarness
 from tests.support.core.contracts import COMMITTED
 from tests.support.core.evm import CHAIN_A, CHAIN_B, ROLLUPS, make_evm_genesis

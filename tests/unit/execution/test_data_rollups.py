@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from sequencer.node.genesis.rollups import parse_rollups
 from sequencer.ordering.mempool.tables import FeeReservations
 from sequencer.protocol.chain.kinds import DATA_VM
 from sequencer.protocol.codec import U64_MAX
@@ -14,7 +15,6 @@ from sequencer.protocol.items.bundle import Leg
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.outcome import Reason, Rejection, Status
 from sequencer.sdk.builder import MAX_ENTRY_BYTES, BundleBuilder, pack_entries
-from sequencer.testing.devnet.genesis.rollups import parse_rollups
 from tests.support.core.data_rollups import DATA_GENESIS, NEWS, DataHarness, data_leg
 from tests.support.core.execution import ALICE, ALPHA, BOB, FEE_BALANCE
 from tests.support.core.external_rollups import DECIDE_WITHIN, DELTA, write_leg, yes_verdict

@@ -14,6 +14,7 @@ from sequencer.execution.atomicity.state_quota import LARGE_WITHDRAWAL_GWEI
 from sequencer.execution.engine.commitments import matches_commitment
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.proofs import build_receipt
+from sequencer.node.genesis.evm_accounts import ACCOUNT_BALANCE
 from sequencer.node.store.encoding import decode_executed_block, encode_executed_block
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.ethereum.block import COINBASE, MIN_BASE_FEE
@@ -26,7 +27,6 @@ from sequencer.protocol.light.receipts import verify_receipt
 from sequencer.protocol.results.claims import WITHDRAWALS_ADDRESS
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.sdk.abi import encode_call
-from sequencer.testing.devnet.genesis.evm_genesis import ACCOUNT_BALANCE
 from tests.support.core.evm import (
     ALICE,
     BOB,

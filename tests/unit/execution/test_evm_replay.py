@@ -18,7 +18,7 @@ from sequencer.protocol.ethereum.state import list_account_entries, read_head
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.items.inbox import Deposit
 from sequencer.sdk.abi import encode_call
-from sequencer.testing.devnet.genesis.evm_genesis import make_evm_state
+from sequencer.testing.devnet.accounts import make_evm_state
 from sequencer.vm.evm.engine import Engine
 from sequencer.vm.evm.execution import Environment, run_to_end
 from sequencer.vm.evm.replay import Replay, ReplayedChain

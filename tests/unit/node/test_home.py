@@ -11,17 +11,19 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from sequencer.node.genesis.files import write_homes
 from sequencer.node.home.home import GENESIS_FILE, Home, HomeError, change_setting, read_home, write_home
 from sequencer.node.logs import open_log
 from sequencer.protocol.codec import encode
 from sequencer.protocol.errors import LocalError, StoreError
-from sequencer.testing.devnet.configs import write_homes
+from sequencer.testing.devnet.configs import make_configs
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
 
 
 @pytest.fixture
 def home(tmp_path: Path) -> Home:
-    write_homes(generate_network(DevnetConfig(1, "alpha", None)), tmp_path)
+    network = generate_network(DevnetConfig(1, "alpha", None))
+    write_homes(network, tmp_path, make_configs(network))
     return read_home(tmp_path / "val0")
 
 

@@ -6,13 +6,14 @@ from collections import Counter
 
 import pytest
 
+from sequencer.node.genesis.network import NetworkSpec
+from sequencer.node.genesis.rollups import ROLLUPS_WITHOUT_ENGINE
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.item import SignedBundle, check_item
 from sequencer.sdk.builder import Account
-from sequencer.testing.devnet.genesis.rollups import ROLLUPS_WITHOUT_ENGINE
-from sequencer.testing.devnet.network import DevnetConfig, NetworkSpec, generate_network
+from sequencer.testing.devnet.network import DevnetConfig, generate_network
 from sequencer.testing.load.mixed import MixedTraffic, TxKind, get_kind
 from sequencer.testing.load.traffic import TxPool
 

@@ -40,7 +40,7 @@ from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import Writes
 from sequencer.protocol.state.witness import measure_witness
 from sequencer.sdk.abi import encode_call
-from sequencer.testing.devnet.genesis.evm_genesis import make_evm_state
+from sequencer.testing.devnet.accounts import make_evm_state
 from sequencer.vm.builtin.assets import verify_genesis_assets
 from sequencer.vm.evm import engine
 from sequencer.vm.evm.engine import Engine

@@ -5,7 +5,7 @@ from __future__ import annotations
 import socket
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from pathlib import Path
 
 import trio
@@ -14,6 +14,10 @@ from msgspec import structs
 from sequencer.api.encoding import to_hex
 from sequencer.api.l1_urls import resolve_urls
 from sequencer.api.mnemonic import ACCOUNT_COUNT, derive_key
+from sequencer.node.genesis.accounts import USER_ACCOUNTS
+from sequencer.node.genesis.evm_accounts import ACCOUNT_BALANCE
+from sequencer.node.genesis.network import NetworkSpec
+from sequencer.node.genesis.settlement import name_contract
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.l1 import L1Config
 from sequencer.protocol.codec import U64_MAX
@@ -26,13 +30,10 @@ from sequencer.sdk.bridge.l1 import L1Client, L1Error
 from sequencer.sdk.bridge.relayer import DEFAULT_REPLACE_SECONDS, Relayer, describe_report
 from sequencer.sdk.bridge.transactions import broadcast, wait_for_receipt
 from sequencer.sdk.client import Client
+from sequencer.testing.devnet.accounts import FundedAccounts
 from sequencer.testing.devnet.errors import DevnetError
-from sequencer.testing.devnet.genesis.accounts import USER_ACCOUNTS
-from sequencer.testing.devnet.genesis.evm_genesis import ACCOUNT_BALANCE, FundedAccounts
 from sequencer.testing.devnet.l1.anvil import run_l1_anvil
-from sequencer.testing.devnet.network import NetworkSpec
 from sequencer.testing.devnet.ports import HOST
-from sequencer.vm.builtin.assets import verify_genesis_assets
 from sequencer.vm.registry import has_balances
 
 ANVIL = "anvil"
@@ -40,7 +41,6 @@ ANVIL = "anvil"
 STATE_FILE = "anvil.json"
 EXTERNAL_DEPOSIT_GWEI = 10**6
 """The deposit per account and rollup on an existing chain. It is small, because everyone knows the accounts' keys."""
-MIN_FREEZE_EPOCHS = 3
 POLL_SECONDS = 0.5
 EXTERNAL_POLL_SECONDS = 4.0
 ANVIL_REPLACE_SECONDS = 5.0
@@ -95,23 +95,6 @@ async def _set_balances(url: str, balances: Mapping[bytes, int]) -> None:
     async with L1Client(url) as l1:
         for address, wei in balances.items():
             await l1.call("anvil_setBalance", [address, hex(wei)])
-
-
-def check_settlement(genesis: Genesis, freeze_delay_seconds: int | None) -> None:
-    """Raise `LocalError` unless the genesis can have an L1 with this freeze delay. None is the default delay."""
-    delay = freeze_delay_seconds or DEFAULT_FREEZE_DELAY_SECONDS
-    if 1000 * delay < (minimum := MIN_FREEZE_EPOCHS * genesis.parameters.epoch_ms):
-        problem = f"a working network could be frozen after {delay} s"
-        raise DevnetError(f"--freeze-delay: {problem}; allow at least {minimum / 1000:g} s, or shorten epochs", "usage")
-    settled = structs.replace(genesis, l1=L1Config(1, bytes(20)))
-    settled.verify()
-    verify_genesis_assets(settled)
-
-
-def name_contract(network: NetworkSpec, config: L1Config, recovery_address: bytes) -> NetworkSpec:
-    """Return the network with a genesis that settles on this contract."""
-    rollups = tuple(structs.replace(rollup, recovery_address=recovery_address) for rollup in network.genesis.rollups)
-    return replace(network, genesis=structs.replace(network.genesis, rollups=rollups, l1=config))
 
 
 async def settle_devnet(

@@ -11,8 +11,7 @@ from sequencer.protocol.primitives import Digest
 from sequencer.sdk.builder import Account
 from sequencer.sdk.client import Client
 from sequencer.sdk.evm import EvmClient, SignedItem
-from sequencer.testing.devnet.genesis.accounts import HOT_ACCOUNT
-from sequencer.testing.devnet.genesis.evm_genesis import SAMPLE_KEY
+from sequencer.testing.devnet.accounts import HOT_ACCOUNT, SAMPLE_KEY
 from sequencer.testing.devnet.traffic.legs import Legs, Mark, takes_one_payment
 from sequencer.testing.devnet.traffic.signer import NO_EXPIRY, EthereumSender, Payer, Signer
 

@@ -22,7 +22,7 @@ from sequencer.protocol.items.bundle import AtLeast, HeightWindow, Leg, Operatio
 from sequencer.protocol.primitives import Address
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.builder import operation
-from sequencer.testing.devnet.genesis.accounts import LOAD_ASSET
+from sequencer.testing.devnet.accounts import LOAD_ASSET
 from sequencer.vm.discovery import find_standard_operations
 
 MAX_GROUP_ROLLUPS = 3

@@ -14,7 +14,7 @@ from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.sdk.abi import encode_call
-from sequencer.testing.devnet.genesis.evm_genesis import make_evm_state
+from sequencer.testing.devnet.accounts import make_evm_state
 from sequencer.vm.evm.engine import Engine
 from sequencer.vm.evm.execution import Environment, Tracer, run_to_end
 

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from sequencer.node.genesis.evm_accounts import ACCOUNT_BALANCE
 from sequencer.ordering.mempool.mempool import Mempool
 from sequencer.ordering.mempool.queues import MAX_AGE_MS, MAX_EVM_SUCCESSORS
 from sequencer.ordering.mempool.screening import ScreenedItems
@@ -18,7 +19,6 @@ from sequencer.protocol.items.outcome import Reason, Status
 from sequencer.protocol.primitives import Digest, Instant
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.replica.pipeline import map_consumed_sequences, map_gas_used
-from sequencer.testing.devnet.genesis.evm_genesis import ACCOUNT_BALANCE
 from tests.support.core.committee import at
 from tests.support.core.evm import (
     ALICE,

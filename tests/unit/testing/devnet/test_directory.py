@@ -17,9 +17,9 @@ from sequencer.node.home.config_file import ConfigError, override
 from sequencer.node.home.home import change_setting, compute_peer_ids, get_p2p_addresses, read_home
 from sequencer.node.home.identity import find_executor_identity, make_network_config
 from sequencer.node.http.limits import RpcLimits
+from sequencer.testing.devnet.accounts import FundedAccounts
 from sequencer.testing.devnet.directory import RunOptions, create, resume
 from sequencer.testing.devnet.errors import DevnetError
-from sequencer.testing.devnet.genesis.evm_genesis import FundedAccounts
 from sequencer.testing.devnet.network import DevnetConfig
 from sequencer.testing.devnet.ports import find_free_addresses
 from sequencer.testing.devnet.profile import DEVELOPMENT_LIMITS

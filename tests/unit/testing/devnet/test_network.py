@@ -9,14 +9,16 @@ from pathlib import Path
 import pytest
 
 from p2p.addresses import compute_peer_id
+from sequencer.node.genesis import accounts
+from sequencer.node.genesis.files import write_homes
+from sequencer.node.genesis.network import NetworkConfig, create_network, draw_chain_ids
+from sequencer.node.genesis.rollups import DEFAULT_ROLLUPS, RollupConfig, parse_rollups
 from sequencer.node.home.home import compute_peer_ids, read_home
 from sequencer.protocol.chain.genesis import Genesis, RollupKind
 from sequencer.protocol.crypto.signatures import Ed25519Signer
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.items.assets import make_balance_key
-from sequencer.testing.devnet.configs import write_homes
-from sequencer.testing.devnet.genesis import accounts
-from sequencer.testing.devnet.genesis.rollups import DEFAULT_ROLLUPS, RollupConfig, parse_rollups
+from sequencer.testing.devnet.configs import make_configs
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
 from sequencer.vm.builtin.amm import make_reserve_key
 
@@ -53,7 +55,7 @@ def test_network_has_user_and_load_accounts() -> None:
 
 def test_home_keys_match_the_genesis(tmp_path: Path) -> None:
     spec = generate_network(CONFIG)
-    write_homes(spec, tmp_path)
+    write_homes(spec, tmp_path, make_configs(spec))
     for validator in spec.genesis.validators:
         home = read_home(tmp_path / validator.name)
         (keys,) = home.keys.key_sets
@@ -66,16 +68,17 @@ def test_home_keys_match_the_genesis(tmp_path: Path) -> None:
 
 
 def test_keys_are_readable_by_their_owner_only(tmp_path: Path) -> None:
-    write_homes(generate_network(replace(CONFIG, validators=1)), tmp_path)
+    network = generate_network(replace(CONFIG, validators=1))
+    write_homes(network, tmp_path, make_configs(network))
     files = [*(tmp_path / "val0" / "keys").iterdir(), tmp_path / "val0" / "accounts.json"]
     assert {stat.S_IMODE(file.stat().st_mode) for file in files} == {0o600}
 
 
 def test_existing_home_is_not_overwritten(tmp_path: Path) -> None:
     spec = generate_network(replace(CONFIG, validators=1))
-    write_homes(spec, tmp_path)
+    write_homes(spec, tmp_path, make_configs(spec))
     with pytest.raises(LocalError, match="already"):
-        write_homes(spec, tmp_path)
+        write_homes(spec, tmp_path, make_configs(spec))
 
 
 @pytest.mark.parametrize(
@@ -90,7 +93,8 @@ def test_existing_home_is_not_overwritten(tmp_path: Path) -> None:
     ],
 )
 def test_corrupted_home_is_rejected_with_the_file_or_field_named(tmp_path: Path, corrupt: object, text: str) -> None:
-    write_homes(generate_network(replace(CONFIG, validators=1)), tmp_path)
+    network = generate_network(replace(CONFIG, validators=1))
+    write_homes(network, tmp_path, make_configs(network))
     assert callable(corrupt)
     corrupt(tmp_path / "val0")
     with pytest.raises(LocalError, match=text):
@@ -151,13 +155,9 @@ def test_out_of_range_validator_count_is_rejected(count: int) -> None:
 
 
 def test_only_a_devnet_has_well_known_evm_chain_ids() -> None:
-    def list_chain_ids(seed: int | None, is_devnet: bool = False) -> list[int]:
-        config = DevnetConfig(1, "a:evm,b:evm:chain_id=7,c:evm", seed, has_public_keys=is_devnet)
-        return [rollup.chain_id for rollup in generate_network(config).genesis.rollups]
-
-    assert list_chain_ids(None, is_devnet=True) == [901, 7, 902]
-    assert list_chain_ids(1) == list_chain_ids(1)
-    drawn = [each for seed in (None, None, 1, 2) for each in list_chain_ids(seed) if each != 7]
+    text = "a:evm,b:evm:chain_id=7,c:evm"
+    assert [each.chain_id for each in generate_network(DevnetConfig(1, text, None)).genesis.rollups] == [901, 7, 902]
+    drawn = [each.chain_id for _ in range(4) for each in parse_rollups(text, draw_chain_ids()) if each.name != "b"]
     assert len(set(drawn)) == 8
     assert min(drawn) >= 2**32
 
@@ -185,6 +185,6 @@ def test_W1_impossible_security_setting_names_the_remedy(rollup: str, remedy: st
 
 
 def test_W13_genesis_lets_each_executor_of_an_optimistic_rollup_pay_for_a_challenge() -> None:
-    genesis = generate_network(DevnetConfig(1, "r:executors=2:security=optimistic", 1, has_public_keys=False)).genesis
+    genesis = create_network(NetworkConfig("real", parse_rollups("r:executors=2:security=optimistic")), ["a"]).genesis
     balances = [dict(genesis.fee_balances)[each.public_key] for each in genesis.rollups[0].executors]
     assert min(balances) > 2 * genesis.parameters.upload_deposit

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from sequencer.api.discovery import read_published
 from sequencer.cli.testing.reporters import TextReporter, suggest_commands
 from sequencer.cli.testing.workloads import find_executors
 from sequencer.testing.devnet import ready
@@ -74,15 +75,15 @@ def test_writing_the_ready_file_leaves_no_temporary_file(tmp_path: Path) -> None
 
 def test_devnet_is_discoverable_until_unpublished() -> None:
     ready.publish(READY)
-    assert ready.read_published() == READY
+    assert read_published() == READY
     ready.unpublish(READY)
-    assert ready.read_published() is None
+    assert read_published() is None
 
 
 def test_older_devnet_does_not_unpublish_a_newer_one() -> None:
     ready.publish({**READY, "rpc": "http://127.0.0.1:9999"})
     ready.unpublish(READY)
-    assert ready.read_published() is not None
+    assert read_published() is not None
 
 
 def test_executors_are_found_only_for_a_node_of_the_same_devnet() -> None:

@@ -13,22 +13,22 @@ from sequencer.execution.continuation.inheritance import continue_genesis, deriv
 from sequencer.execution.engine.genesis_state import sum_fee_balances
 from sequencer.execution.staking.genesis import map_genesis_stakes
 from sequencer.execution.staking.ledger import make_name_key
+from sequencer.node.genesis.accounts import STAKE_SUFFIX, make_stake_accounts
+from sequencer.node.genesis.executors import (
+    ExecutorConfig,
+    check_executor_rollups,
+    generate_executors,
+    list_genesis_executors,
+)
+from sequencer.node.genesis.network import NetworkSpec, make_validator_keys
+from sequencer.node.genesis.overrides import override_parameters
+from sequencer.node.genesis.stakes import set_stakes
 from sequencer.node.home.member import Member, ValidatorMember, describe_validator
 from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.chain.inherited_state import encode_states
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.items.assets import make_fee_balance_key
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address
-from sequencer.testing.devnet.genesis.accounts import STAKE_SUFFIX, make_stake_accounts
-from sequencer.testing.devnet.genesis.executors import (
-    ExecutorConfig,
-    check_executor_rollups,
-    generate_executors,
-    list_genesis_executors,
-)
-from sequencer.testing.devnet.genesis.overrides import override_parameters
-from sequencer.testing.devnet.genesis.stakes import set_stakes
-from sequencer.testing.devnet.network import NetworkSpec, make_validator_keys
 from sequencer.vm.discovery import load_node_vms, load_vm
 
 

@@ -11,13 +11,13 @@ from dataclasses import dataclass
 
 from p2p.addresses import HostPort
 from sequencer.api.results.state import DevAccount
+from sequencer.node.genesis.accounts import make_stake_accounts
+from sequencer.node.genesis.rollups import RollupConfig
 from sequencer.node.home.config import ANY_LOOPBACK_PORT
 from sequencer.node.home.home import NodeKeys
 from sequencer.node.home.member import ExecutorMember, Member, describe_executor
-from sequencer.protocol.chain.genesis import NAME_PATTERN, Genesis, GenesisExecutor
+from sequencer.protocol.chain.genesis import NAME_PATTERN, GenesisExecutor
 from sequencer.protocol.errors import LocalError
-from sequencer.testing.devnet.genesis.accounts import make_stake_accounts
-from sequencer.testing.devnet.genesis.rollups import RollupConfig
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,11 +65,6 @@ def generate_executors(configs: Sequence[ExecutorConfig], derive: Callable[[str]
         )
         for config in sorted(configs, key=lambda config: config.name)
     )
-
-
-def get_executor_rollups(genesis: Genesis) -> dict[str, str]:
-    """Map each executor's name to the name of its rollup."""
-    return {executor.name: rollup.name for rollup in genesis.rollups for executor in rollup.executors}
 
 
 def list_genesis_executors(members: Sequence[Member], rollup: str) -> tuple[GenesisExecutor, ...]:

@@ -15,13 +15,13 @@ from pathlib import Path
 import msgspec
 
 from sequencer.api.state_dump import MAX_JSON_BYTES, DumpedAccount
+from sequencer.node.genesis.evm_accounts import add_accounts, parse_genesis_accounts
 from sequencer.protocol.chain.genesis import MAX_GENESIS_BYTES
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.items.bundle import is_valid_key
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import MAX_VALUE_BYTES, StateValue
-from sequencer.testing.devnet.genesis.evm_accounts import add_accounts, parse_genesis_accounts
 
 MAX_FILE_BYTES = 2 * MAX_GENESIS_BYTES
 _HEX = re.compile(rf"0x(?:[0-9a-fA-F]{{2}}){{0,{MAX_VALUE_BYTES}}}")

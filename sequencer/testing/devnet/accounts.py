@@ -1,41 +1,33 @@
-"""The initial state of a generated network's EVM rollups, which resembles that of anvil."""
+"""The accounts that only a devnet has. Those on its EVM rollups resemble anvil's."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 
 from sequencer.api.contracts import (
-    CREATE2_DEPLOYER,
-    CREATE2_DEPLOYER_CODE,
-    GATEWAY_ADDRESS,
     MULTICALL_ADDRESS,
-    TOKEN_BRIDGE_ADDRESS,
     load_contract,
 )
 from sequencer.api.mnemonic import ACCOUNT_COUNT, MNEMONIC, derive_accounts
+from sequencer.node.genesis.evm_accounts import (
+    ACCOUNT_BALANCE,
+    WEI_PER_ETHER,
+    make_standard_contracts,
+)
 from sequencer.protocol.errors import LocalError
-from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS, SWITCH_ADDRESS
 from sequencer.protocol.ethereum.hashing import keccak
-from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS
 from sequencer.protocol.ethereum.state import list_account_entries
 from sequencer.protocol.ethereum.transaction import get_address
-from sequencer.protocol.results.claims import WITHDRAWALS_ADDRESS
 
-WEI_PER_ETHER = 10**18
-ACCOUNT_BALANCE = 10_000 * WEI_PER_ETHER
-FAUCET_INDEX = ACCOUNT_COUNT - 1
+LOAD_ACCOUNTS = 16
+"""Number of accounts (`load0`, `load1`, ...) reserved for `sequencer load`."""
+HOT_ACCOUNT = "hot"
+"""An account that many load test bundles spend from, to create contention."""
+LOAD_ASSET = "gold"
 LOAD_KEYS = tuple(keccak(f"sequencer load {number}".encode()) for number in range(9))
 """The private keys of `sequencer load` and the checker, which leave the nonces of a user's accounts alone."""
 SAMPLE_KEY = keccak(b"sequencer sample")
 """The private key of the dashboard's sample bundles."""
-SYSTEM_CONTRACTS = {
-    MAILBOX_ADDRESS: "Mailbox",
-    WITHDRAWALS_ADDRESS: "Withdrawals",
-    CALLS_ADDRESS: "Calls",
-    SWITCH_ADDRESS: "CallSwitch",
-    GATEWAY_ADDRESS: "Gateway",
-    TOKEN_BRIDGE_ADDRESS: "TokenBridge",
-}
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +68,5 @@ def make_development_contracts() -> dict[str, bytes]:
 
 def make_evm_state(has_public_keys: bool = True) -> dict[str, bytes]:
     """Return the entries of the preinstalled contracts and, if requested, of the mnemonic's funded accounts."""
-    state = dict(list_account_entries(CREATE2_DEPLOYER, code=CREATE2_DEPLOYER_CODE))
-    for address, name in SYSTEM_CONTRACTS.items():
-        state.update(list_account_entries(address, code=load_contract(name).deployed_bytecode))
+    state = make_standard_contracts()
     return state | FundedAccounts().make_entries() if has_public_keys else state

@@ -1,14 +1,24 @@
-"""Add the Ethereum accounts of `--genesis-state` to a rollup's initial state."""
+"""The Ethereum accounts of a new rollup: the preinstalled contracts and those of `--genesis-state`."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
+from sequencer.api.contracts import (
+    CREATE2_DEPLOYER,
+    CREATE2_DEPLOYER_CODE,
+    GATEWAY_ADDRESS,
+    TOKEN_BRIDGE_ADDRESS,
+    load_contract,
+)
 from sequencer.api.state_dump import DumpedAccount, parse_accounts
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.authorization import DELEGATION_BYTES, DELEGATION_PREFIX
+from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS, SWITCH_ADDRESS
+from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS
 from sequencer.protocol.ethereum.state import (
     Account,
+    list_account_entries,
     list_code_entries,
     make_account_key,
     make_storage_key,
@@ -16,10 +26,28 @@ from sequencer.protocol.ethereum.state import (
 )
 from sequencer.protocol.ethereum.transaction import MAX_NONCE
 from sequencer.protocol.primitives import StateValue
-from sequencer.testing.devnet.genesis.evm_genesis import SYSTEM_CONTRACTS
+from sequencer.protocol.results.claims import WITHDRAWALS_ADDRESS
 
+WEI_PER_ETHER = 10**18
+ACCOUNT_BALANCE = 10_000 * WEI_PER_ETHER
+SYSTEM_CONTRACTS = {
+    MAILBOX_ADDRESS: "Mailbox",
+    WITHDRAWALS_ADDRESS: "Withdrawals",
+    CALLS_ADDRESS: "Calls",
+    SWITCH_ADDRESS: "CallSwitch",
+    GATEWAY_ADDRESS: "Gateway",
+    TOKEN_BRIDGE_ADDRESS: "TokenBridge",
+}
 MAX_TOTAL_BALANCE = 2**255
 """No transfer can overflow a balance, even after `--alloc` and deposits."""
+
+
+def make_standard_contracts() -> dict[str, bytes]:
+    """Return the state entries of the contracts that every Ethereum rollup starts with."""
+    state = dict(list_account_entries(CREATE2_DEPLOYER, code=CREATE2_DEPLOYER_CODE))
+    for address, name in SYSTEM_CONTRACTS.items():
+        state.update(list_account_entries(address, code=load_contract(name).deployed_bytecode))
+    return state
 
 
 def parse_genesis_accounts(data: bytes) -> dict[bytes, DumpedAccount]:

@@ -12,14 +12,14 @@ from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
+from sequencer.node.genesis.accounts import ASSETS, USER_BALANCE, USER_FEE_BALANCE
+from sequencer.node.genesis.evm_accounts import ACCOUNT_BALANCE
 from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.state import make_account_key, read_account
 from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES
 from sequencer.protocol.items.assets import make_balance_key, sum_assets
-from sequencer.testing.devnet.genesis.accounts import ASSETS, USER_BALANCE, USER_FEE_BALANCE
-from sequencer.testing.devnet.genesis.evm_genesis import ACCOUNT_BALANCE
 from sequencer.vm.registry import has_balances
 
 _AMOUNT = re.compile(r"(?:fees|(?P<rollup>[^/]+)/(?P<asset>[A-Za-z0-9]{1,16}))=(?P<amount>[1-9][0-9]{0,19})")

@@ -1,0 +1,99 @@
+"""Derive the settings of a new network's nodes from its validators' addresses, and write its directory."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+from p2p.addresses import HostPort
+from sequencer.api.keys import write_key
+from sequencer.node.genesis.network import NetworkSpec
+from sequencer.node.home.config import ExecutionConfig, NodeConfig, P2pConfig
+from sequencer.node.home.home import (
+    GENESIS_FILE,
+    STATE_FILE,
+    HomeError,
+    get_validator_hosts,
+    write_home,
+)
+from sequencer.node.home.member import ExecutorMember
+
+PEERS_FILE = "peers.txt"
+ACCOUNTS_DIRECTORY = "accounts"
+
+
+def make_member_configs(addresses: Mapping[str, HostPort], executors: Sequence[ExecutorMember]) -> list[NodeConfig]:
+    """Return the settings of the validators with these addresses, followed by those of the executors."""
+    allowed = tuple(executor.hosts[0] for executor in executors)
+    configs = []
+    for name, address in addresses.items():
+        peers = {peer: other for peer, other in addresses.items() if peer != name}
+        p2p = P2pConfig(choose_listen_address(address), address, allowed_peer_ids=allowed, peers=peers)
+        configs.append(NodeConfig(name, p2p))
+    public = get_public_addresses(configs)
+    for executor in executors:
+        p2p = P2pConfig(HostPort.parse(executor.address), peers=public)
+        configs.append(NodeConfig(executor.name, p2p, executor=ExecutionConfig(executor.rollup)))
+    return configs
+
+
+def choose_listen_address(advertised: HostPort) -> HostPort:
+    """Bind all interfaces, because behind NAT none has the advertised address. A loopback network stays private."""
+    if advertised.is_loopback:
+        return advertised
+    return HostPort("0.0.0.0" if advertised.ip and advertised.ip.version == 4 else "::", advertised.port)
+
+
+def get_public_addresses(configs: Sequence[NodeConfig]) -> dict[str, HostPort]:
+    """Return the addresses at which full nodes and executors reach the validators among `configs`."""
+    return {each.name: get_validator_hosts(each.p2p.advertise)["open"] for each in configs if each.p2p.advertise}
+
+
+def write_homes(
+    network: NetworkSpec,
+    directory: Path,
+    configs: Sequence[NodeConfig],
+    is_devnet: bool = True,
+    passphrase: bytes | None = None,
+) -> None:
+    """Write the homes of the validators and executors.
+
+    Devnet homes also contain the account keys, which the nodes serve over RPC. A passphrase encrypts the node keys.
+    """
+    accounts = network.accounts if is_devnet else None
+    all_keys = (*network.keys, *(executor.keys for executor in network.executors))
+    for keys, config in zip(all_keys, configs, strict=True):
+        path, state = directory / config.name, network.inherited_state
+        write_home(path, config, keys, network.genesis, accounts, passphrase=passphrase, inherited_state=state)
+
+
+def prepare_directory(directory: Path) -> None:
+    """Create the directory of a new network. Raise `HomeError` if it exists and is not empty."""
+    directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+    if any(directory.iterdir()):
+        raise HomeError(directory, "is not empty; choose a new or empty directory", "directory_not_empty")
+
+
+def write_network(
+    directory: Path,
+    network: NetworkSpec,
+    configs: Sequence[NodeConfig],
+    is_devnet: bool = True,
+    passphrase: bytes | None = None,
+) -> None:
+    """Write the homes, genesis and account keys. Raise `HomeError` unless the directory is new or empty."""
+    prepare_directory(directory)
+    write_homes(network, directory, configs, is_devnet, passphrase)
+    write_public_files(directory, network, configs)
+    (directory / ACCOUNTS_DIRECTORY).mkdir(mode=0o700)
+    for account in (*network.accounts, *network.stake_accounts, *(each.owner for each in network.executors)):
+        write_key(directory / ACCOUNTS_DIRECTORY / f"{account.name}.pem", account.seed, passphrase)
+
+
+def write_public_files(directory: Path, network: NetworkSpec, configs: Sequence[NodeConfig]) -> None:
+    """Write what a new node needs: the genesis, the state that it inherits, and the validators' addresses."""
+    peers = get_public_addresses(configs)
+    (directory / PEERS_FILE).write_text("".join(f"{name}={address}\n" for name, address in peers.items()))
+    (directory / GENESIS_FILE).write_bytes(network.genesis.to_bytes())
+    if network.inherited_state is not None:
+        (directory / STATE_FILE).write_bytes(network.inherited_state)

@@ -1,0 +1,33 @@
+"""Make a new network settle on an L1 contract."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from msgspec import structs
+
+from sequencer.node.genesis.network import NetworkSpec
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.chain.l1 import L1Config
+from sequencer.protocol.errors import LocalError
+from sequencer.sdk.bridge.contract import DEFAULT_FREEZE_DELAY_SECONDS
+from sequencer.vm.builtin.assets import verify_genesis_assets
+
+MIN_FREEZE_EPOCHS = 3
+
+
+def check_settlement(genesis: Genesis, freeze_delay_seconds: int | None) -> None:
+    """Raise `LocalError` unless the genesis can have an L1 with this freeze delay. None is the default delay."""
+    delay = freeze_delay_seconds or DEFAULT_FREEZE_DELAY_SECONDS
+    if 1000 * delay < (minimum := MIN_FREEZE_EPOCHS * genesis.parameters.epoch_ms):
+        problem = f"a working network could be frozen after {delay} s"
+        raise LocalError(f"--freeze-delay: {problem}; allow at least {minimum / 1000:g} s, or shorten epochs")
+    settled = structs.replace(genesis, l1=L1Config(1, bytes(20)))
+    settled.verify()
+    verify_genesis_assets(settled)
+
+
+def name_contract(network: NetworkSpec, config: L1Config, recovery_address: bytes) -> NetworkSpec:
+    """Return the network with a genesis that settles on this contract."""
+    rollups = tuple(structs.replace(rollup, recovery_address=recovery_address) for rollup in network.genesis.rollups)
+    return replace(network, genesis=structs.replace(network.genesis, rollups=rollups, l1=config))
