@@ -15,6 +15,7 @@ from typer.core import TyperCommand
 
 from sequencer.api.l1_urls import redact_urls
 from sequencer.cli.output import print_diagnostic, print_json
+from sequencer.node.genesis import rollups
 from sequencer.protocol.errors import InvariantViolation, LocalError, SequencerError, VerificationError
 
 DEFAULT_RPC_URL = "http://127.0.0.1:8600"
@@ -43,19 +44,7 @@ RetainBytes = Annotated[
     int | None,
     Option(metavar="N", min=1 << 20, max=2**63 - 1, help="Bytes of blocks that each node retains (default 2 GiB)."),
 ]
-Rollups = Annotated[
-    str | None,
-    Option(
-        metavar="LIST",
-        help="Comma-separated NAME[:VM][:executors=N][:chain_id=N][:state_quota=BYTES][:call_group=N] entries "
-        "(default alpha,beta,gamma,evm-a:evm,evm-b:evm). "
-        "EVM rollups of one call group can call each other; the default is 1, and 0 means none. "
-        "VM is evm, transfer, amm, key_value or data (opaque entries that are ordered but not executed). "
-        "The VM anvil runs Foundry's anvil on each executor. "
-        "The VM can also be the name of an installed plug-in. "
-        "With executors=N, N dedicated nodes execute the rollup instead of the validators.",
-    ),
-]
+Rollups = Annotated[str | None, Option(metavar="LIST", help=rollups.HELP)]
 Allocations = Annotated[
     list[str] | None,
     Option(

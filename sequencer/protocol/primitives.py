@@ -34,6 +34,8 @@ RollupId: TypeAlias = U32
 """Identifies a rollup and its namespace in the Merkle trees of a block. Rollup ids start at 1."""
 SYSTEM_NAMESPACE: RollupId = 0
 """The namespace of the sequencer's own state and of the list of all items in a block."""
+NAME_PATTERN = re.compile(r"\A[a-z][a-z0-9-]{0,31}\Z")
+"""Matches the names of validators, rollups and executors."""
 SYSTEM_NAME = "system"
 """The name of that namespace in the API and in abort reasons. No rollup may use it."""
 

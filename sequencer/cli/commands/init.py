@@ -330,7 +330,7 @@ def _parse_l1_options(
 def _init_keys(
     home: Path, entry: str, account: str | None, rollup: str | None, passphrase: bytes | None
 ) -> dict[str, object]:
-    from sequencer.protocol.chain.genesis import NAME_PATTERN
+    from sequencer.protocol.primitives import NAME_PATTERN
 
     if account is None and rollup is None:
         raise CommandError("--keys needs either --stake-account for a validator or --executes for an executor")
@@ -527,7 +527,7 @@ def _check_names(option: str, names: Sequence[str]) -> None:
 
 def _parse_member(entry: str, option: str = "--validators", *, is_validator: bool = True) -> tuple[str, HostPort]:
     """Parse NAME=HOST:PORT. Others dial a validator at its address, whereas an executor only listens on its own."""
-    from sequencer.protocol.chain.genesis import NAME_PATTERN
+    from sequencer.protocol.primitives import NAME_PATTERN
 
     name, _, address = entry.partition("=")
     if not NAME_PATTERN.match(name) or not address:
@@ -538,7 +538,7 @@ def _parse_member(entry: str, option: str = "--validators", *, is_validator: boo
 
 def _parse_executor(entry: str) -> ExecutorConfig:
     from sequencer.node.genesis.executors import ExecutorConfig
-    from sequencer.protocol.chain.genesis import NAME_PATTERN
+    from sequencer.protocol.primitives import NAME_PATTERN
 
     rollup, _, node = entry.partition("=")
     name, _, address = node.partition("@")

@@ -16,8 +16,9 @@ from sequencer.node.genesis.rollups import RollupConfig
 from sequencer.node.home.config import ANY_LOOPBACK_PORT
 from sequencer.node.home.home import NodeKeys
 from sequencer.node.home.member import ExecutorMember, Member, describe_executor
-from sequencer.protocol.chain.genesis import NAME_PATTERN, GenesisExecutor
+from sequencer.protocol.chain.genesis import GenesisExecutor
 from sequencer.protocol.errors import LocalError
+from sequencer.protocol.primitives import NAME_PATTERN
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,9 +1,6 @@
 """Parse the `--rollups` option, a list of `NAME[:VM][:OPTION=VALUE]...` entries.
 
-By default a rollup is embedded, and every validator executes it. With `executors=N` it is external, and N dedicated
-nodes execute it and attest to the results. The VM `data` orders opaque entries without executing them. The VMs
-`evm` and `geth` execute Ethereum transactions. With `security=optimistic` or `security=validity`, value leaves an
-external rollup only after a challenge window or a proof.
+Every command imports this module for its help, so it must import nothing slow.
 """
 
 from __future__ import annotations
@@ -13,16 +10,20 @@ from dataclasses import dataclass, replace
 from itertools import count
 from typing import Any, NamedTuple
 
-from sequencer.protocol.chain.genesis import MAX_CALL_GROUP, MAX_CHAIN_ID, MAX_EXECUTORS, NAME_PATTERN
 from sequencer.protocol.chain.kinds import (
+    MAX_CALL_GROUP,
+    MAX_CHAIN_ID,
+    MAX_EXECUTORS,
     MAX_GAS_PER_SECOND,
     MIN_GAS_PER_SECOND,
+    VM_NAMES,
     Kind,
     Security,
     find_kind,
 )
 from sequencer.protocol.errors import DecodeError, LocalError
 from sequencer.protocol.parameters import MAX_STATE_BYTES
+from sequencer.protocol.primitives import NAME_PATTERN
 
 MAX_ROLLUPS = 64
 ROLLUPS_WITHOUT_ENGINE = "alpha,beta,gamma"
@@ -50,9 +51,9 @@ class _Option(NamedTuple):
 
 
 _OPTIONS = {
-    "executors": _Option(1, MAX_EXECUTORS, "attestations", "the number of nodes that execute it instead of validators"),
+    "executors": _Option(1, MAX_EXECUTORS, "attestations", "the number of nodes that execute an external rollup"),
     "chain_id": _Option(1, MAX_CHAIN_ID, "ethereum", "the chain id of an Ethereum rollup"),
-    "state_quota": _Option(1, MAX_STATE_BYTES, "state_quota", "the bytes of state that validators hold at most"),
+    "state_quota": _Option(1, MAX_STATE_BYTES, "state_quota", "the largest state of an embedded rollup in bytes"),
     "call_group": _Option(
         0, MAX_CALL_GROUP, "calls", "the group of embedded EVM rollups that call each other (default 1, or 0 for none)"
     ),
@@ -64,6 +65,13 @@ _OPTIONS = {
     ),
 }
 SYNTAX = f"NAME[:VM][:security={'|'.join(Security)}]" + "".join(f"[:{name}=N]" for name in _OPTIONS)
+HELP = (
+    f"Comma-separated entries NAME[:VM][:OPTION=VALUE]... (default {DEFAULT_ROLLUPS}). "
+    f"VM is {', '.join(VM_NAMES)} or an installed plug-in. "
+    + "".join(f"{name}=N is {option.meaning}. " for name, option in _OPTIONS.items())
+    + f"security={'|'.join(Security)} chooses what keeps executors honest: their majority, fraud proofs or validity "
+    "proofs."
+)
 
 
 @dataclass(frozen=True, slots=True)

@@ -44,8 +44,9 @@ from sequencer.node.home.key_sets import KeySet, add_key_set, list_key_sets, rea
 from sequencer.node.store.disk import Disk
 from sequencer.node.store.node_store import initialize_store
 from sequencer.protocol.chain.directory import Listing, amend_genesis, list_entries
-from sequencer.protocol.chain.genesis import MAX_EXECUTORS, Genesis
+from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.inherited_state import MAX_EXPORT_BYTES, compute_state_hash
+from sequencer.protocol.chain.kinds import MAX_EXECUTORS
 from sequencer.protocol.codec import WireStruct, decode, encode
 from sequencer.protocol.crypto.signatures import Ed25519Signer
 from sequencer.protocol.errors import DecodeError, LocalError

@@ -15,11 +15,11 @@ from msgspec import Meta
 from p2p.addresses import HostPort, is_peer_id
 from sequencer.api.encoding import Hex, Hex32, StrictStruct, from_json, parse_json, to_json
 from sequencer.node.home.home import VALIDATOR_HOSTS, NodeKeys, compute_peer_ids, make_gateway_signer
-from sequencer.protocol.chain.genesis import NAME_PATTERN, GenesisExecutor, GenesisValidator
+from sequencer.protocol.chain.genesis import GenesisExecutor, GenesisValidator
 from sequencer.protocol.crypto.pvss import is_valid_point
 from sequencer.protocol.crypto.signatures import Ed25519Signer, is_valid_public_key
 from sequencer.protocol.errors import DecodeError, LocalError
-from sequencer.protocol.primitives import Address
+from sequencer.protocol.primitives import NAME_PATTERN, Address
 
 MAX_FILE_BYTES = 1 << 20
 

@@ -19,18 +19,10 @@ from typing import Annotated, NamedTuple, TypeAlias
 
 from msgspec import Meta, structs
 
-from sequencer.protocol.chain.genesis import (
+from sequencer.protocol.chain.genesis import MAX_ROLLUPS, Genesis, GenesisExecutor, Plugin, Rollup, RollupKind
+from sequencer.protocol.chain.kinds import (
     MAX_CHAIN_ID,
     MAX_EXECUTORS,
-    MAX_ROLLUPS,
-    NAME_PATTERN,
-    Genesis,
-    GenesisExecutor,
-    Plugin,
-    Rollup,
-    RollupKind,
-)
-from sequencer.protocol.chain.kinds import (
     MAX_GAS_PER_SECOND,
     VM_NAMES,
     Kind,
@@ -44,6 +36,7 @@ from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum.state import make_account_key, read_account
 from sequencer.protocol.parameters import MAX_STATE_BYTES, Parameters
 from sequencer.protocol.primitives import (
+    NAME_PATTERN,
     SYSTEM_NAME,
     Address,
     Digest,

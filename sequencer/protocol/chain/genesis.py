@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import enum
-import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
@@ -12,7 +11,16 @@ from typing import Annotated, NamedTuple, TypeAlias, TypeVar
 from msgspec import Meta, structs
 
 from sequencer.protocol.chain.block import BlockHeader, make_genesis_header
-from sequencer.protocol.chain.kinds import MAX_GAS_PER_SECOND, Feature, Kind, Security, find_kind
+from sequencer.protocol.chain.kinds import (
+    MAX_CALL_GROUP,
+    MAX_CHAIN_ID,
+    MAX_EXECUTORS,
+    MAX_GAS_PER_SECOND,
+    Feature,
+    Kind,
+    Security,
+    find_kind,
+)
 from sequencer.protocol.chain.l1 import L1Config
 from sequencer.protocol.codec import MAX_ARRAY_LENGTH, U32_MAX, U64, WireStruct, check_size, convert, decode, encode
 from sequencer.protocol.committee import Committee, EncryptionKey, OptionalL1Address, PeerId, Validator, make_committee
@@ -28,6 +36,7 @@ from sequencer.protocol.parameters import (
     Parameters,
 )
 from sequencer.protocol.primitives import (
+    NAME_PATTERN,
     SYSTEM_NAME,
     SYSTEM_NAMESPACE,
     Address,
@@ -41,8 +50,6 @@ from sequencer.protocol.primitives import (
     ValidatorIndex,
 )
 
-NAME_PATTERN = re.compile(r"\A[a-z][a-z0-9-]{0,31}\Z")
-"""Matches the names of validators, rollups and executors."""
 MAX_GENESIS_ENTRIES = 120_000
 """Limit on the fee balances, and on the initial state entries of each rollup."""
 DEVELOPMENT_TIME_MS = 1_767_225_600_000
@@ -52,13 +59,8 @@ MAX_ALLOWED_VALIDATORS = 1_024
 MAX_ROLLUPS = 256
 """Limit on the rollups of a network, including those that register later."""
 MAX_STANDARD_ENTRIES = 256
-MAX_EXECUTORS = 16
-"""Limit on the executors of one external rollup."""
 MIN_DECISION_HEIGHTS = 5
 """The blocks needed to decide a bundle on an external rollup under honest leaders, including one spare (A21)."""
-MAX_CALL_GROUP = 255
-MAX_CHAIN_ID = 2**53 - 1
-"""JavaScript tools represent chain ids as numbers."""
 
 _Name: TypeAlias = Annotated[str, Meta(pattern=NAME_PATTERN.pattern)]
 _Ordered = TypeVar("_Ordered", int, bytes, str)

@@ -26,6 +26,11 @@ OPERATION_VMS = (PAYMENT_VM, "amm", "key_value")
 VM_NAMES = (*OPERATION_VMS, DATA_VM, EVM_VM, GETH_VM)
 PLUGIN = "PLUGIN"
 """Stands for the name of any VM that is not built in."""
+MAX_EXECUTORS = 16
+"""Limit on the executors of one external rollup."""
+MAX_CALL_GROUP = 255
+MAX_CHAIN_ID = 2**53 - 1
+"""JavaScript tools represent chain ids as numbers."""
 MIN_GAS_PER_SECOND, MAX_GAS_PER_SECOND = 4_000_000, 50_000_000
 """The range of a rollup's own gas rate. Two seconds of the lowest hold the largest wrapper (A36)."""
 

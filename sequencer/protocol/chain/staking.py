@@ -9,7 +9,6 @@ from typing import Annotated
 from msgspec import Meta
 
 from p2p.addresses import encode_peer_id
-from sequencer.protocol.chain.genesis import NAME_PATTERN
 from sequencer.protocol.chain.l1 import L1Address, L1Signature
 from sequencer.protocol.codec import WireStruct, convert
 from sequencer.protocol.committee import Validator
@@ -19,7 +18,7 @@ from sequencer.protocol.errors import DecodeError, LocalError
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.signatures import recover_address, recover_public_key, sign_digest
 from sequencer.protocol.ethereum.transaction import get_address
-from sequencer.protocol.primitives import Address, Digest, PublicKey, Signature, ValidatorId
+from sequencer.protocol.primitives import NAME_PATTERN, Address, Digest, PublicKey, Signature, ValidatorId
 from sequencer.protocol.private_keys import PrivateKeys
 
 

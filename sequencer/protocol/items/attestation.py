@@ -16,7 +16,8 @@ from typing import Annotated, ClassVar, TypeAlias
 
 from msgspec import Meta, structs
 
-from sequencer.protocol.chain.genesis import MAX_EXECUTORS, Genesis
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.chain.kinds import MAX_EXECUTORS
 from sequencer.protocol.codec import U64, WireStruct, cached_property, convert, encode
 from sequencer.protocol.crypto.hashing import Tag, hash_tagged
 from sequencer.protocol.crypto.signatures import Verifier

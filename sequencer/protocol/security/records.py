@@ -17,7 +17,7 @@ from typing import Annotated
 
 from msgspec import Meta
 
-from sequencer.protocol.chain.genesis import MAX_EXECUTORS
+from sequencer.protocol.chain.kinds import MAX_EXECUTORS
 from sequencer.protocol.codec import U64, WireStruct, decode
 from sequencer.protocol.items.steps import MAX_SEGMENT_STEPS
 from sequencer.protocol.primitives import Address, Digest, Height, ReadState, RollupId

@@ -21,10 +21,10 @@ from sequencer.node.home.config import DevnetFaultsConfig, ValidatorConfig
 from sequencer.node.home.config_file import override
 from sequencer.node.home.home import VALIDATOR_HOSTS, Home, compute_peer_ids, get_p2p_addresses, read_home, write_home
 from sequencer.node.home.registration import make_home_registration, rotate_keys
-from sequencer.protocol.chain.genesis import NAME_PATTERN
 from sequencer.protocol.errors import SequencerError
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.light import VerifiedReceipt
+from sequencer.protocol.primitives import NAME_PATTERN
 from sequencer.sdk.builder import Account
 from sequencer.sdk.client import Client
 from sequencer.sdk.faucet import FEE_AMOUNT, request_funds

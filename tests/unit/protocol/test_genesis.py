@@ -9,7 +9,8 @@ from typing import Any
 import pytest
 from msgspec import structs
 
-from sequencer.protocol.chain.genesis import MAX_EXECUTORS, Genesis, GenesisExecutor, Rollup, RollupKind
+from sequencer.protocol.chain.genesis import Genesis, GenesisExecutor, Rollup, RollupKind
+from sequencer.protocol.chain.kinds import MAX_EXECUTORS
 from sequencer.protocol.codec import decode_untyped, encode
 from sequencer.protocol.crypto.signatures import Ed25519Signer
 from sequencer.protocol.errors import DecodeError, LocalError

@@ -4,17 +4,19 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterator
-from dataclasses import replace
+from dataclasses import fields, replace
 from unittest.mock import Mock
 
 import pytest
 
 from sequencer.api.mnemonic import derive_key
+from sequencer.cli.main import main
 from sequencer.execution.continuation.export import make_export
 from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.node.genesis.rollups import RollupConfig
 from sequencer.protocol.chain.commitment import CommitmentCertificate
 from sequencer.protocol.chain.directory import QUOTA_UNIT, Listing, RollupRequest, make_listing_key
-from sequencer.protocol.chain.kinds import KINDS, PLUGIN, REFUSALS, VM_NAMES, Feature, Kind
+from sequencer.protocol.chain.kinds import KINDS, PLUGIN, REFUSALS, VM_NAMES, Feature, Kind, Security
 from sequencer.protocol.codec import decode
 from sequencer.protocol.errors import DecodeError, LocalError
 from sequencer.protocol.items.bundle import Bundle, Leg
@@ -183,3 +185,30 @@ def test_documentation_shows_the_table() -> None:
     header, *lines = (f"| {' | '.join(row)} |" for row in rows)
     table = "\n".join([header, "|" + "---|" * len(rows[0]), *lines])
     assert f"\n{table}\n\n" in (ROOT / "docs/guarantees.md").read_text(), f"replace the table of kinds with:\n{table}"
+
+
+@pytest.mark.parametrize("command", ["devnet", "init"])
+def test_help_names_exactly_the_vms_and_options_that_are_accepted(
+    command: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    main([command, "--help"])
+    text = " ".join(capsys.readouterr().out.split()).partition("--rollups LIST")[2].partition(" --")[0]
+    vms = re.findall(r"VM is (.*) or an installed", text)[0].split(", ")
+    options = dict(re.findall(r"([a-z_]+)=(\S+)", text))
+    assert set(vms) == set(BUILTIN_VMS)
+    assert set(options) == {each.name for each in fields(RollupConfig)} - {"name", "vm"}
+    assert options["security"].split("|") == list(Security)
+
+    def is_accepted(entry: str) -> bool:
+        try:
+            generate_network(DevnetConfig(1, entry, 1))
+        except LocalError:
+            return False
+        return True
+
+    for vm in vms:
+        assert is_accepted(f"r:{vm}") or is_accepted(f"r:{vm}:executors=1")
+    for value in options.pop("security").split("|"):
+        assert is_accepted(f"r:executors=1:security={value}")
+    for name in options:
+        assert is_accepted(f"r:evm:{name}=2") or is_accepted(f"r:evm:executors=1:{name}=5000000")

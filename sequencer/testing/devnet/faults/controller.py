@@ -12,7 +12,7 @@ import trio
 from sequencer.api.encoding import to_json
 from sequencer.node.executor.geth_process import GETH_DIRECTORY, PID_FILE
 from sequencer.node.home.home import Home, compute_peer_ids
-from sequencer.protocol.chain.genesis import NAME_PATTERN
+from sequencer.protocol.primitives import NAME_PATTERN
 from sequencer.testing.devnet.errors import DevnetError
 from sequencer.testing.devnet.fault_types import Fault, NodeFaults, get_node_faults, get_provider_faults
 from sequencer.testing.devnet.l1.provider import L1Provider
