@@ -16,12 +16,18 @@ from sequencer.vm.builtin.assets import verify_genesis_assets
 MIN_FREEZE_EPOCHS = 3
 
 
+class FreezeDelayError(LocalError):
+    """The freeze delay is too short for the length of an epoch."""
+
+    reason = "usage"
+
+
 def check_settlement(genesis: Genesis, freeze_delay_seconds: int | None) -> None:
     """Raise `LocalError` unless the genesis can have an L1 with this freeze delay. None is the default delay."""
     delay = freeze_delay_seconds or DEFAULT_FREEZE_DELAY_SECONDS
     if 1000 * delay < (minimum := MIN_FREEZE_EPOCHS * genesis.parameters.epoch_ms):
         problem = f"a working network could be frozen after {delay} s"
-        raise LocalError(f"--freeze-delay: {problem}; allow at least {minimum / 1000:g} s, or shorten epochs")
+        raise FreezeDelayError(f"--freeze-delay: {problem}; allow at least {minimum / 1000:g} s, or shorten epochs")
     settled = structs.replace(genesis, l1=L1Config(1, bytes(20)))
     settled.verify()
     verify_genesis_assets(settled)
