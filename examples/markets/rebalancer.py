@@ -69,7 +69,7 @@ class Policy:
         if not 0 <= self.max_slippage < self.tolerance < 1:
             raise LocalError("tolerance: must be below 1 and above max_slippage, or a trade could trigger the next")
         if not 0 <= self.nonce_key <= MAX_NONCE_KEY:
-            raise LocalError(f"nonce key: must be in 0..{MAX_NONCE_KEY}, not {self.nonce_key}")
+            raise LocalError(f"nonce_key: must be in 0..{MAX_NONCE_KEY}, not {self.nonce_key}")
 
 
 @dataclass(frozen=True, slots=True)

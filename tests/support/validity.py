@@ -9,11 +9,12 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from sequencer.node.prover.program import ProverProgram, build_prover
+from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.primitives import RollupId
 from sequencer.protocol.validity.ledger import Ledger
 from sequencer.protocol.validity.proofs import Transition
 from sequencer.protocol.validity.state import list_genesis_balances, make_domain
-from sequencer.protocol.validity.step import NOBODY, Payment, make_account_key
+from sequencer.protocol.validity.step import NOBODY, Payment, hash_balance_key
 from tests.support.core.execution import ALICE, BOB, GENESIS, UNFUNDED_ACCOUNT
 from tests.support.core.external_rollups import DELTA, EPSILON
 
@@ -21,7 +22,9 @@ NETWORK_ID = bytes(range(32))
 """The proofs name this network instead of a real genesis, whose id changes with the protocol."""
 FOLD_PATH, AGGREGATE_PATH = (Path(__file__).parent / "proofs" / name for name in ("fold.bin", "aggregate.bin"))
 
-_ALICE, _BOB, _NEWCOMER = (make_account_key("USD", address) for address in (ALICE, BOB, UNFUNDED_ACCOUNT))
+_ALICE, _BOB, _NEWCOMER = (
+    hash_balance_key(make_balance_key("USD", address)) for address in (ALICE, BOB, UNFUNDED_ACCOUNT)
+)
 FIRST_STEPS = (Payment(0, _ALICE, _BOB, 100), Payment(1, _ALICE, NOBODY, 70), Payment(2, _BOB, NOBODY, 500_000))
 """A transfer, a `send` and an unfunded `send` on delta."""
 LATER_STEPS = (Payment(3, _BOB, _ALICE, 100_100),)

@@ -10,13 +10,12 @@ from typing import Any
 
 import httpx
 
-from sequencer.api.encoding import read_hex, to_hex
-from sequencer.api.errors import ErrorCode, RevertError, RpcError
+from sequencer.api.encoding import to_hex
 from sequencer.protocol.ethereum.block import MAX_REVERT_DATA_BYTES, Log
 from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS
 from sequencer.protocol.ethereum.transaction import DYNAMIC_FEE, Transaction
 from sequencer.protocol.host.execution_api import GethReceipt
-from sequencer.sdk.errors import ResponseError, UnreachableError
+from sequencer.sdk.errors import UnreachableError
 from sequencer.sdk.transport import Endpoint, Params, RpcCaller
 
 GETH_VERSION = "1.17.10"
@@ -141,10 +140,3 @@ def _read_logs(logs: Iterable[dict[str, Any]]) -> Iterable[Log]:
         if log["address"] == mailbox:
             topics = tuple(bytes.fromhex(each[2:]) for each in log["topics"])
             yield Log(MAILBOX_ADDRESS, topics, bytes.fromhex(log["data"][2:]))
-
-
-def convert_error(error: ResponseError) -> RpcError:
-    """Return the error with which a server passes on geth's. A revert keeps its data, which wallets decode."""
-    if error.code == ErrorCode.EXECUTION_REVERTED:
-        return RevertError(error.message, read_hex(error.data.get("data", "0x"), "error.data"))
-    return RpcError(next((code for code in ErrorCode if code == error.code), ErrorCode.SERVER_ERROR), error.message)

@@ -7,9 +7,8 @@ from typing import TypeAlias
 from msgspec import Struct
 
 from sequencer.protocol.crypto.hashing import Tag, hash_tagged
-from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.items.payments import AMOUNT_LIMIT
-from sequencer.protocol.primitives import Address, Digest
+from sequencer.protocol.primitives import Digest
 from sequencer.protocol.validity.poseidon import hash_elements, pack
 
 LIMB_BITS = 62
@@ -31,11 +30,6 @@ END: AccountKey = (1 << KEY_BITS) - 1
 def hash_balance_key(state_key: str) -> AccountKey:
     """Return the key of the balance that executors store under `state_key`. It is none of the special keys."""
     return 2 + int.from_bytes(hash_tagged(Tag.ACCOUNT_KEY, state_key.encode()), "big") % (END - 2)
-
-
-def make_account_key(asset: str, address: Address) -> AccountKey:
-    """Return the key of an address's balance of one asset."""
-    return hash_balance_key(make_balance_key(asset, address))
 
 
 def pack_key(key: AccountKey) -> bytes:
