@@ -108,9 +108,9 @@ class Sample:
     """The base fees that each EVM rollup has burned so far."""
     is_complete: bool = True
     """False if an external rollup is missing because its executor did not respond."""
-    geth_rollups: dict[str, State] = field(default_factory=dict)
+    external_chains: dict[str, State] = field(default_factory=dict)
     """The markers on each external Ethereum rollup. They may be from a later height."""
-    geth_wei: dict[str, int] = field(default_factory=dict)
+    external_wei: dict[str, int] = field(default_factory=dict)
     """The balances of the checker's accounts on each external Ethereum rollup, plus the fees that they have paid."""
     deposits: Deposits | None = None
     """None without an L1."""
@@ -136,13 +136,13 @@ def check_atomicity(
 
     `decisions` must cover the blocks up to the sample's height.
     """
-    states = sample.rollups | sample.evm_rollups | sample.geth_rollups
+    states = sample.rollups | sample.evm_rollups | sample.external_chains
     for marker in markers:
         sampled = [rollup for rollup in marker.rollups if rollup in states]
         present = [rollup for rollup in sampled if dict(marker.other_keys).get(rollup, marker.key) in states[rollup]]
         decision = decisions.get(marker.bundle_id)
         is_decided = decision is not None and decision.height <= sample.height
-        if not is_decided and not sample.geth_rollups.keys().isdisjoint(sampled):
+        if not is_decided and not sample.external_chains.keys().isdisjoint(sampled):
             continue  # It may have committed since. A later sample checks it.
         is_committed = is_decided and decisions[marker.bundle_id].is_committed
         if is_committed and marker.must_abort:
@@ -166,7 +166,7 @@ def check_conservation(sample: Sample, expected: dict[str, int]) -> Iterator[Vio
         # An account is stored as a nonce of 8 bytes, a balance of 32 bytes and a code hash (A33).
         balances = (bytes.fromhex(value[2:])[8:40] for key, value in state.items() if key.startswith("a/"))
         totals[f"wei on {rollup}"] = sum(map(int.from_bytes, balances)) + sample.burned_wei[rollup]
-    totals |= {f"wei on {rollup}": wei for rollup, wei in sample.geth_wei.items()}
+    totals |= {f"wei on {rollup}": wei for rollup, wei in sample.external_wei.items()}
     if sample.is_complete:
         totals |= _sum_supplies(sample)
         yield from _check_secured_reserves(sample)

@@ -140,7 +140,7 @@ class Checker:
         self._totals: dict[str, int] = {}
         self._burned_wei = {rollup.name: [0] for rollup in self.workload.evm_rollups}
         self._clients = {
-            rollup.name: ExternalStateReader(self.workload.evm_senders) for rollup in self.workload.geth_rollups
+            rollup.name: ExternalStateReader(self.workload.evm_senders) for rollup in self.workload.external_chains
         }
         self._lock, self._sample_lock = threading.Lock(), threading.Lock()
         self._reported: set[str] = set()
@@ -484,14 +484,14 @@ class Checker:
                 sample.is_complete = False
         for name in self._clients:
             try:
-                sample.geth_rollups[name], sample.geth_wei[name] = self._read_geth(
+                sample.external_chains[name], sample.external_wei[name] = self._read_external_chain(
                     executors.get(name, node), name, height
                 )
             except CallError:
                 sample.is_complete = False
         return sample
 
-    def _read_geth(self, executor: str, rollup: str, height: int) -> tuple[State, int]:
+    def _read_external_chain(self, executor: str, rollup: str, height: int) -> tuple[State, int]:
         """Read an external Ethereum rollup at a block that includes every bundle that had committed at `height`."""
         url, decisions = f"{self._urls[executor]}/evm/{rollup}", self.chain.decisions
         committed = [

@@ -85,7 +85,7 @@ class Workload:
         self._legs = Legs(self.genesis)
         self.native_rollups = [rollup for rollup in self._legs.rollups if rollup.supports.operations]
         self.evm_rollups = [rollup for rollup in self.genesis.rollups if rollup.supports.evm_bundles]
-        self.geth_rollups = [rollup for rollup in self.genesis.rollups if rollup.supports.gateway]
+        self.external_chains = [rollup for rollup in self.genesis.rollups if rollup.supports.gateway]
         self.geth_recipients: list[str] = []
         self._marker_bits = cycle(range(MARKERS_PER_RECIPIENT))
         self.groups = {"+".join(rollup.name for rollup in group): group for group in self._legs.groups}
@@ -106,7 +106,7 @@ class Workload:
         self._senders = deque(map(EthereumSender, LOAD_KEYS))
         self.evm_senders = [to_hex(sender.address) for sender in self._senders]
         executors = {node["rollup"]: node["rpc"] for node in ready["executors"]}
-        for rollup in (*self.evm_rollups, *self.geth_rollups):
+        for rollup in (*self.evm_rollups, *self.external_chains):
             endpoint = f"{executors.get(rollup.name, url)}/evm/{rollup.name}"
             for sender in self._senders:
                 sender.nonces[rollup.chain_id] = _read_nonce(endpoint, to_hex(sender.address))

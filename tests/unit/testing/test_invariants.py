@@ -139,7 +139,7 @@ def test_invariants_load_no_node_code() -> None:
 
 
 def test_marker_on_an_anvil_rollup_is_checked_only_once_its_bundle_is_decided() -> None:
-    sample = Sample(8, {}, {}, geth_rollups={"a": {"key": "1"}, "b": {}})
+    sample = Sample(8, {}, {}, external_chains={"a": {"key": "1"}, "b": {}})
     markers = [Marker("0x01", "key", ("a", "b"))]
     assert not list(check_atomicity(sample, markers, {}))
     assert not list(check_atomicity(sample, markers, {"0x01": Decision(9, True)}))
