@@ -469,7 +469,7 @@ class Client(RpcCaller):
     ) -> VerifiedReceipt:
         """Like `transact`, but `sign` makes the transaction with the nonce key's pending sequence number."""
         if not 0 <= nonce_key <= MAX_NONCE_KEY:
-            raise LocalError(f"nonce key: must be in 0..{MAX_NONCE_KEY}, not {nonce_key}")
+            raise LocalError(f"nonce_key: must be in 0..{MAX_NONCE_KEY}, not {nonce_key}")
         async with self._nonce_key_locks.setdefault((payer, nonce_key), anyio.Lock()):
             item = await sign(account := await self.get_account(payer))
             if isinstance(item, EncryptedItem):
