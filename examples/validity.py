@@ -41,7 +41,7 @@ def make_devnet() -> Devnet:
         f"{NORTH}:transfer:executors=3:security=validity:gas_per_second=50000000,"
         f"{SOUTH}:transfer:executors=1:security=validity"
     )
-    return Devnet(1, rollups, byzantine=dict.fromkeys(FAULTY, "forged-exports"), options=["--durability", "os"])
+    return Devnet(1, rollups, byzantine=dict.fromkeys(FAULTY, "forged-transfers"), options=["--durability", "os"])
 
 
 @dataclass

@@ -17,7 +17,6 @@ from time import thread_time
 from typing import TypeVar
 
 from scripts.benchmarks.coordinator_throughput import GENESIS
-from sequencer.execution.engine.block_run import CLAIMS_PER_WORK
 from sequencer.execution.engine.claims import assign_claims
 from sequencer.execution.engine.genesis_state import make_genesis_states
 from sequencer.node.process import GC_THRESHOLDS
@@ -51,7 +50,7 @@ def main() -> None:
     computation, step_ends, work = assign_claims(genesis, states, ()), [thread_time()], 0
     try:
         while True:
-            work += next(computation) // CLAIMS_PER_WORK
+            work += next(computation)
             if work >= MAX_WORK_PER_SLICE:
                 step_ends, work = [*step_ends, thread_time()], 0
     except StopIteration as finished:

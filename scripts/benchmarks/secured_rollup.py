@@ -66,7 +66,7 @@ class SecuredRollup:
 
     @property
     def state(self) -> StateTree:
-        return self.vm.compute_state()
+        return self.vm.journal.compute_state()
 
     def make_step(self, *legs: Leg) -> Step:
         """Return the step of a new bundle, one height and one second after the previous one."""
@@ -114,7 +114,7 @@ class SecuredEvm(SecuredRollup):
         """Apply a plain transaction, which must succeed."""
         applied = self.apply(self.make_call(to, data, **fields))
         assert applied.failure is None, applied.failure
-        assert self.vm.sealed[-1].block.transactions[0].is_success
+        assert self.vm.journal.sealed[-1].block.transactions[0].is_success
         return applied
 
     def deploy(self, initcode: bytes) -> bytes:

@@ -240,7 +240,7 @@ FAILURE_PHRASES = {
     "REVERT": "the transaction reverted",
     "REVERTED": "the transaction reverted",
     "SLIPPAGE": "the swap's output is below its minimum",
-    "TOO_MANY_EXPORTS": "a secured rollup allows one send or withdrawal per bundle",
+    "TOO_MANY_TRANSFERS": "a secured rollup allows one send or withdrawal per bundle",
     "WITNESS_LIMIT": "the bundle touches more state than a fraud proof can hold",
     "TOO_LOW": "the amount is too low",
     "UNDERPRICED": "the maximum fee is below the base fee",

@@ -278,13 +278,6 @@ class ListProofParams(_ProofParams, frozen=True, tag="list"):
     height: U64 | None = None
 
 
-class MessageProofParams(_ProofParams, frozen=True, tag="message"):
-    """Proves that a rollup sent a cross-rollup message."""
-
-    rollup: Text
-    id: Hex32
-
-
 class VerdictProofParams(_ProofParams, frozen=True, tag="verdict"):
     """Proves the last verdict of an external rollup's executors on a bundle."""
 
@@ -309,7 +302,6 @@ ProofParams: TypeAlias = (
     | EffectsProofParams
     | InclusionProofParams
     | ListProofParams
-    | MessageProofParams
     | VerdictProofParams
     | SolvencyProofParams
 )

@@ -33,7 +33,6 @@ from sequencer.protocol.light import (
     VerifiedFile,
     VerifiedInclusion,
     VerifiedList,
-    VerifiedMessage,
     VerifiedReceipt,
     VerifiedSolvency,
     VerifiedState,
@@ -84,7 +83,7 @@ def _list_expected_facts(request: Mapping[str, Any], genesis: Genesis) -> dict[s
         facts["id"] = request["id"]
     if "rollup" in request:
         rollup = read_rollup(request["rollup"], genesis, allow_system=True)
-        facts["source" if kind == "message" else "rollup"] = _rollup_name(rollup, genesis)
+        facts["rollup"] = _rollup_name(rollup, genesis)
     if kind == "solvency":
         facts |= {name: request[name] for name in ("address", "asset", "epoch") if name in request}
     elif "address" in request:
@@ -212,8 +211,6 @@ def _describe(proof: VerifiedFile, light: LightClient) -> dict[str, object]:
     if isinstance(proof, VerifiedAbsence):
         rollups = [_rollup_name(namespace, genesis) for namespace in proof.namespaces]
         return {"proves": "absence", "rollups": rollups, "height": proof.height, **certified}
-    if isinstance(proof, VerifiedMessage):
-        return {"proves": "message", **_describe_message(proof, genesis), **certified}
     if isinstance(proof, VerifiedEffects):
         return {"proves": "effects", **_describe_effects(proof, genesis), **certified}
     if isinstance(proof, VerifiedSolvency):
@@ -296,22 +293,6 @@ def _describe_solvency(proof: VerifiedSolvency, genesis: Genesis) -> dict[str, o
         "total": str(proof.total),
         "epoch": proof.epoch,
         "height": proof.height,
-    }
-
-
-def _describe_message(proof: VerifiedMessage, genesis: Genesis) -> dict[str, object]:
-    message = proof.message
-    return {
-        "id": "0x" + message.id.hex(),
-        "bundle": "0x" + message.bundle_id.hex(),
-        "source": _rollup_name(message.source, genesis),
-        "destination": _rollup_name(message.destination, genesis),
-        "asset": message.asset,
-        "sender": "0x" + message.sender.hex(),
-        "to": "0x" + message.to.hex(),
-        "amount": str(message.amount),
-        "height": proof.height,
-        "resolved_height": proof.resolved_height,
     }
 
 

@@ -2,7 +2,7 @@
 
 Each subpackage imports only those listed before it.
 
-messaging      tracks cross-rollup messages and delivers each exactly once
+transfers      queues the transfers between rollups, and counts what each rollup holds
 staking        holds stakes and elects committees
 atomicity      admits items and decides whether each bundle commits or aborts
 engine         executes whole blocks, computes commitments and serves queries and snapshots

@@ -92,9 +92,6 @@ class Parameters(WireStruct, frozen=True):
     """C_CK: nodes save a state snapshot at every multiple of this height."""
     fee_base: U64 = 1_000
     """The fee for every admitted bundle."""
-    fee_per_rollup_height: U64 = 10
-    """The fee per rollup that a bundle touches and per height that it remains undecided."""
-    fee_per_operation: U64 = 1
     fee_per_byte: U64 = 1
     """The fee per byte of a signed bundle."""
     fee_per_work: U64 = 250

@@ -118,5 +118,5 @@ def encrypt_item(
         raise LocalError(f"encrypt: {problem}; split the bundle", check="encrypt.size")
     fee = fees.compute_fee(bundle, genesis.parameters)
     if isinstance(plaintext, SignedBundle):
-        fee += fees.compute_max_fee(plaintext.bundle, genesis.parameters)
+        fee += fees.compute_fee(plaintext.bundle, genesis.parameters)
     return EncryptedItem(signed, plaintext, fee)

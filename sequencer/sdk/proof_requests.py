@@ -15,7 +15,6 @@ from sequencer.protocol.light import (
     VerifiedFile,
     VerifiedInclusion,
     VerifiedList,
-    VerifiedMessage,
     VerifiedReceipt,
     VerifiedSolvency,
     VerifiedState,
@@ -44,8 +43,6 @@ def check_matches_request(proven: VerifiedFile, request: methods.ProofParams, ge
             matches = {"rollup": namespace == rollup}
         case methods.ListProofParams(), VerifiedAbsence(namespaces=namespaces):
             matches = {"rollup": rollup in namespaces}
-        case methods.MessageProofParams(id=item_id), VerifiedMessage(message=message):
-            matches = {"rollup": message.source == rollup, "id": message.id == item_id}
         case methods.VerdictProofParams(id=item_id), VerifiedCertificate(VerdictAttestation() as verdict):
             matches = {"rollup": verdict.rollup == rollup, "id": verdict.bundle_id == item_id}
         case methods.SolvencyProofParams(address, asset, epoch), VerifiedSolvency() as solvency:

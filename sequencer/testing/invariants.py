@@ -11,8 +11,6 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Literal, NamedTuple
 
-import msgpack
-
 Invariant = Literal["agreement", "durability", "atomicity", "conservation", "progress"]
 State = dict[str, str]
 """State entries in their JSON-RPC form."""
@@ -117,7 +115,7 @@ class Sample:
     unread_gwei: int = 0
     """The reserves of ether of the plug-in rollups that the sample lacks."""
     secured: Mapping[str, int] = field(default_factory=dict)
-    """The ids of the secured rollups among `rollups`. An export that is not final is only in their reserves (W7)."""
+    """The ids of the secured rollups among `rollups`. A transfer that is not final is only in their reserves (W7)."""
     node: str = ""
     """The node that served the sample, apart from the external rollups."""
     executors: Mapping[str, str] = field(default_factory=dict)
@@ -208,19 +206,11 @@ def _read_counts(system: State, prefix: str) -> Counter[str]:
 
 
 def _sum_supplies(sample: Sample) -> Counter[str]:
-    """Return what the rollups hold, and the deposits and final exports that have yet to arrive."""
+    """Return what the rollups hold, and the deposits and transfers that have yet to arrive."""
     totals = sum_assets(state for name, state in sample.rollups.items() if name not in sample.secured)
     for rollup in sample.secured.values():
         totals.update(_read_counts(sample.system, f"reserve/{rollup}/"))
-    admitted = {
-        key: value
-        for state in sample.rollups.values()
-        for key, value in state.items()
-        if key.startswith("outbox/") and key.replace("outbox", "inbox") in sample.system
-    }
-    waiting = _read_counts(sample.system, "in_transit/")
-    waiting.subtract(sum_assets([admitted]))
-    totals.update({asset: amount for asset, amount in waiting.items() if sample.secured or asset == ETHER})
+    totals.update(_read_counts(sample.system, "in_transit/"))
     return totals
 
 
@@ -232,17 +222,13 @@ def _check_secured_reserves(sample: Sample) -> Iterator[Violation]:
 
 
 def sum_assets(states: Iterable[Mapping[str, str | int | bytes]]) -> Counter[str]:
-    """Return the supply of each asset in balances, pools and undelivered messages. Values may be in JSON-RPC form."""
+    """Return the supply of each asset in balances and pools. Values may be in JSON-RPC form."""
     totals: Counter[str] = Counter()
     for state in states:
         for key, value in state.items():
             match key.split("/"):
                 case ["balance", asset, *_] | ["pool", *_, asset]:
                     totals[asset] += int(value)
-                case ["outbox", *_]:
-                    message = bytes.fromhex(value[2:]) if isinstance(value, str) else value
-                    _, _, asset, _, _, amount, *_ = msgpack.unpackb(message)
-                    totals[asset] += amount
     return totals
 
 

@@ -1,7 +1,7 @@
 """Run a bundle's legs in order on their rollups' VMs and derive each rollup's verdict (A8).
 
 A rollup's verdict is YES if all its legs succeed and NO if one fails. It has no verdict yet if one of its legs
-references an output that is unavailable, because the exporting leg failed or runs on another node. The coordinator and
+references an output that is unavailable, because the producing leg failed or runs on another node. The coordinator and
 speculative execution both use this module.
 """
 
@@ -77,7 +77,7 @@ class RollupResult(NamedTuple):
     reason: str
     """`<code>@<path>` for NO, and otherwise empty."""
     outputs: tuple[LegOutput, ...]
-    """The sorted outputs that legs on other rollups reference. Empty unless the verdict is YES."""
+    """The sorted outputs that validators need (A15). Empty unless the verdict is YES."""
     failure: LegFailure | None
 
 
@@ -88,12 +88,12 @@ def make_rollup_result(bundle: Bundle, rollup: RollupId, evaluation: Evaluation)
         return RollupResult(Verdict.NO, failure.reason, (), failure)
     if any(evaluation.outputs[index] is None for index, leg in enumerate(bundle.legs) if leg.rollup == rollup):
         return RollupResult(None, "", (), None)
-    exported = {index: outputs for index, outputs in enumerate(evaluation.outputs) if outputs is not None}
-    return RollupResult(Verdict.YES, "", select_outputs(bundle.exports.get(rollup, ()), exported), None)
+    produced = {index: outputs for index, outputs in enumerate(evaluation.outputs) if outputs is not None}
+    return RollupResult(Verdict.YES, "", select_outputs(bundle.public_outputs.get(rollup, ()), produced), None)
 
 
 def select_outputs(names: Iterable[tuple[int, str]], outputs: Mapping[int, Outputs]) -> tuple[LegOutput, ...]:
-    """Return (leg, name, amount) for each (leg, name) that was exported. `outputs` must cover every named leg."""
+    """Return (leg, name, amount) for each (leg, name) that was produced. `outputs` must cover every named leg."""
     return tuple((leg, name, outputs[leg][name]) for leg, name in names if name in outputs[leg])
 
 

@@ -12,7 +12,7 @@ from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.chain.kinds import DATA_VM, EVM_VM, GETH_VM
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.items.bundle import WITHDRAW
-from sequencer.protocol.primitives import RollupId
+from sequencer.protocol.primitives import Height, RollupId
 from sequencer.vm.builtin import amm, key_value, transfer, withdrawal
 from sequencer.vm.builtin.interpreter import BuiltinVM
 from sequencer.vm.definition import VMDefinition
@@ -40,10 +40,15 @@ def is_builtin(rollup: Rollup) -> bool:
 
 
 def has_balances(rollup: Rollup) -> bool:
-    """Return whether the rollup has the transfer operations and so accepts messages. This needs no plug-in (A19)."""
+    """Return whether the rollup has the transfer operations and so accepts transfers. This needs no plug-in (A19)."""
     if rollup.plugin is not None:
         return rollup.plugin.has_balances
     return rollup.vm in BUILTIN_VMS and BUILTIN_VMS[rollup.vm].describe().has_balances
+
+
+def list_destinations(genesis: Genesis) -> dict[RollupId, Height]:
+    """Return the rollups that accept transfers, each with the first height whose bundles may send to it (A53)."""
+    return {each.id: genesis.get_first_height(each.id) for each in genesis.rollups if has_balances(each)}
 
 
 def list_executed(genesis: Genesis, external_rollups: Collection[RollupId] = ()) -> list[Rollup]:
@@ -73,7 +78,8 @@ def make_vm_factories(
 def make_vm_factory(definition: VMDefinition, rollup: Rollup, genesis: Genesis) -> VMFactory:
     """Return the factory of one rollup's VM. Raise `LocalError` if the definition does not match the genesis."""
     check_version(definition, rollup)
-    destinations = {each.id: genesis.get_first_height(each.id) for each in genesis.rollups if has_balances(each)}
+    destinations = list_destinations(genesis)
+    destinations.pop(rollup.id, None)
     if definition.make_factory is not None:
         factory = definition.make_factory(rollup, genesis)
     elif rollup.plugin is None:

@@ -14,7 +14,6 @@ from sequencer_spec.proofs import (
     EffectsProof,
     InclusionProof,
     ListProof,
-    MessageProof,
     Receipt,
     SolvencyProof,
     StateProof,
@@ -60,8 +59,6 @@ def check_request(request: Mapping[str, Any], file: object, genesis: Genesis) ->
             is_answer = namespace == rollup
         case "list", AbsenceProof() as absence:
             is_answer = rollup in absence.list_namespaces(genesis)
-        case "message", MessageProof(message=message):
-            is_answer = (message.source, message.id) == (rollup, request["id"])
         case "verdict", CertificateFile(VerdictAttestation() as verdict):
             is_answer = (verdict.rollup, verdict.bundle_id) == (rollup, request["id"])
         case "solvency", SolvencyProof(asset=asset, account=account):

@@ -29,7 +29,6 @@ from sequencer_spec.types.control import (
     TakeSnapshot,
     read_control,
 )
-from sequencer_spec.types.cross_rollup import MessageDelivery
 from sequencer_spec.types.directory import ExecutorKey, RollupRequest
 from sequencer_spec.types.encryption import compute_plaintext_marker, get_declared_gas
 from sequencer_spec.types.genesis import DATA_VM, EVM_VM, GETH_VM, Genesis, Security
@@ -58,7 +57,7 @@ def check_item(item: bytes, genesis: Genesis, marker: Digest | None = None) -> C
     try:
         check(len(item) <= MAX_ITEM_BYTES, Reason.OVERSIZE)
         check(len(item) >= 2 and item[0] == 0x93 and item[1] < 0x80, Reason.MALFORMED)
-        check(item[1] in (1, 2, 3, 4, 5, 7, 8, 9, 10), Reason.UNKNOWN_KIND)
+        check(item[1] in (1, 2, 3, 4, 7, 8, 9, 10), Reason.UNKNOWN_KIND)
         return _check_array(decode_value(item), genesis, marker)
     except DecodeError:
         return Rejection(Reason.MALFORMED)
@@ -81,11 +80,6 @@ def _check_array(value: Any, genesis: Genesis, marker: Digest | None) -> Checked
             certificate = ExecutorCertificate(convert((kind, *fields), Attestation), decode_signers(bitmap), signatures)
             check_certificate(certificate, genesis)
             return certificate
-        case 5:
-            delivery: MessageDelivery = convert(value, tuple[U64, MessageDelivery, tuple[()]])[1]
-            known = {rollup.id for rollup in genesis.rollups}
-            check({delivery.message.source, delivery.message.destination} <= known, Reason.UNKNOWN_ROLLUP)
-            return delivery
         case 8:
             return _check_inbox_item(convert(value, inbox.InboxItem), genesis)
         case 9:
@@ -240,6 +234,8 @@ def check_bundle(bundle: Bundle, genesis: Genesis) -> None:
     check(is_timely or (may_escape and bundle.decide_within == 0), Reason.BAD_DECIDE_WITHIN)
     for index, leg in enumerate(bundle.legs):
         check(all(each.leg < index and not bundle.legs[each.leg].gas for each in leg.references), Reason.BAD_REFERENCE)
+        destinations = [value for each in leg.operations if each.name == "send" for value in each.arguments[:1]]
+        check(not any(isinstance(each, OutputReference) for each in destinations), Reason.BAD_REFERENCE)
     _check_balance(bundle)
     check(not any(_flows_back(bundle, rollup) for rollup in external), Reason.BAD_REFERENCE)
     if is_external:

@@ -24,7 +24,6 @@ from sequencer_spec.state_tree import TreeProof
 from sequencer_spec.types.attestation import Attestation, ExecutorBitmap, ExecutorCertificate, ExecutorSignatures
 from sequencer_spec.types.bundle import Deps, Leg
 from sequencer_spec.types.commitment import Commitment, CommitmentCertificate, EnvelopeLeaf, ExecutionEntry, LegLeaf
-from sequencer_spec.types.cross_rollup import CrossRollupMessage
 from sequencer_spec.types.genesis import EVM_VM, Genesis, RollupKind
 from sequencer_spec.types.outcome import OutcomeLeaf, Status
 from sequencer_spec.types.primitives import (
@@ -219,7 +218,6 @@ class KeyProof:
     tree: TreeProof
     resolved_height: Height
     receipt_root: Digest
-    outbox_root: Digest
     entry_path: MerklePath
 
 
@@ -234,7 +232,7 @@ class StateProof:
     def verify(self, genesis: Genesis) -> None:
         proof = self.key_proof
         require(proof.tree.get_value(proof.key) == proof.value, "the tree proof yields another value")
-        roots = (proof.tree.compute_root(proof.key), proof.receipt_root, proof.outbox_root)
+        roots = (proof.tree.compute_root(proof.key), proof.receipt_root)
         entry = ExecutionEntry(proof.namespace, proof.resolved_height, *roots)
         _verify_execution_entry(entry, proof.entry_path, self.chain.verify(genesis))
 
@@ -267,26 +265,6 @@ class SolvencyProof:
         require(not isinstance(deposits.value, bytes), "the deposits are not an amount")
         StateProof(self.chain, deposits).verify(genesis)
         require(root.total == compute_supplies(genesis, int(deposits.value or 0))[self.asset], "the total is wrong")
-
-
-@dataclass(frozen=True)
-class MessageProof:
-    """A message is in its source's outbox (A19)."""
-
-    KIND: ClassVar = "ssq-message-1"
-    chain: CertifiedChain
-    message: CrossRollupMessage
-    path: MerklePath
-    resolved_height: Height
-    state_root: Digest
-    receipt_root: Digest
-    entry_path: MerklePath
-
-    def verify(self, genesis: Genesis) -> None:
-        outbox_root = self.path.compute_root(encode(self.message))
-        require(outbox_root is not None, "the message's path is malformed")
-        entry = (self.message.source, self.resolved_height, self.state_root, self.receipt_root, outbox_root)
-        _verify_execution_entry(entry, self.entry_path, self.chain.verify(genesis))
 
 
 @dataclass(frozen=True)

@@ -13,9 +13,9 @@ from sequencer_spec.merkle import compute_root
 from sequencer_spec.state_tree import MAX_BUCKET_ENTRIES, compute_state_root, get_digit
 from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.commitment import Commitment, ExecutionEntry
-from sequencer_spec.types.cross_rollup import CrossRollupMessage
 from sequencer_spec.types.outcome import Status
 from sequencer_spec.types.primitives import Digest, Height, RollupId, StateKey, StateValue, StoredValue
+from sequencer_spec.types.transfer import Transfer
 
 CHUNK_LENGTH = 4_096
 Entries: TypeAlias = tuple[Annotated[tuple[tuple[StateKey, StoredValue], ...], Range(1, CHUNK_LENGTH)], ...]
@@ -49,13 +49,12 @@ class Namespace:
     namespace: RollupId
     resolved_height: Height
     receipt_root: Digest
-    outbox_root: Digest
     state: Entries | Digest
 
     @property
     def entry(self) -> ExecutionEntry:
         root = self.state if isinstance(self.state, bytes) else compute_state_root(dict(join_chunks(self.state)))
-        return ExecutionEntry(self.namespace, self.resolved_height, root, self.receipt_root, self.outbox_root)
+        return ExecutionEntry(self.namespace, self.resolved_height, root, self.receipt_root)
 
 
 @dataclass(frozen=True)
@@ -63,25 +62,29 @@ class PendingRecord:
     """An unresolved bundle or delivery (objects.md, "Pending root")."""
 
     bundle: Bundle | None
-    message: CrossRollupMessage | None
+    transfer: Transfer | None
     height: Height
     index: U32
     time_ms: U64
     deadline: Height
     status: Status
+    is_forced: bool
+    fee: U64
+    deposit: U64
     participants: tuple[Any, ...]
 
     @property
     def leaf(self) -> tuple[Digest, Height, Digest]:
         """The element under the pending root."""
-        item = self.bundle or self.message
+        item = self.bundle or self.transfer
         assert item is not None
-        fields = (self.height, self.index, self.time_ms, self.deadline, self.status, self.participants)
-        digest = hash_tagged(Tag.PENDING, encode((self.message or item.id, *fields)))
+        fields = (self.height, self.index, self.time_ms, self.deadline, self.status)
+        rest = (self.is_forced, self.fee, self.deposit, self.participants)
+        digest = hash_tagged(Tag.PENDING, encode((self.transfer or item.id, *fields, *rest)))
         return item.id, self.deadline if self.status is Status.PENDING else 0, digest
 
     def validate(self) -> None:
-        require((self.bundle is None) != (self.message is None), "a record has either a bundle or a message")
+        require((self.bundle is None) != (self.transfer is None), "a record has either a bundle or a transfer")
 
 
 @dataclass(frozen=True)

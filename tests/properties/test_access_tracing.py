@@ -38,9 +38,9 @@ def test_A7_declaring_the_traced_keys_never_changes_a_result(name: str) -> None:
         assert {key: bool(mode) for key, mode in traced.items()} == implied
         results = []
         for variant in (leg, replace(leg, access=tuple(sorted(traced.items())))):
-            checkpoint = vm.checkpoint()
+            savepoint = vm.journal.savepoint()
             results.append(vm.execute_leg(chain.make_bundle(variant), 0, [{"out": 500}], BlockContext(1, 1)))
-            vm.revert(checkpoint)
+            vm.journal.revert(savepoint)
         assert results[0] == results[1]
         successes += not isinstance(results[0], LegFailure)
     assert successes

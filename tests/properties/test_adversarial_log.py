@@ -118,7 +118,7 @@ class AdversarialLog:
         chance = self.random.random()
         if chance < 0.1 or record.bundle is None:
             return ()
-        names = record.bundle.exports.get(rollup, ()) if chance < 0.95 else [(leg, "value") for leg in range(3)]
+        names = record.bundle.public_outputs.get(rollup, ()) if chance < 0.95 else [(leg, "value") for leg in range(3)]
         return tuple((leg, name, 1) for leg, name in names)
 
     def _draw_assumption(self, record: PendingRecord, participant: ParticipantRecord) -> bytes:
@@ -158,7 +158,7 @@ MUTANTS: dict[str, tuple[object, str, object]] = {
     "held fees are never released (A17)": (system_state, "burn_fee", lambda system, payer, fee, held: None),
     "an undecided bundle leaves its writes (A11)": (TentativeRun, "revert", lambda self: None),
     "deadlines are ignored (A21)": (PendingTable, "find_due", lambda self, height: None),
-    "pending items are not re-evaluated (A8)": (Coordinator, "_enqueue", lambda self, entry: None),
+    "pending items are not re-evaluated (A8)": (Coordinator, "enqueue", lambda self, entry: None),
     "a restart loses certificates (A9)": (ParticipantRecord, "certificates", ()),
 }
 
@@ -220,7 +220,7 @@ def assert_in_time(chain: ExternalHarness) -> None:
 
 def assert_nothing_is_left(chain: ExternalHarness) -> None:
     """Assert that the pending table and all its indexes are empty."""
-    table = chain.engine._coordinator._table
+    table = chain.engine._table
     assert (table.items, dict(table._due), dict(table._dependents), chain.get(0, "held")) == ({}, {}, {}, None)
     for backlog in table.rollups.values():
         keys = len(backlog.index._writers) + len(backlog.index._readers)

@@ -72,13 +72,13 @@ def test_R1_restore_in_the_middle_of_a_log_gives_the_same_commitments(seed: int)
     assert restarted.engine.take_snapshot() == whole.engine.take_snapshot()
 
 
-def _revert_nothing(journal: Journal, checkpoint: int) -> None:
+def _revert_nothing(journal: Journal, savepoint: int) -> None:
     """Mutant of Journal.revert."""
 
 
-def _revert_all_but_one(journal: Journal, checkpoint: int) -> None:
+def _revert_all_but_one(journal: Journal, savepoint: int) -> None:
     """Mutant: one write survives."""
-    while journal.checkpoint() > checkpoint + 1:
+    while journal.savepoint() > savepoint + 1:
         key, previous, _ = journal._undo.pop()
         journal._writes[key] = None if not isinstance(previous, int | bytes) else previous
 

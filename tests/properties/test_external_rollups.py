@@ -88,9 +88,9 @@ def test_generated_cases_reach_every_kind_of_outcome() -> None:
     counts: Counter[str] = Counter()
     for seed in range(32):
         counts.update(run_case(seed))
-    kinds = {"commits", "messages", "heartbeats", "restarts", "freezes", "re-votes", "inadmissible ACCESS_REQUIRED"}
+    kinds = {"commits", "transfers", "heartbeats", "restarts", "freezes", "re-votes", "inadmissible ACCESS_REQUIRED"}
     kinds |= {f"aborts {kind}" for kind in ("NO", "DEP", "TIMEOUT", "SUSPENDED", "CONTENDED")}
-    kinds |= {f"inadmissible {kind}" for kind in ("STALE", "DUPLICATE", "PENDING_FULL", "DELIVERED", "NO_PROOF")}
+    kinds |= {f"inadmissible {kind}" for kind in ("STALE", "DUPLICATE", "PENDING_FULL")}
     kinds |= {f"inadmissible {kind}" for kind in ("UNBALANCED", "BAD_REFERENCE", "BAD_DECIDE_WITHIN", "BAD_SIGNATURE")}
     assert [kind for kind in sorted(kinds) if not counts[kind]] == []
     assert counts["commits"] > counts["aborts NO"]
@@ -100,6 +100,6 @@ def test_generated_cases_with_an_optimistic_rollup_reach_every_kind_of_outcome()
     counts: Counter[str] = Counter()
     for seed in range(8):
         counts.update(run_case(seed, is_optimistic=True))
-    kinds = {"final segments", "final voids", "frauds", "messages", "restarts", "aborts UPLOAD_STALE"}
-    kinds |= {"aborts UPLOAD_NOT_ALLOWED", *(f"inadmissible {kind}" for kind in ("NOT_FINAL", "UNBONDED", "NO_PROOF"))}
+    kinds = {"final segments", "final voids", "frauds", "transfers", "restarts", "aborts UPLOAD_STALE"}
+    kinds |= {"aborts UPLOAD_NOT_ALLOWED", *(f"inadmissible {kind}" for kind in ("NOT_FINAL", "UNBONDED"))}
     assert [kind for kind in sorted(kinds) if not counts[kind]] == []

@@ -33,7 +33,6 @@ from sequencer.protocol.committee import Committee
 from sequencer.protocol.crypto.signatures import Ed25519Signer, verify_ed25519
 from sequencer.protocol.host.effects import SubmissionResult, SubmissionStatus
 from sequencer.protocol.items.bundle import Bundle, Condition, Leg, Operation
-from sequencer.protocol.items.cross_rollup import MessageDelivery
 from sequencer.protocol.items.item import CheckedItem, SignedBundle, check_items, compute_item_id
 from sequencer.protocol.items.outcome import Reason, Rejection, Status
 from sequencer.protocol.parameters import Parameters
@@ -336,9 +335,6 @@ class InMemoryBackend:
         return AccountResponse(
             address, self.engine.height, Amount(self.engine.get_fee_balance(address)), sequences, pending
         )
-
-    async def prove_message(self, source: int, message_id: bytes, max_height: int) -> MessageDelivery | None:
-        return self.engine.prove_sent(source, message_id, max_height)
 
     async def get_committee(self, epoch: int | None) -> Committee:
         return self._genesis.get_committee(epoch or 0)

@@ -91,7 +91,7 @@ def make_executed(block: FinalizedBlock, *results: ItemResult) -> ExecutedBlock:
         results,
         outcomes,
         (NamespaceList(1, (b"leaf", b"")),),
-        (ExecutionEntry(0, header.height, make_digest(1), make_digest(2), make_digest(3)),),
+        (ExecutionEntry(0, header.height, make_digest(1), make_digest(2)),),
     )
 
 

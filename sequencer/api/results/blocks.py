@@ -65,7 +65,6 @@ class NamespaceInfo(Struct, frozen=True):
     resolved_height: int | None
     state_root: Hex32 | None
     receipt_root: Hex32 | None
-    outbox_root: Hex32 | None
 
 
 class ItemResultInfo(Struct, frozen=True):

@@ -28,7 +28,6 @@ class RootsInfo(Struct, frozen=True):
     resolved_height: int
     state_root: Hex32
     receipt_root: Hex32
-    outbox_root: Hex32
 
 
 class LegTrace(Struct, frozen=True):

@@ -115,10 +115,9 @@ async def _post_remaining(contract: SettlementContract, key: bytes, export: Veri
 def _read_continuation(path: Path, export: VerifiedExport) -> Genesis:
     from sequencer.api.genesis_file import read_genesis
     from sequencer.execution.continuation.inheritance import verify_continuation
-    from sequencer.vm.discovery import load_node_vms
 
     if export.genesis.l1 is None:
         raise CommandError("the exported network has no L1, so its continuation needs no approval", "no_l1")
     genesis = read_genesis(path)
-    verify_continuation(genesis, export, load_node_vms)
+    verify_continuation(genesis, export)
     return genesis

@@ -78,7 +78,6 @@ def join_genesis(
     from sequencer.execution.continuation.inheritance import verify_continuation
     from sequencer.node.home.home import MEMBER_FILE, complete_home
     from sequencer.node.home.member import ValidatorMember, read_members
-    from sequencer.vm.discovery import load_node_vms
 
     if not (home / MEMBER_FILE).is_file():
         remedy = "pass --full-node or --candidate to join, or --keys first to become a member of a new genesis"
@@ -97,7 +96,7 @@ def join_genesis(
         raise VerificationError(f"{problem}, and agree on all other members", check="member.missing")
     state, result = None, describe_genesis(genesis)
     if genesis.predecessor is not None:
-        state = verify_continuation(genesis, export := read_export(), load_node_vms)
+        state = verify_continuation(genesis, export := read_export())
         if changed := [each.name for each in carried if each.executors != export.genesis.get_rollup(each.id).executors]:
             problem = f"{genesis_file} gives {changed[0]} executors that are neither members nor its previous ones"
             raise VerificationError(problem, check="member.missing")

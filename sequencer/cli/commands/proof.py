@@ -31,7 +31,6 @@ PROOF_OPTIONS: dict[str, tuple[tuple[str, ...], tuple[str, ...]]] = {
     "state": (("rollup", "key"), ("height",)),
     "sequence": (("address", "nonce_key"), ("height",)),
     "fee_balance": (("address",), ("height",)),
-    "message": (("rollup", "id"), ()),
     "verdict": (("rollup", "id"), ()),
     "solvency": (("address", "asset"), ("epoch",)),
 }
@@ -96,7 +95,7 @@ def _wait_for_anchored(height: int, genesis_file: Path | None, trust: str | None
 def get(
     kind: Annotated[str, Argument(metavar="KIND", help="One of the kinds above.")],
     out: OutputFile,
-    item_id: Annotated[str | None, Option("--id", metavar="ID", help="Bundle, item or message id (0x...).")] = None,
+    item_id: Annotated[str | None, Option("--id", metavar="ID", help="Bundle, item or transfer id (0x...).")] = None,
     rollup: Annotated[str | None, Option(metavar="NAME", help="Rollup name, or `system` for namespace 0.")] = None,
     key: Annotated[str | None, Option("--key", metavar="KEY", help="State key.")] = None,
     address: Annotated[str | None, Option(metavar="HEX", help="Account address (0x...).")] = None,
@@ -119,7 +118,6 @@ def get(
     state        A key's value or absence           --rollup --key
     sequence     An account's next sequence number  --address --nonce-key
     fee_balance  An account's fee balance           --address
-    message      A rollup sent a message            --rollup --id
     verdict      Executors signed a verdict         --rollup --id
     solvency     A balance is backed by the supply  --address --asset
     """

@@ -86,7 +86,7 @@ def reserves(
 
     To prove an amount: sequencer proof get state --rollup system --key reserve/ROLLUP_ID/ASSET --out FILE
     """
-    from sequencer.execution.messaging.reserves import make_in_transit_key, make_reserve_key
+    from sequencer.execution.transfers.reserves import make_in_transit_key, make_reserve_key
 
     in_transit = call_node(url, "seq_getState", {"rollup": SYSTEM_NAME, "key": make_in_transit_key(asset)})
     height, held = in_transit["height"], {}

@@ -36,7 +36,7 @@ def example(
             "channel",
             "swap",
             "guard",
-            "message",
+            "transfer",
             "external_swap",
             "route",
             "rebalance",

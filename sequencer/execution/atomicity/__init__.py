@@ -1,13 +1,10 @@
 """Commit bundles atomically across rollups, in the order of the finalized log (A8).
 
-`coordinator` takes each item through these steps:
+Start with `coordinator`, which takes a bundle through `admission`, `payment`, `verdicts` and the commit rule in
+`outcome`. It works on an `open_block`, and keeps the items that have to wait in the `pending_table`.
 
-1. `admission` checks it against the `system` state and the pending limits.
-2. `verdicts` collects each rollup's YES or NO from the `runner` or from executor `certificates`.
-3. `outcome` applies the commit rule, and `decisions` records the result.
-4. An item that cannot be decided yet waits in the `pending_table` and returns to step 2 later.
-
-An item's *ancestors* are the earlier unresolved items whose keys conflict with its own. It is *unresolved* until it and
-its ancestors have committed or aborted. A rollup is *suspended* after its executors miss a deadline, and new bundles on
-it then abort.
+A *verdict* is one rollup's YES or NO on a bundle, and a *participant* is an item's state on one rollup. A bundle's
+*deps* are the earlier items that it requires to commit. An item's *ancestors* are the earlier unresolved items whose
+keys conflict with its own. It is *unresolved* until it and its ancestors have committed or aborted. A rollup is
+*suspended* after its executors miss a deadline, and new bundles on it then abort.
 """

@@ -89,7 +89,7 @@ class Auditor:
 
     def on_executed(self, height: Height, entry: ExecutionEntry) -> None:
         """Remember the roots that this node computed at a height."""
-        roots = (entry.state_root, entry.receipt_root, entry.outbox_root)
+        roots = (entry.state_root, entry.receipt_root)
         self._roots[height] = RootAttestation(entry.namespace, height, entry.resolved_height, *roots).digest
         self._roots.pop(height - AUDITED_HEIGHTS, None)
 
@@ -108,7 +108,7 @@ class Auditor:
                 if self._roots.get(attestation.height) not in (None, attestation.digest):
                     self._report(certificate, "false roots", freezes=False)
 
-    def check_verdict(self, certified: VerdictAttestation, result: RollupResult, is_committed: bool) -> bool:
+    def check_verdict(self, certified: VerdictAttestation, result: RollupResult, freezes: bool) -> bool:
         """Return whether a verdict under the final assumption equals the local result. If not, record a dispute."""
         if certified.verdict is not result.verdict:
             offence = f"a false {certified.verdict.name}"
@@ -119,7 +119,7 @@ class Auditor:
         else:
             return True
         if certificate := self._verdicts.get(certified.bundle_id, {}).get(certified.assumption):
-            self._report(certificate, offence, freezes=is_committed)  # State sync skips the certificates of its blocks.
+            self._report(certificate, offence, freezes)  # State sync skips the certificates of its blocks.
         return False
 
     def keep_certificate(self, bundle_id: Digest, assumption: Digest) -> None:

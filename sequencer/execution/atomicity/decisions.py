@@ -2,8 +2,6 @@
 
 `BlockDecisions` collects the decisions of the current block, from which the engine computes outcome and receipt roots.
 `OutcomeWindow` retains the outcomes of recent blocks, so that a bundle can depend on an earlier one (A16).
-
-Both are items of the log.
 """
 
 from __future__ import annotations
@@ -18,16 +16,15 @@ from msgspec import Struct
 from sequencer.execution.atomicity.outcome import (
     BundleOutcome,
     make_embedded_verdicts,
-    make_unanimous_verdicts,
     make_verdicts,
 )
 from sequencer.execution.atomicity.pending_item import PendingItem
 from sequencer.protocol.chain.commitment import Commitment
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.evm_bundle import EvmBundle
-from sequencer.protocol.items.outcome import OutcomeLeaf, Status
+from sequencer.protocol.items.outcome import ItemResult, OutcomeLeaf, Status
 from sequencer.protocol.primitives import Digest, Height, RollupId
-from sequencer.protocol.results.executed import Decision
+from sequencer.protocol.results.executed import Decision, RollupVerdict
 from sequencer.vm.evaluation import Evaluation
 from sequencer.vm.interface import LegFailure, Outputs
 
@@ -68,49 +65,46 @@ class BlockDecisions:
         """Return COMMIT or ABORT if the item was decided in this block."""
         return self._statuses.get(item_id)
 
-    def add(self, item: PendingItem, outcome: BundleOutcome, fee: int, outputs: Sequence[Outputs | None]) -> None:
-        """Record the decision on a bundle or delivery. Deliveries have no verdicts."""
-        verdicts = () if item.bundle is None else make_verdicts(item)
-        decision = Decision(item.id, *item.position, outcome.status, outcome.reason, fee, verdicts)
-        self._statuses[item.id] = outcome.status
-        ancestors = (
-            (participant.rollup, ancestor)
-            for participant in item.participants.values()
-            for ancestor in participant.ancestors
-        )
+    def add(
+        self,
+        item_id: Digest,
+        position: tuple[Height, int],
+        outcome: BundleOutcome,
+        fee: int = 0,
+        verdicts: tuple[RollupVerdict, ...] = (),
+        failures: tuple[LegFailure, ...] = (),
+        bundle: Bundle | None = None,
+        outputs: Sequence[Outputs | None] = (),
+        waits: tuple[tuple[RollupId, Digest], ...] = (),
+    ) -> ItemResult:
+        """Record a decision with the fields of `DecidedItem`, and return it as the item's result."""
+        status, reason = outcome
+        self._statuses[item_id] = status
+        decision = Decision(item_id, *position, status, reason, fee, verdicts)
+        self.decided.append(DecidedItem(bundle, decision, outputs if status is Status.COMMIT else (), failures, waits))
+        return ItemResult(position[1], item_id, status, reason, fee)
+
+    def add_item(self, item: PendingItem, outcome: BundleOutcome, outputs: Sequence[Outputs | None]) -> ItemResult:
+        """Record a bundle or delivery. Deliveries have no verdicts."""
+        verdicts, failures = () if item.bundle is None else make_verdicts(item), item.get_failures()
+        ancestors = ((rollup, ancestor) for rollup, each in item.participants.items() for ancestor in each.ancestors)
         waits = tuple(islice(ancestors, MAX_REPORTED_WAITS))
-        self.decided.append(DecidedItem(item.bundle, decision, outputs, item.get_failures(), waits))
+        return self.add(item.id, item.position, outcome, item.fee, verdicts, failures, item.bundle, outputs, waits)
 
     def add_independent(
         self, bundle: Bundle, position: tuple[Height, int], outcome: BundleOutcome, fee: int, evaluation: Evaluation
-    ) -> None:
-        """Record a bundle that the coordinator decided on its fast path, without a `PendingItem`."""
-        verdicts = make_embedded_verdicts(bundle.rollups, evaluation)
-        decision = Decision(bundle.id, *position, outcome.status, outcome.reason, fee, verdicts)
-        self._statuses[bundle.id] = outcome.status
-        if outcome.status is Status.COMMIT:
-            self.decided.append(DecidedItem(bundle, decision, evaluation.outputs, (), ()))
-        else:
-            self.decided.append(DecidedItem(bundle, decision, (), evaluation.get_failures(), ()))
-
-    def add_entry(self, entry_id: Digest, position: tuple[Height, int], outcome: BundleOutcome, fee: int = 0) -> None:
-        """Record an encrypted bundle, or an inbox entry that had nothing to wait for. Neither has verdicts."""
-        self._statuses[entry_id] = outcome.status
-        decision = Decision(entry_id, *position, outcome.status, outcome.reason, fee, ())
-        self.decided.append(DecidedItem(None, decision, (), (), ()))
+    ) -> ItemResult:
+        """Record a bundle that was decided without a `PendingItem`."""
+        verdicts, failures = make_embedded_verdicts(bundle.rollups, evaluation), evaluation.get_failures()
+        return self.add(bundle.id, position, outcome, fee, verdicts, failures, bundle, evaluation.outputs)
 
     def add_evm_bundle(
         self, bundle: EvmBundle, position: tuple[Height, int], outcome: BundleOutcome, failure: LegFailure | None
-    ) -> None:
+    ) -> ItemResult:
         """Record a bundle of Ethereum transactions. It stops at the first failure, so other rollups give no verdict."""
-        rollups = tuple(sorted(set(bundle.rollups)))
-        if failure is None:
-            verdicts = make_unanimous_verdicts(rollups)
-        else:
-            verdicts = make_embedded_verdicts(rollups, Evaluation([], {failure.rollup: failure}, set(rollups)))
-        self._statuses[bundle.id] = outcome.status
-        decision = Decision(bundle.id, *position, outcome.status, outcome.reason, 0, verdicts)
-        self.decided.append(DecidedItem(None, decision, (), () if failure is None else (failure,), ()))
+        evaluation = Evaluation([], {failure.rollup: failure} if failure else {}, set(bundle.rollups))
+        verdicts = make_embedded_verdicts(tuple(sorted(evaluation.stopped)), evaluation)
+        return self.add(bundle.id, position, outcome, 0, verdicts, evaluation.get_failures())
 
 
 class DecidedHeight(NamedTuple):

@@ -2,8 +2,6 @@
 
 A dry run treats the bundle as the only item of the next block and ignores the effects of pending items. The real
 outcome can differ, because other items may be ordered first (A5, A8).
-
-Pending items are log entries that have not yet committed or aborted.
 """
 
 from __future__ import annotations
@@ -11,13 +9,12 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Protocol
 
-from sequencer.execution.atomicity.admission import AdmissionChecks
-from sequencer.execution.atomicity.key_fee import compute_deposit
-from sequencer.execution.atomicity.outcome import ExecutionConfig, find_outcome
-from sequencer.execution.atomicity.runner import BundleRunner
-from sequencer.execution.atomicity.state_growth import check_growth, compute_state_fee
-from sequencer.execution.atomicity.state_quota import sum_growth
-from sequencer.execution.atomicity.system import system_state
+from sequencer.execution.atomicity import admission
+from sequencer.execution.atomicity.coordinator import Coordinator
+from sequencer.execution.atomicity.open_block import OpenBlock
+from sequencer.execution.atomicity.origin import Origin
+from sequencer.execution.atomicity.outcome import COMMIT, BundleOutcome, find_outcome
+from sequencer.execution.atomicity.payment import compute_deposit
 from sequencer.protocol.chain.genesis import ItemRules
 from sequencer.protocol.crypto.signatures import Verifier
 from sequencer.protocol.items import fees
@@ -25,7 +22,6 @@ from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.item import SignedBundle, check_item
 from sequencer.protocol.items.outcome import Reason, Rejection, Status
 from sequencer.protocol.primitives import RollupId
-from sequencer.protocol.state.journal import Journal
 from sequencer.vm.interface import LegFailure
 
 
@@ -62,37 +58,41 @@ def dry_run_item(engine: DryRunner, item: bytes, rules: ItemRules, verifier: Ver
     if not isinstance(checked, Rejection):
         detail = "must be a bundle; for Ethereum transactions use seq_simulateRawBundle"
         checked = Rejection(Reason.UNKNOWN_KIND, "item.kind", detail)
-    return DryRunResult(checked, Status.INADMISSIBLE, checked.reason.value, 0, ())
+    return _reject(checked)
 
 
 def _accept_any_signature(public_key: bytes, message: bytes, signature: bytes) -> bool:
     return True
 
 
-def dry_run_bundle(
-    bundle: Bundle, config: ExecutionConfig, admission: AdmissionChecks, runner: BundleRunner, system: Journal
-) -> DryRunResult:
-    """Apply the stateful checks, run the legs of all locally executed rollups and revert them."""
-    parameters = config.parameters
-    unevaluated = tuple(rollup for rollup in bundle.rollups if not runner.can_dry_run(bundle, rollup))
-    max_fee = fees.compute_max_fee(bundle, parameters)
-    item = admission.check_bundle(0, bundle, max_fee)
-    if isinstance(item, Rejection):
-        return DryRunResult(item, Status.INADMISSIBLE, item.reason.value, 0, (), unevaluated)
-    outcome = admission.find_early_abort(item, bundle, max_fee)
+def dry_run_bundle(block: OpenBlock, bundle: Bundle) -> DryRunResult:
+    """Apply a bundle to a block that the caller then discards. The bundle never enters the pending table."""
+    coordinator = Coordinator(block)
+    if bundle.is_encrypted:  # No node can read the plaintext yet (H6).
+        fee = fees.compute_fee(bundle, block.config.parameters)
+        rejection = admission.check_payer(block, bundle, Origin.BATCH, fee)
+        return _reject(rejection) if rejection else DryRunResult(None, Status.PENDING, "", fee, ())
+    if bundle.is_system:
+        if isinstance(result := coordinator.apply_bundle(0, bundle, Origin.BATCH), Rejection):
+            return _reject(result)
+        return DryRunResult(None, result.status, result.reason, result.fee, block.decisions.decided[0].failures)
+    # Ethereum legs could block the node for too long.
+    unevaluated = tuple(each for each in bundle.rollups if each not in block.vms or each in bundle.declared_gas)
+    if isinstance(admitted := coordinator.admit(0, bundle, Origin.BATCH), Rejection):
+        return _reject(admitted, unevaluated)
+    (item, outcome), surcharge = admitted, 0
     if outcome is None:
-        runner.run_local(item, bundle).revert()
-        outcome = find_outcome(item, config.names)
-    if outcome is None:
-        return DryRunResult(None, Status.PENDING, "", max_fee + compute_deposit(item, config), (), unevaluated)
-    if outcome.pays_full_fee:
-        fee = fees.compute_fee(bundle, parameters)
-    else:
-        fee = fees.compute_inclusion_fee(bundle, parameters)
-    if outcome.status is Status.COMMIT:
-        checkpoint = system.checkpoint()
-        system_state.consume_sequence(system, bundle)  # A new nonce key takes up room as well.
-        abort = check_growth(system, bundle, item.growth, fee, config)
-        system.revert(checkpoint)
-        outcome, fee = abort or outcome, fee + (0 if abort else compute_state_fee(sum_growth(item.growth), parameters))
-    return DryRunResult(None, outcome.status, outcome.reason, fee, item.get_failures(), unevaluated)
+        participants = [each for each in item.participants.values() if each.rollup not in unevaluated]
+        evaluation = block.runner.run_on(item, bundle, participants).evaluation
+        for participant in participants:
+            participant.record_verdict(evaluation)
+        if (outcome := find_outcome(item, block.config.names)) is None:
+            outcome, surcharge = BundleOutcome(Status.PENDING, ""), compute_deposit(item, bundle, block.config)
+        elif outcome is COMMIT:
+            outputs = dict(enumerate(evaluation.outputs))
+            outcome, surcharge = coordinator.try_commit(bundle, item.origin, item.context.height, outputs, item.growth)
+    return DryRunResult(None, *outcome, item.fee + surcharge, item.get_failures(), unevaluated)
+
+
+def _reject(rejection: Rejection, unevaluated: tuple[RollupId, ...] = ()) -> DryRunResult:
+    return DryRunResult(rejection, Status.INADMISSIBLE, rejection.reason.value, 0, (), unevaluated)

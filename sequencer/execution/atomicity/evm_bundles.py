@@ -15,8 +15,14 @@ from msgspec import structs
 
 from sequencer.execution.atomicity import gas_budget
 from sequencer.execution.atomicity.development.settings import read_settings
-from sequencer.execution.atomicity.outcome import COMMIT, BundleOutcome, ExecutionConfig, apply_commit_rule
-from sequencer.execution.atomicity.state_growth import STATE_FULL
+from sequencer.execution.atomicity.origin import Origin
+from sequencer.execution.atomicity.outcome import (
+    COMMIT,
+    STATE_FULL,
+    BundleOutcome,
+    ExecutionConfig,
+    find_immediate_outcome,
+)
 from sequencer.execution.atomicity.state_quota import Growth, find_full_namespace, measure_growth, record_growth
 from sequencer.protocol.ethereum import admission
 from sequencer.protocol.ethereum.block import IncludedTransaction
@@ -79,7 +85,9 @@ class EvmRunner:
             return self.block
         return self.block._replace(time_ms=read_settings(self.system.get).compute_block_time(self.block.time_ms))
 
-    def check(self, bundle: EvmBundle, reserved: Mapping[bytes, int] | None = None) -> Rejection | None:
+    def check(
+        self, bundle: EvmBundle, reserved: Mapping[bytes, int] | None = None, origin: Origin = Origin.BATCH
+    ) -> Rejection | None:
         """Return why the bundle is inadmissible, apart from `check_capacity`. A rejection costs nothing (A31).
 
         A mempool passes `reserved`, the wei that each sender needs for its earlier transactions. Nonces may then be
@@ -88,12 +96,12 @@ class EvmRunner:
         timestamp, valid_until = self.block.time_ms // 1_000, bundle.terms.valid_until
         if not bundle.is_plain and (problem := admission.check_expiry(valid_until, timestamp)):
             return Rejection(Reason.EXPIRED, "item.body.valid_until", problem[1])
-        if self.config.is_development and (rejection := self._check_size(bundle)):
+        if self.config.is_development and (rejection := self._check_size(bundle, origin)):
             return rejection
         costs: dict[bytes, int] = {}
         for index, (rollup, transaction) in enumerate(zip(bundle.rollups, bundle.transactions, strict=True)):
             path, (payer, _) = f"item.transactions[{index}]", bundle.nonces[index][0]
-            if not self.config.is_forced and any(each == FORCED_ONLY_ADDRESS for each, _ in transaction.access_list):
+            if origin is not Origin.FORCED and any(each == FORCED_ONLY_ADDRESS for each, _ in transaction.access_list):
                 return Rejection(Reason.BAD_BINDING, path, "transaction is marked as forced; send it through the L1")
             account = read_account(self.vms[rollup].state, transaction.sender)
             if payer not in costs:  # The stateless checks cover the nonces of a sender's later legs.
@@ -114,7 +122,7 @@ class EvmRunner:
             return Rejection(Reason.CONDITION_FAILED, f"item.body.{failure.path}", detail)
         return None
 
-    def _check_size(self, bundle: EvmBundle) -> Rejection | None:
+    def _check_size(self, bundle: EvmBundle, origin: Origin) -> Rejection | None:
         """Apply the limits that are part of a development network's state (A43)."""
         for index, (rollup, transaction) in enumerate(zip(bundle.rollups, bundle.transactions, strict=True)):
             path, vm = f"item.transactions[{index}]", self.vms[rollup]
@@ -124,7 +132,7 @@ class EvmRunner:
                 return Rejection(Reason.OVERSIZE, path, f"{error}; start the devnet with --disable-code-size-limit")
             # A simulation offers all the gas to each leg whose limit it estimates.
             gas = bundle.get_gas(rollup) if bundle.item_bytes else transaction.gas
-            if gas > vm.gas_limit and not self.config.is_forced:
+            if gas > vm.gas_limit and origin is not Origin.FORCED:
                 return Rejection(Reason.OVERSIZE, path, f"exceeds block gas limit: gas {gas}, limit {vm.gas_limit}")
         return None
 
@@ -135,16 +143,18 @@ class EvmRunner:
                 return Rejection(Reason.UNDERPRICED, f"item.transactions[{index}]", problem[1])
         return None
 
-    def check_capacity(self, bundle: EvmBundle, is_decrypted: bool = False) -> Rejection | None:
+    def check_capacity(self, bundle: EvmBundle, origin: Origin = Origin.BATCH) -> Rejection | None:
         """Return why the bundle must wait for a lower base fee or for gas. Neither stops a forced item (A31, A34)."""
-        if self.config.is_forced:
+        if origin is Origin.FORCED:
             return None
         if rejection := self.check_fees(bundle):
             return rejection
-        if self.is_suspended and not is_decrypted:
+        if origin is Origin.DECRYPTED:
+            return None
+        if self.is_suspended:
             return Rejection(Reason.GAS_FULL, "item")
         read, time_ms = self.system.get_amount, self.block.time_ms
-        for rollup in () if is_decrypted else bundle.rollups:  # A block has set aside the gas of a plaintext (H6).
+        for rollup in bundle.rollups:
             # mutant: evm_gas_budget_ignored
             if gas_budget.get_available_gas(read, rollup, time_ms, self.config.parameters) <= 0:
                 return Rejection(Reason.GAS_FULL, "item")
@@ -157,34 +167,35 @@ class EvmRunner:
         self.vms[rollup].inputs.steps.append(next(self._steps))
         return self.vms[rollup].deposit(address, wei)
 
-    def apply(self, bundle: EvmBundle, is_decrypted: bool = False) -> Sliced[EvmResult]:
+    def apply(self, bundle: EvmBundle, origin: Origin = Origin.BATCH) -> Sliced[EvmResult]:
         """Run an admitted bundle. If it aborts, every leg consumes its nonce and pays, and nothing else changes.
 
         The exception is a plain transaction that fails in the EVM. As on Ethereum, its authorizations take effect.
         """
-        checkpoints = {self.vms[rollup]: self.vms[rollup].checkpoint() for rollup in bundle.rollups}
+        savepoints = {self.vms[rollup]: self.vms[rollup].journal.savepoint() for rollup in bundle.rollups}
         executions: list[Execution] = []
-        find_chain = partial(self._join, checkpoints)
+        find_chain = partial(self._join, savepoints)
         legs = [(self.vms[rollup], each) for rollup, each in zip(bundle.rollups, bundle.transactions, strict=True)]
         failure = self._check_conditions(bundle) or (yield from run_legs(legs, self.evm_block, executions, find_chain))
-        growth = _measure_growth(checkpoints)
-        outcome = self._find_outcome(failure, growth)
+        growth = _measure_growth(savepoints)
+        has_room = origin is Origin.FORCED or self._has_room(growth)
+        outcome = find_immediate_outcome(failure, self.config.names) if failure or has_room else STATE_FULL
         spent = [each.gas_spent for each in executions]
         spent += [each.min_gas for each in bundle.transactions[len(executions) :]]
         has_failed_alone = bundle.is_plain and bool(executions) and executions[0].error is not None
-        if outcome is COMMIT or (has_failed_alone and self._has_room(growth)):
+        if outcome is COMMIT or (has_failed_alone and has_room):
             charged = [each.gas_used for each in executions]
         else:
             # mutant: evm_abort_reverts_one_rollup
-            for vm, checkpoint in checkpoints.items():
-                vm.revert(checkpoint)
+            for vm, savepoint in savepoints.items():
+                vm.journal.revert(savepoint)
             for index, (rollup, transaction) in enumerate(zip(bundle.rollups, bundle.transactions, strict=True)):
                 self.vms[rollup].charge(transaction, spent[index])
                 self.vms[rollup].inputs.aborted[transaction.hash] = index < len(executions)
-            charged, growth = spent, _measure_growth(checkpoints)
+            charged, growth = spent, _measure_growth(savepoints)
         record_growth(self.system, growth)
         for rollup, gas in zip(bundle.rollups, spent, strict=True):
-            budget = ENCRYPTED_BUDGET if is_decrypted else rollup
+            budget = ENCRYPTED_BUDGET if origin is Origin.DECRYPTED else rollup
             gas_budget.spend_gas(self.system, budget, gas, self.block.time_ms, self.config.parameters)
         receipts = []
         for index, (vm, transaction) in enumerate(legs):
@@ -200,18 +211,18 @@ class EvmRunner:
         """
         wrapper = read_wrapper(bundle, self.vms)
         legs, executions = [leg for leg in wrapper.legs if leg.rollup in self.vms], list[Execution]()
-        checkpoints = {self.vms[leg.rollup]: self.vms[leg.rollup].checkpoint() for leg in legs}
+        savepoints = {self.vms[leg.rollup]: self.vms[leg.rollup].journal.savepoint() for leg in legs}
         failure = check_deadline(wrapper, self.vms, self.block)
         if failure is None and self.is_suspended:
             detail = "the block has a test control"
             failure = LegFailure(legs[0].rollup, "BUSY", f"legs[{legs[0].position}]", "success", detail)
-        find_chain = partial(self._join, checkpoints)
+        find_chain = partial(self._join, savepoints)
         failure = failure or (yield from run_wrapper(wrapper, self.vms, self.evm_block, executions, find_chain))
-        growth = _measure_growth(checkpoints)
+        growth = _measure_growth(savepoints)
         # mutant: mixed_abort_keeps_evm_legs
         if not decide(failure, self._has_room(growth)):
-            for vm, checkpoint in checkpoints.items():
-                vm.revert(checkpoint)
+            for vm, savepoint in savepoints.items():
+                vm.journal.revert(savepoint)
             return
         record_growth(self.system, growth)
         for leg, execution in zip(legs, executions, strict=True):
@@ -228,13 +239,13 @@ class EvmRunner:
         yield from vm.include(receipt)
         return receipt
 
-    def _join(self, checkpoints: dict[EvmVM, int], chain_id: int) -> tuple[EvmVM, Environment] | None:
+    def _join(self, savepoints: dict[EvmVM, int], chain_id: int) -> tuple[EvmVM, Environment] | None:
         """Return a chain that a leg is about to call, after adding it to those that an abort reverts."""
         if (vm := self._chains.get(chain_id)) is None:
             return None
         # mutant: evm_abort_keeps_remote_writes
-        checkpoints.setdefault(vm, vm.checkpoint())
-        self._link(checkpoints)
+        savepoints.setdefault(vm, vm.journal.savepoint())
+        self._link(savepoints)
         return vm, vm.get_environment(self.evm_block)
 
     def _link(self, vms: Iterable[EvmVM]) -> None:
@@ -256,11 +267,6 @@ class EvmRunner:
                 IncludedTransaction(system.raw, sender, leg.item_id, True, 0, logs, b"")
             )
         return structs.replace(leg, remote_transactions=tuple(links))
-
-    def _find_outcome(self, failure: LegFailure | None, growth: Mapping[RollupId, Growth]) -> BundleOutcome:
-        no_reason = None if failure is None else f"{self.config.names[failure.rollup]}:{failure.reason}"
-        outcome = apply_commit_rule(no_reason, None, is_waiting=False) or COMMIT
-        return STATE_FULL if outcome is COMMIT and not self._has_room(growth) else outcome
 
     def _has_room(self, growth: Mapping[RollupId, Growth]) -> bool:
         return find_full_namespace(self.system, growth, self.config.state_quotas) is None
@@ -309,5 +315,5 @@ def recover_failure(decision: Decision, receipts: Sequence[IncludedTransaction])
     return LegFailure(verdict.rollup, code, path, "success", actual)
 
 
-def _measure_growth(checkpoints: Mapping[EvmVM, int]) -> dict[RollupId, Growth]:
-    return {vm.rollup.id: measure_growth(vm, checkpoint) for vm, checkpoint in checkpoints.items()}
+def _measure_growth(savepoints: Mapping[EvmVM, int]) -> dict[RollupId, Growth]:
+    return {vm.rollup.id: measure_growth(vm.journal, savepoint, is_evm=True) for vm, savepoint in savepoints.items()}

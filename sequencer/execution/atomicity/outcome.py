@@ -3,8 +3,6 @@
 Each rollup that a bundle touches gives a verdict, YES or NO. A bundle can also list deps, which are earlier items that
 must commit. One NO or one failed dep aborts the bundle. It commits once all verdicts are YES and all deps have
 committed. The coordinator applies the outcomes computed here.
-
-A participant is a bundle's state on one rollup.
 """
 
 from __future__ import annotations
@@ -20,11 +18,11 @@ from sequencer.execution.staking.unbonding import StakingRules
 from sequencer.protocol.items.attestation import Verdict
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.parameters import Parameters
-from sequencer.protocol.primitives import Digest, RollupId
+from sequencer.protocol.primitives import Height, RollupId
 from sequencer.protocol.results.executed import RollupVerdict, VerdictSource
 from sequencer.vm.builtin.context import OperationTable
 from sequencer.vm.evaluation import Evaluation
-from sequencer.vm.interface import BlockContext, VMFactory
+from sequencer.vm.interface import BlockContext, LegFailure, VMFactory
 
 GETH_GRACE_MS = 2_000
 """The grace period of a geth rollup is at least this long, because a verdict may wait for a new block (A13)."""
@@ -50,8 +48,8 @@ class ExecutionConfig:
     """The embedded EVM rollups."""
     plugin_rollups: Collection[RollupId] = ()
     """The rollups whose VMs are not built in."""
-    balance_rollups: Collection[RollupId] = ()
-    """The rollups that can receive messages, and so deposits (A19, B5)."""
+    destinations: Mapping[RollupId, Height] = field(default_factory=dict)
+    """The first height of each rollup that can receive transfers, in order of id (A19, A53)."""
     first_l1_epoch: int = 0
     """The settlement contract's number for epoch 0 (U5)."""
     is_development: bool = False
@@ -63,8 +61,8 @@ class ExecutionConfig:
     geth_rollups: Collection[RollupId] = ()
     """The rollups that an execution client runs (A38)."""
     security: SecurityConfig = NO_SECURED_ROLLUPS
-    is_forced: bool = False
-    """Whether these are the settings for forced items (B8)."""
+    sends_at_commit: Collection[RollupId] = ()
+    """The rollups whose transfers leave when their bundle commits. Those of the others wait for finality (W7)."""
 
     def get_gas_parameters(self, budget: RollupId) -> Parameters:
         """Return the parameters that govern a gas budget (A34)."""
@@ -76,49 +74,43 @@ class BundleOutcome(NamedTuple):
 
     status: Status
     reason: str
-    pays_full_fee: bool
-    """False if the bundle timed out or aborted without running, which waives the execution fees (A17)."""
 
 
-COMMIT = BundleOutcome(Status.COMMIT, "", pays_full_fee=True)
-CONTENDED = BundleOutcome(Status.ABORT, "CONTENDED", pays_full_fee=False)
-DEPOSIT_UNFUNDED = BundleOutcome(Status.ABORT, "DEPOSIT_UNFUNDED", pays_full_fee=False)
-
-
-def apply_commit_rule(no_reason: str | None, failed_dep: Digest | None, is_waiting: bool) -> BundleOutcome | None:
-    """Return the outcome, or None if the bundle is still undecided.
-
-    `no_reason` is `<rollup>:<code>@<path>` for the lowest rollup whose verdict is NO. `is_waiting` is true if a verdict
-    or dep is outstanding.
-    """
-    if no_reason is not None:
-        return BundleOutcome(Status.ABORT, f"NO:{no_reason}", pays_full_fee=True)
-    if failed_dep is not None:
-        return BundleOutcome(Status.ABORT, f"DEP:{failed_dep.hex()}", pays_full_fee=True)
-    return None if is_waiting else COMMIT
+COMMIT = BundleOutcome(Status.COMMIT, "")
+CONTENDED = BundleOutcome(Status.ABORT, "CONTENDED")
+DEPOSIT_UNFUNDED = BundleOutcome(Status.ABORT, "DEPOSIT_UNFUNDED")
+STATE_FULL = BundleOutcome(Status.ABORT, "STATE_FULL")
+STATE_UNFUNDED = BundleOutcome(Status.ABORT, "STATE_UNFUNDED")
 
 
 def find_outcome(item: PendingItem, names: Mapping[RollupId, str]) -> BundleOutcome | None:
-    """Apply the commit rule to the verdicts so far. If several reasons to abort apply, the first wins (A41)."""
-    rejecting = find_rejecting(item)
-    no_reason = None if rejecting is None else f"{names[rejecting.rollup]}:{rejecting.reason}"
+    """Apply the commit rule to the verdicts so far, and return None if the bundle has to wait.
+
+    If several reasons to abort apply, the NO of the lowest rollup id wins (A41).
+    """
+    for participant in item.participants.values():
+        if participant.verdict is Verdict.NO:
+            return _abort_for(participant, names)
+    if (failed_dep := item.get_failed_dep()) is not None:
+        return BundleOutcome(Status.ABORT, f"DEP:{failed_dep.hex()}")
     if item.needs_no_verdict:
-        is_waiting = not item.is_ready
-    else:
-        is_waiting = item.get_pending_dep() is not None or any(
-            each.verdict is None for each in item.participants.values()
-        )
-    return apply_commit_rule(no_reason, item.get_failed_dep(), is_waiting)
+        return COMMIT if item.is_ready else None
+    is_unanimous = all(each.verdict is Verdict.YES for each in item.participants.values())
+    return COMMIT if is_unanimous and item.get_pending_dep() is None else None
 
 
-def is_ready_for_evm(item: PendingItem) -> bool:
+def find_immediate_outcome(failure: LegFailure | None, names: Mapping[RollupId, str]) -> BundleOutcome:
+    """Return the outcome of a bundle that has no deps and whose legs have all been run."""
+    return COMMIT if failure is None else _abort_for(failure, names)
+
+
+def _abort_for(cause: Participant | LegFailure, names: Mapping[RollupId, str]) -> BundleOutcome:
+    return BundleOutcome(Status.ABORT, f"NO:{names[cause.rollup]}:{cause.reason}")
+
+
+def lacks_only_last_legs(item: PendingItem) -> bool:
     """Return whether an undecided bundle lacks only the verdicts of embedded EVM rollups (A48)."""
     return item.is_mixed and item.get_pending_dep() is None and not _list_missing_verdicts(item)
-
-
-def find_rejecting(item: PendingItem) -> Participant | None:
-    """Return the participant with the lowest rollup id whose verdict is NO, if any."""
-    return next((participant for participant in item.participants.values() if participant.verdict is Verdict.NO), None)
 
 
 def find_deadline_outcome(item: PendingItem, names: Mapping[RollupId, str]) -> BundleOutcome:
@@ -126,9 +118,9 @@ def find_deadline_outcome(item: PendingItem, names: Mapping[RollupId, str]) -> B
     missing = _list_missing_verdicts(item)
     if missing:
         late = ",".join([names[participant.rollup] for participant in missing])
-        return BundleOutcome(Status.ABORT, f"TIMEOUT:{late}", pays_full_fee=False)
+        return BundleOutcome(Status.ABORT, f"TIMEOUT:{late}")
     pending_dep = item.get_pending_dep() or b""  # All verdicts are YES, so a dep must be outstanding.
-    return BundleOutcome(Status.ABORT, f"DEP:{pending_dep.hex()}", pays_full_fee=True)
+    return BundleOutcome(Status.ABORT, f"DEP:{pending_dep.hex()}")
 
 
 def list_rollups_to_suspend(item: PendingItem, block: BlockContext, config: ExecutionConfig) -> list[RollupId]:

@@ -1,4 +1,4 @@
-"""The coordinator's mutable state for one admitted bundle or message delivery (A8, A9).
+"""The coordinator's mutable state for one admitted bundle or delivery (A8, A9).
 
 A `PendingItem` has one `Participant` for each rollup that it touches, as in two-phase commit. The participants on a
 rollup form a dependency graph. A participant's ancestors are the earlier unresolved items whose declared keys conflict
@@ -13,15 +13,16 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TypeAlias
 
+from sequencer.execution.atomicity.origin import Origin
 from sequencer.execution.atomicity.pending_record import Ancestor, ParticipantRecord, PendingRecord
 from sequencer.execution.atomicity.state_quota import Growth
-from sequencer.execution.messaging.deliveries import NO_SENDS, make_credit_key
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
+from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.items.attestation import AncestorOutcome, Verdict, VerdictAttestation, compute_assumption
 from sequencer.protocol.items.bundle import AccessMode, Bundle
-from sequencer.protocol.items.cross_rollup import CrossRollupMessage
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.items.steps import Step
+from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.primitives import Digest, Height, RollupId
 from sequencer.vm.evaluation import Evaluation, select_outputs
 from sequencer.vm.interface import VM, BlockContext, LegFailure, Outputs
@@ -144,7 +145,7 @@ class Participant:
         """Return the step that a committed item is on a secured rollup (W2)."""
         item = self.item
         if item.bundle is None:
-            return Step(None, item.message)
+            return Step(None, item.transfer)
         names = item.bundle.inputs.get(self.rollup, ()) if item.has_references else ()
         return Step(item.bundle, None, *item.context, select_outputs(names, item.outputs))
 
@@ -161,40 +162,38 @@ class Participant:
 
 
 class PendingItem:
-    """An admitted item. Exactly one of `bundle` and `message` is set."""
+    """An admitted item. Exactly one of `bundle` and `transfer` is set."""
 
     __slots__ = (
-        "_record",
         "bundle",
         "can_time_out",
+        "changes",
         "context",
         "deadline",
+        "deposit",
         "deps",
         "excess_bytes",
+        "fee",
         "has_references",
-        "held_fee",
         "id",
-        "is_forced",
         "is_joint",
         "is_mixed",
         "is_queued",
-        "message",
         "needs_no_verdict",
+        "origin",
         "outputs",
         "participants",
         "position",
         "progress_at_last_run",
-        "sends",
         "status",
+        "transfer",
         "work",
     )
 
-    def __init__(
-        self, bundle: Bundle | None, message: CrossRollupMessage | None, context: BlockContext, index: int
-    ) -> None:
-        self.bundle = bundle
-        self.message = message
-        self.id: Digest = bundle.id if bundle is not None else message.id if message is not None else ZERO_DIGEST
+    def __init__(self, body: Bundle | Transfer, context: BlockContext, index: int) -> None:
+        self.bundle = bundle = body if isinstance(body, Bundle) else None
+        self.transfer = body if isinstance(body, Transfer) else None
+        self.id = body.id
         self.context = context
         self.position = (context.height, index)
         decide_within = 0 if bundle is None else bundle.decide_within
@@ -209,26 +208,26 @@ class PendingItem:
         self.deps: dict[Digest, Status | None] = {}
         """The status of each item that the bundle requires to commit. None means unknown (A16)."""
         self.excess_bytes = 0 if bundle is None else bundle.excess_bytes
-        self.held_fee = 0
-        """The amount withheld from the payer's fee balance until the decision (A17)."""
+        self.fee = 0
+        """What the bundle has paid so far."""
+        self.deposit = 0
+        """What is withheld from its payer until the decision (A17)."""
         self.outputs: dict[int, Outputs] = {}
         """The outputs known so far, by leg index. Collected only if the bundle has references (A15)."""
-        self.sends = NO_SENDS
-        """The number of messages that the bundle sends if it commits, by source rollup (A19)."""
         self.has_references = bundle is not None and bundle.has_references
         self.progress_at_last_run: tuple[int, int] | None = None
         """The numbers of ready embedded rollups and known outputs at the last run. Used to skip redundant runs."""
         self.work = 1 if bundle is None else bundle.work
         """The estimated execution cost (A3)."""
-        self.is_forced = False
-        """Whether the bundle arrived through the L1 (B8)."""
+        self.origin = Origin.BATCH
         self.is_mixed = False
         """Whether the bundle has a leg on an embedded EVM rollup (A48)."""
         self.needs_no_verdict = False
         """Whether the bundle commits on its one external rollup as soon as its ancestors are resolved (A36)."""
         self.is_queued = False
         """Whether the item is in the coordinator's re-evaluation queue."""
-        self._record: PendingRecord | None = None
+        self.changes: set[Digest] = set()
+        """The ids of the outdated records in the pending table that holds this item."""
 
     @property
     def is_ready(self) -> bool:
@@ -271,23 +270,23 @@ class PendingItem:
         return tuple([each.failure for each in self.participants.values() if each.failure is not None])
 
     def invalidate_record(self) -> None:
-        """Discard the cached record. Call this after changing any field that the record contains."""
-        self._record = None
+        """Have the record rebuilt. Call this after changing any field that it contains."""
+        self.changes.add(self.id)
 
-    def get_record(self) -> PendingRecord:
-        """Return the item's immutable record, which is cached so that unchanged items are not hashed again."""
-        if self._record is None:
-            participants = tuple([participant.make_record() for participant in self.participants.values()])
-            self._record = PendingRecord(
-                self.bundle,
-                self.message,
-                *self.position,
-                self.context.time_ms,
-                self.deadline,
-                self.status,
-                participants,
-            )
-        return self._record
+    def make_record(self) -> PendingRecord:
+        """Return an immutable record of the current state."""
+        return PendingRecord(
+            self.bundle,
+            self.transfer,
+            *self.position,
+            self.context.time_ms,
+            self.deadline,
+            self.status,
+            self.origin is Origin.FORCED,
+            self.fee,
+            self.deposit,
+            tuple([participant.make_record() for participant in self.participants.values()]),
+        )
 
 
 def compute_access(item: PendingItem, rollup: RollupId, tracer: VM | None) -> Access:
@@ -297,7 +296,7 @@ def compute_access(item: PendingItem, rollup: RollupId, tracer: VM | None) -> Ac
     """
     if item.bundle is not None:
         return _merge_access(item.bundle, rollup, tracer)
-    return {} if item.message is None else {make_credit_key(item.message): AccessMode.WRITE}
+    return {} if item.transfer is None else {make_balance_key(item.transfer.asset, item.transfer.to): AccessMode.WRITE}
 
 
 def _merge_access(bundle: Bundle, rollup: RollupId, tracer: VM | None) -> Access:

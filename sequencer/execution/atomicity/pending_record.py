@@ -30,16 +30,16 @@ from sequencer.protocol.crypto.hashing import Tag, hash_tagged
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.items.attestation import AttestationKind, VerdictAttestation
 from sequencer.protocol.items.bundle import Bundle
-from sequencer.protocol.items.cross_rollup import CrossRollupMessage
 from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.parameters import MAX_ITEM_BYTES, MAX_LEGS
 from sequencer.protocol.primitives import Digest, Height, RollupId
 
 MAX_CERTIFICATES_PER_PARTICIPANT = 8
 """The number of verdicts stored per bundle and rollup while the final assumption is unknown."""
 
-_ARRAY_HEADER = encode((None,) * 7)[:1]
-"""The msgpack header of the seven-element array that `PendingRecord.digest` hashes."""
+_ARRAY_HEADER = encode((None,) * 10)[:1]
+"""The msgpack header of the ten-element array that `PendingRecord.digest` hashes."""
 
 
 class Ancestor(NamedTuple):
@@ -88,8 +88,8 @@ class PendingRecord(WireStruct, frozen=True, dict=True):
     """An undecided item, or an aborted one that still has unresolved ancestors."""
 
     bundle: Bundle | None
-    message: CrossRollupMessage | None
-    """Set instead of `bundle` for a message delivery."""
+    transfer: Transfer | None
+    """Set instead of `bundle` for a delivery."""
     height: Height
     index: U32
     """The item's index within its block."""
@@ -99,16 +99,24 @@ class PendingRecord(WireStruct, frozen=True, dict=True):
     """The height by whose end the item will be decided."""
     status: Status
     """PENDING or ABORT."""
+    is_forced: bool
+    """Whether a bundle has arrived through the L1 (B8)."""
+    fee: U64
+    """What the bundle has paid so far (A17)."""
+    deposit: U64
+    """What is withheld from its payer."""
     participants: Annotated[tuple[ParticipantRecord, ...], Meta(min_length=1, max_length=MAX_LEGS)]
     """Sorted by rollup."""
 
     @property
+    def body(self) -> Bundle | Transfer:
+        body = self.bundle or self.transfer
+        assert body is not None
+        return body
+
+    @property
     def id(self) -> Digest:
-        """The id of the bundle or message."""
-        if self.bundle is not None:
-            return self.bundle.id
-        assert self.message is not None
-        return self.message.id
+        return self.body.id
 
     @property
     def position(self) -> tuple[Height, int]:
@@ -127,14 +135,13 @@ class PendingRecord(WireStruct, frozen=True, dict=True):
     @cached_property
     def digest(self) -> Digest:
         """The hash of the record, with a bundle represented by its id."""
-        body = self.id if self.message is None else self.message
-        fields = (self.height, self.index, self.time_ms, self.deadline, self.status, self.participants)
-        return hash_tagged(Tag.PENDING, encode((body, *fields)))
+        body = self.id if self.transfer is None else self.transfer
+        return hash_tagged(Tag.PENDING, encode((body, *structs.astuple(self)[2:])))
 
     def validate(self) -> None:
         _check_status(self.status, "status")
-        if (self.bundle is None) == (self.message is None):
-            raise DecodeError("message", "must be present if and only if there is no bundle")
+        if (self.bundle is None) == (self.transfer is None):
+            raise DecodeError("transfer", "must be present if and only if there is no bundle")
 
 
 class PendingLeaf(NamedTuple):
@@ -147,15 +154,15 @@ class PendingLeaf(NamedTuple):
 
 def read_pending_leaf(stream: ValueStream) -> PendingLeaf:
     """Compute the leaf of the next record in an untrusted snapshot, hashing its participants without decoding."""
-    stream.enter_array(8)
-    bundle, message = stream.read(MAX_ITEM_BYTES), stream.read(MAX_ITEM_BYTES)
-    if (bundle is None) == (message is None):
-        raise DecodeError("pending.message", "must be present if and only if there is no bundle")
-    item = convert(message, CrossRollupMessage, "message") if bundle is None else convert(bundle, Bundle, "bundle")
-    fields = [stream.read_raw(MAX_SCALAR_BYTES) for _ in range(5)]
+    stream.enter_array(11)
+    bundle, transfer = stream.read(MAX_ITEM_BYTES), stream.read(MAX_ITEM_BYTES)
+    if (bundle is None) == (transfer is None):
+        raise DecodeError("pending.transfer", "must be present if and only if there is no bundle")
+    item = convert(transfer, Transfer, "transfer") if bundle is None else convert(bundle, Bundle, "bundle")
+    fields = [stream.read_raw(MAX_SCALAR_BYTES) for _ in range(8)]
     deadline, status = decode(fields[3], Height, "pending.deadline"), decode(fields[4], Status, "pending.status")
     _check_status(status, "pending.status")
-    body = encode(item.id if message is None else message)
+    body = encode(item.id if transfer is None else transfer)
     digest = hash_tagged(Tag.PENDING, _ARRAY_HEADER, body, *fields, stream.read_raw(U32_MAX))
     return PendingLeaf(item.id, deadline if status is Status.PENDING else 0, digest)
 

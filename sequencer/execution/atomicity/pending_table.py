@@ -4,30 +4,29 @@ An item can wait for an external rollup's verdict, for a dep (an item that it ex
 (earlier items with conflicting keys). It stays in the table until it is resolved, which means that it and all its
 ancestors are decided. Items only wait for earlier items, so they cannot deadlock.
 
-A new item passes through `make_*_item` and `check_capacity`, and then, if it has to wait, `defer`. That also
+A new item passes through `make_item` and `check_capacity`, and then, if it has to wait, `defer`. That also
 shortens the deadlines of the bundles that block it, which bounds the wait (A25).
-
-A participant is an item's state on one rollup.
 """
 
 from __future__ import annotations
 
 from bisect import bisect_left, insort
 from collections import Counter, defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from enum import StrEnum
 from operator import attrgetter
 
+from pyrsistent import pmap
+from pyrsistent.typing import PMap
+
 from sequencer.execution.atomicity.access_index import AccessIndex
-from sequencer.execution.atomicity.key_fee import compute_deposit
+from sequencer.execution.atomicity.origin import Origin
 from sequencer.execution.atomicity.outcome import ExecutionConfig
 from sequencer.execution.atomicity.pending_item import MULTIPLE_PARTNERS, Participant, PendingItem, compute_access
 from sequencer.execution.atomicity.pending_record import ParticipantRecord, PendingRecord
-from sequencer.execution.messaging.deliveries import count_sends
 from sequencer.protocol.items.bundle import GAS_PER_WORK, Bundle
-from sequencer.protocol.items.cross_rollup import CrossRollupMessage
-from sequencer.protocol.items.fees import compute_max_fee
 from sequencer.protocol.items.outcome import Reason, Rejection, Status
+from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import Digest, Height, RollupId
 from sequencer.protocol.state.state_tree import StateTree
@@ -155,38 +154,44 @@ class PendingTable:
         """Undecided items by deadline, in log order. One that inherited its deadline is decided before it is due."""
         self._dependents: defaultdict[Digest, dict[Digest, PendingItem]] = defaultdict(dict)
         """Undecided bundles by the id of each dep that they wait for, in log order."""
+        self._records: PMap[Digest, PendingRecord] = pmap()
+        """Persistent, so that a block pays only for the records that it changes, while queries read the old ones."""
+        self._changes: set[Digest] = set()
 
     def get_undecided(self, item_id: Digest) -> PendingItem | None:
         """Return the item if it is in the table and undecided."""
         item = self.items.get(item_id)
         return item if item is not None and item.status is Status.PENDING else None
 
-    def get_resolved_height(self, rollup: RollupId, height: Height) -> Height:
-        """Return the greatest height, at most `height`, up to which all items of the rollup are decided (A11)."""
-        oldest = next(iter(self.rollups[rollup].undecided.values()), None)
-        return height if oldest is None else min(height, oldest.context.height - 1)
+    def get_resolved_heights(self) -> dict[RollupId, Height]:
+        """Return the height before the oldest undecided item of each rollup that has one (A11)."""
+        backlogs = {rollup: each.undecided.values() for rollup, each in self.rollups.items() if each.undecided}
+        return {rollup: next(iter(items)).context.height - 1 for rollup, items in backlogs.items()}
+
+    def get_records(self) -> Mapping[Digest, PendingRecord]:
+        """Return the records by id, which later changes do not affect. It is the same object until an item changes."""
+        for item_id in self._changes:
+            item = self.items.get(item_id)
+            self._records = self._records.set(item_id, item.make_record()) if item else self._records.discard(item_id)
+        self._changes.clear()
+        return self._records
 
     def is_independent(self, bundle: Bundle) -> bool:
-        """Return whether the bundle certainly has nothing to wait for. This check ignores keys to be fast."""
-        if bundle.decide_within or bundle.declared_gas or bundle.legs[0].rollup in self._secured:
-            return False
-        if not self.items:
+        """Return whether the bundle certainly cannot wait and needs no capacity. This check ignores keys to be fast."""
+        if bundle.is_system:
             return True
-        has_no_backlog = all(self.rollups[rollup].item_count == 0 for rollup in bundle.rollups)
-        return has_no_backlog and not any(dep in self.items for dep in bundle.deps)
+        if bundle.decide_within or bundle.deps or bundle.declared_gas or bundle.sends:
+            return False
+        has_backlog = self.items and any(self.rollups[rollup].item_count for rollup in bundle.rollups)
+        return not has_backlog and bundle.legs[0].rollup not in self._secured
 
-    def make_bundle_item(self, bundle: Bundle, context: BlockContext, index: int) -> PendingItem:
-        """Build the item for a bundle without adding it to the table."""
-        item = PendingItem(bundle, None, context, index)
-        item.sends = count_sends(bundle, self._secured)
-        for rollup in bundle.rollups:
-            self._add_participant(item, rollup)
-        return item
-
-    def make_delivery_item(self, message: CrossRollupMessage, context: BlockContext, index: int) -> PendingItem:
-        """Build the item for a delivery, whose only participant is the destination, without adding it (A19)."""
-        item = PendingItem(None, message, context, index)
-        self._add_participant(item, message.destination)
+    def make_item(self, body: Bundle | Transfer, context: BlockContext, index: int) -> PendingItem:
+        """Build the state of a bundle or a delivery without adding it to the table."""
+        item = PendingItem(body, context, index)
+        for rollup in body.rollups if isinstance(body, Bundle) else (body.destination,):
+            participant = item.participants[rollup] = self.make_participant(item, rollup)
+            # mutant: ancestors_untracked.2
+            participant.unresolved_ancestors = int(self.rollups[rollup].index.has_conflict(participant.access))
         return item
 
     def make_participant(self, item: PendingItem, rollup: RollupId) -> Participant:
@@ -200,12 +205,6 @@ class PendingTable:
             item.is_mixed |= participant.runs_last
             item.needs_no_verdict = participant.is_external and not item.can_time_out
         return participant
-
-    def _add_participant(self, item: PendingItem, rollup: RollupId) -> None:
-        backlog = self.rollups[rollup]
-        participant = item.participants[rollup] = self.make_participant(item, rollup)
-        # mutant: ancestors_untracked.2
-        participant.unresolved_ancestors = int(backlog.index.has_conflict(participant.access))
 
     def defer(self, item: PendingItem) -> None:
         """Add a new item that has to wait, and shorten the deadlines of the bundles that block it (A25)."""
@@ -256,13 +255,13 @@ class PendingTable:
         for participant, horizon in horizons.items():
             participant.horizon = max(item.deadline, horizon)
 
-    def check_capacity(self, item: PendingItem, parameters: Parameters) -> Rejection | None:
+    def check_capacity(self, item: PendingItem) -> Rejection | None:
         """Return a rejection that names the limit if a new item would wait and one of its rollups is full."""
         # mutant: pending_limits_ignored
         if not item.would_wait:
             return None
         for rollup, participant in item.participants.items():
-            limit = self.rollups[rollup].find_exceeded_limit(participant, parameters)
+            limit = self.rollups[rollup].find_exceeded_limit(participant, self._config.parameters)
             if limit is not None:
                 detail = f"rollup {rollup} has reached the pending limit '{limit}'; retry later"
                 return Rejection(Reason.PENDING_FULL, "item.body", detail)
@@ -270,7 +269,8 @@ class PendingTable:
 
     def add(self, item: PendingItem) -> None:
         """Add an item that is later in the log than all others. Only a restored item can already be decided."""
-        self.items[item.id] = item
+        self.items[item.id], item.changes = item, self._changes
+        item.invalidate_record()
         is_pending = item.status is Status.PENDING
         for participant in item.participants.values():
             if is_pending or participant.unresolved_ancestors:
@@ -291,13 +291,16 @@ class PendingTable:
         return self._due[height][0] if height in self._due else None
 
     def on_decided(self, item: PendingItem) -> list[PendingItem]:
-        """Remove an item from the indexes of undecided items, and return the bundles that list it as a dep."""
+        """Tell the items that wait for a newly decided one, and return those that may now be decidable."""
         for rollup in item.participants:
             del self.rollups[rollup].undecided[item.id]
         self._unindex_deadline(item)
         self._unindex_deps(item)
         item.invalidate_record()
-        return list(self._dependents.pop(item.id, {}).values())
+        affected = list(self._dependents.pop(item.id, {}).values())
+        for dependent in affected:
+            dependent.deps[item.id] = item.status
+        return affected + self._resolve(item)
 
     def _unindex_deadline(self, item: PendingItem) -> None:
         due = self._due[item.deadline]
@@ -312,28 +315,39 @@ class PendingTable:
                 if not self._dependents[dep]:
                     del self._dependents[dep]
 
-    def resolve(self, participant: Participant) -> list[Participant]:
-        """Remove a resolved participant and return its dependents. The item leaves with its last participant."""
-        self.rollups[participant.rollup].remove(participant)
-        participant.is_resolved = True
-        item = participant.item
-        if all(each.is_resolved for each in item.participants.values()):
-            del self.items[item.id]
-        dependents, participant.dependents = participant.dependents, []
-        return dependents
+    def _resolve(self, item: PendingItem) -> list[PendingItem]:
+        """Resolve a decided item wherever its ancestors are resolved, and return the undecided items that it frees.
+
+        A freed item that has already aborted is resolved in turn. An item leaves the table with its last participant.
+        """
+        ready, freed = [each for each in item.participants.values() if each.unresolved_ancestors == 0], []
+        while ready:
+            participant = ready.pop()
+            self.rollups[participant.rollup].remove(participant)
+            participant.is_resolved, outcome = True, participant.make_outcome()
+            if all(each.is_resolved for each in participant.item.participants.values()):
+                del self.items[participant.item.id]
+            for dependent in participant.dependents:
+                dependent.on_ancestor_resolved(outcome)
+                if dependent.unresolved_ancestors == 0:
+                    if dependent.item.status is Status.PENDING:
+                        freed.append(dependent.item)
+                    else:
+                        ready.append(dependent)
+            participant.dependents = []
+        return freed
 
 
 def restore_table(config: ExecutionConfig, records: Iterable[PendingRecord]) -> PendingTable:
     """Rebuild a table from its records, which must be in log order."""
     table = PendingTable(config)
     for record in records:
-        item = PendingItem(record.bundle, record.message, BlockContext(record.height, record.time_ms), record.index)
-        item.deadline, item.status = record.deadline, record.status
+        item = PendingItem(record.body, BlockContext(record.height, record.time_ms), record.index)
+        item.deadline, item.status, item.fee, item.deposit = record.deadline, record.status, record.fee, record.deposit
+        item.origin = Origin.FORCED if record.is_forced else Origin.BATCH
         for stored in record.participants:
             _restore_participant(table, item, stored)
         if record.bundle is not None and record.status is Status.PENDING:
-            item.sends = count_sends(record.bundle, config.security.rollups)
-            item.held_fee = compute_max_fee(record.bundle, config.parameters) + compute_deposit(item, config)
             pending_deps = [dep for dep in record.bundle.deps if table.get_undecided(dep) is not None]
             # The remaining deps have committed, because a failed dep would have aborted the bundle.
             item.deps = dict.fromkeys(pending_deps, Status.PENDING)

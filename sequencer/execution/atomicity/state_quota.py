@@ -39,8 +39,6 @@ from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId
 from sequencer.protocol.results.claims import WITHDRAWALS_ADDRESS
 from sequencer.protocol.state.journal import Journal
-from sequencer.vm.evm.vm import EvmVM
-from sequencer.vm.interface import VM
 
 EXIT_OPERATIONS = frozenset({WITHDRAW, UNBOND, SET_EXIT, SET_KEYS, SET_EXECUTOR, UNJAIL, UPLOAD})
 LARGE_WITHDRAWAL_GWEI = 1_000_000
@@ -68,12 +66,12 @@ class Growth(NamedTuple):
 NO_GROWTH = Growth()
 
 
-def measure_growth(vm: VM, checkpoint: int) -> Growth:
-    """Return what the writes since the checkpoint have added to a namespace."""
-    total = vm.get_growth_since(checkpoint)
+def measure_growth(journal: Journal, savepoint: int, is_evm: bool = False) -> Growth:
+    """Return what the writes since the savepoint have added to a namespace."""
+    total = journal.get_growth_since(savepoint)
     if total <= 0:
         return Growth(total) if total else NO_GROWTH
-    is_evm, writes = isinstance(vm, EvmVM), vm.get_writes_since(checkpoint)
+    writes = journal.get_writes_since(savepoint)
     prefix = _WITHDRAWAL_SLOT_PREFIX if is_evm else WITHDRAWN_PREFIX
     # Any transaction with a tip can be the one that creates the coinbase, even a withdrawal.
     exits, small = {_COINBASE_KEY} if is_evm and _COINBASE_KEY in writes else set(), set[str]()
@@ -81,7 +79,7 @@ def measure_growth(vm: VM, checkpoint: int) -> Growth:
         if key.startswith(prefix):
             gwei = int.from_bytes(value) // WEI_PER_GWEI if isinstance(value, bytes) else value or 0
             (exits if gwei >= LARGE_WITHDRAWAL_GWEI else small).add(key)
-    return Growth(total, *(vm.get_growth_since(checkpoint, keys) if keys else 0 for keys in (exits, small)))
+    return Growth(total, *(journal.get_growth_since(savepoint, keys) if keys else 0 for keys in (exits, small)))
 
 
 def sum_growth(growth: Mapping[RollupId, Growth]) -> int:
@@ -135,7 +133,13 @@ def _is_first_change(system: Journal, arguments: tuple[Argument, ...]) -> bool:
 
 
 def check_prepaid_room(bundle: Bundle, read_amount: Callable[[str], int], quotas: Quotas) -> Rejection | None:
-    """Return a rejection if the bundle opens a nonce key or sends a message although the system state is full."""
+    """Return a rejection if the bundle opens a nonce key or sends a transfer for which the state has no room."""
+    for _, destination in bundle.sends:
+        if destination in quotas and read_amount(make_size_key(destination)) >= quotas[destination]:
+            detail = (
+                f"rollup {destination} has reached its quota; burn, and mint to an existing balance, instead of send"
+            )
+            return Rejection(Reason.STATE_FULL, "item.body.legs", detail)
     prepaid = compute_prepaid_bytes(bundle)
     if not prepaid or read_amount(SYSTEM_SIZE_KEY) + prepaid <= quotas[SYSTEM_NAMESPACE]:
         return None

@@ -3,9 +3,6 @@
 A rollup's verdict is due once the earlier conflicting items on that rollup, the ancestors, are resolved. An embedded
 rollup is then run locally. For an external rollup, the ancestors' outcomes and the inputs from other rollups are hashed
 into the final assumption, and only the executor certificate with that assumption counts.
-
-Its participants hold its state on each rollup. An item is resolved once it and all its ancestors have committed or
-aborted.
 """
 
 from __future__ import annotations
@@ -15,7 +12,7 @@ from sequencer.execution.atomicity.runner import BundleRunner, TentativeRun
 from sequencer.protocol.items.attestation import LegOutput, Verdict, compute_assumption
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.vm.evaluation import select_outputs
-from sequencer.vm.interface import BlockContext
+from sequencer.vm.interface import BlockContext, LegFailure
 
 
 def collect_verdicts(
@@ -42,6 +39,15 @@ def collect_verdicts(
                 has_new_verdict |= _accept_certified_verdict(item, bundle, participant, block)
         if not (has_new_verdict and item.has_references):
             return run
+
+
+def record_last_verdicts(item: PendingItem, failure: LegFailure | None) -> None:
+    """Record the result of the legs that run last. They stop at a failure, so the others get no verdict then (A48)."""
+    for participant in item.participants.values():
+        if participant.runs_last and failure is None:
+            participant.verdict = Verdict.YES
+        elif failure is not None and failure.rollup == participant.rollup:
+            participant.verdict, participant.reason, participant.failure = Verdict.NO, failure.reason, failure
 
 
 def _should_run_embedded(item: PendingItem) -> bool:

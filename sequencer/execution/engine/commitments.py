@@ -5,7 +5,7 @@ A namespace is a rollup or the system (namespace 0). A commitment links to its p
     batch_root     one list per namespace: all items for the system, and its own legs for each rollup
     pending_root   the unresolved items, sorted by id
     outcome_root   the items decided at this height, sorted by id
-    exec_root      each namespace's state, receipt and outbox roots; for an external rollup, the last certified ones
+    exec_root      each namespace's state and receipt roots; for an external rollup, the last certified ones
 """
 
 from __future__ import annotations
@@ -24,7 +24,6 @@ from sequencer.protocol.codec import encode
 from sequencer.protocol.committee import CommitteeSource
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.crypto.merkle import RootBuilder, compute_root
-from sequencer.protocol.items.cross_rollup import MessageDelivery
 from sequencer.protocol.items.evm_bundle import EvmBundle
 from sequencer.protocol.items.inbox import ListedEntry
 from sequencer.protocol.items.item import KINDS_WITH_LEGS, CheckedItem, SignedBundle, get_item_kind, peek_client_item_id
@@ -37,6 +36,7 @@ from sequencer.protocol.items.leaves import (
     get_envelope_kind,
 )
 from sequencer.protocol.items.outcome import OutcomeLeaf, Status
+from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock, NamespaceList
 from sequencer.protocol.state.state_tree import StateTree
@@ -65,9 +65,8 @@ class BlockLeaves:
         elif isinstance(checked, EvmBundle):
             for index, (rollup, transaction) in enumerate(zip(checked.rollups, checked.transactions, strict=True)):
                 namespaces[rollup].append(encode_leg_leaf(item_id, index, len(checked.rollups), transaction.hash))
-        elif isinstance(checked, MessageDelivery):
-            for rollup, leaf in checked.leg_leaves:
-                namespaces[rollup].append(leaf)
+        elif isinstance(checked, Transfer):
+            namespaces[checked.destination].append(encode_leg_leaf(item_id, 0, 1, item_id))
         elif isinstance(checked, ListedEntry) and checked.rollup is not None:
             namespaces[checked.rollup].append(encode_leg_leaf(item_id, 0, 1, item_id))
 
@@ -154,7 +153,7 @@ def matches_commitment(block: ExecutedBlock) -> bool:
         and _results_match_decisions(block)
         and _evm_blocks_match_entries(block)
         and _plaintexts_match_results(block)
-        and len(block.plaintexts) + len(block.mined) <= len(block.results)
+        and len(block.plaintexts) + len(block.appended) <= len(block.results)
     )
 
 
@@ -197,7 +196,7 @@ def make_commitment(
     header: BlockHeader,
     parent: Digest,
     batch_root: Digest,
-    pending: Iterable[PendingRecord],
+    pending_root: Digest,
     outcome_root: Digest,
     entries: Sequence[ExecutionEntry],
     committees: CommitteeSource,
@@ -214,7 +213,7 @@ def make_commitment(
         parent=parent,
         validators_hash=committees.get_committee(header.epoch).digest,
         batch_root=batch_root,
-        pending_root=compute_pending_root(pending),
+        pending_root=pending_root,
         outcome_root=outcome_root,
         exec_root=compute_exec_root(entries),
         next_validators_hash=committees.get_committee(header.epoch + 1).digest,
@@ -224,12 +223,12 @@ def make_commitment(
 
 def make_genesis_execution_entries(states: Mapping[RollupId, StateTree]) -> tuple[ExecutionEntry, ...]:
     """Return the `exec_root` entries of height 0. `states` must cover every namespace, including external rollups."""
-    return tuple(
-        ExecutionEntry(namespace, 0, state.root, EMPTY_ROOT, EMPTY_ROOT) for namespace, state in sorted(states.items())
-    )
+    return tuple(ExecutionEntry(namespace, 0, state.root, EMPTY_ROOT) for namespace, state in sorted(states.items()))
 
 
 def make_genesis_commitment(genesis: Genesis, entries: Sequence[ExecutionEntry]) -> Commitment:
     """Return the commitment of height 0, whose parent is the zero digest."""
     committees = CommitteeCache(genesis, lambda _: None)
-    return make_commitment(genesis, genesis.header, ZERO_DIGEST, EMPTY_ROOT, (), EMPTY_ROOT, entries, committees)
+    return make_commitment(
+        genesis, genesis.header, ZERO_DIGEST, EMPTY_ROOT, EMPTY_ROOT, EMPTY_ROOT, entries, committees
+    )

@@ -11,10 +11,13 @@ from collections.abc import Generator, Sequence
 from dataclasses import dataclass
 
 from sequencer.execution.atomicity import gas_budget
+from sequencer.execution.atomicity.decisions import BlockDecisions
 from sequencer.execution.atomicity.outcome import COMMIT, BundleOutcome
+from sequencer.execution.atomicity.state_quota import check_prepaid_room
 from sequencer.execution.atomicity.system import system_state
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.committee import CommitteeSource
 from sequencer.protocol.crypto.pvss import SHARE_BYTES, Ciphertext
 from sequencer.protocol.crypto.signatures import Verifier
 from sequencer.protocol.items import fees
@@ -24,15 +27,15 @@ from sequencer.protocol.items.evm_bundle import ENCRYPTED_BUDGET
 from sequencer.protocol.items.item import ClientItem, check_plaintext
 from sequencer.protocol.items.outcome import ItemResult, Reason, Rejection, Status
 from sequencer.protocol.primitives import ValidatorIndex
-from sequencer.protocol.share_allocation import ShareAllocation, ValidatorShares
+from sequencer.protocol.share_allocation import ShareAllocation, ValidatorShares, allocate_shares
 from sequencer.protocol.state.journal import Journal
 
-WRONG_RECIPIENTS = BundleOutcome(Status.ABORT, "WRONG_RECIPIENTS", pays_full_fee=True)
-BAD_CIPHERTEXT = BundleOutcome(Status.ABORT, "BAD_CIPHERTEXT", pays_full_fee=True)
+WRONG_RECIPIENTS = BundleOutcome(Status.ABORT, "WRONG_RECIPIENTS")
+BAD_CIPHERTEXT = BundleOutcome(Status.ABORT, "BAD_CIPHERTEXT")
 
 
 def _make_plaintext_abort(reason: str) -> BundleOutcome:
-    return BundleOutcome(Status.ABORT, f"BAD_PLAINTEXT:{reason}", pays_full_fee=True)
+    return BundleOutcome(Status.ABORT, f"BAD_PLAINTEXT:{reason}")
 
 
 class DecryptionRound:
@@ -114,12 +117,11 @@ class _Admitted:
 class BlockDecryption:
     """The first phase of a block that contains encrypted bundles."""
 
-    def __init__(
-        self, genesis: Genesis, header: BlockHeader, allocation: ShareAllocation | None, verifier: Verifier
-    ) -> None:
+    def __init__(self, genesis: Genesis, header: BlockHeader, committees: CommitteeSource, verifier: Verifier) -> None:
         self._genesis = genesis
         self._header = header
-        self._allocation = allocation
+        self._committees = committees
+        self._allocation: ShareAllocation | None = None
         self._verifier = verifier
         self._admissions: list[_Admitted | Rejection] = []
         self._concluded = 0
@@ -128,11 +130,16 @@ class BlockDecryption:
         self.plaintexts: list[ClientItem] = []
         """The decrypted items that passed the stateless checks. They become the first items of the block (H8)."""
 
+    @property
+    def lacks_shares(self) -> bool:
+        return self.round is not None and not self.round.is_complete
+
     def run(self, bundles: Sequence[Bundle], system: Journal) -> Generator[int, None, None]:
         """Process the block's encrypted bundles in order, yielding the work done after each step.
 
         Once `round` is set, the caller must complete it before it resumes the generator.
         """
+        self._allocation = allocate_shares(self._committees.get_committee(self._header.epoch))
         yield from self._admit(bundles, system)
         valid: list[tuple[_Admitted, Ciphertext]] = []
         for admitted in self._admissions:
@@ -150,16 +157,17 @@ class BlockDecryption:
                 self._add_plaintext(admitted, item)
             yield admitted.bundle.work
 
-    def conclude_next(self, results: Sequence[ItemResult]) -> tuple[BundleOutcome, int] | Rejection:
-        """Return the outcome and fee of the next encrypted bundle, given the results of the earlier items (H9)."""
+    def conclude_next(self, results: Sequence[ItemResult], decisions: BlockDecisions) -> ItemResult | Rejection:
+        """Record the outcome of the next encrypted bundle, given the results of the earlier items (H9)."""
         admitted = self._admissions[self._concluded]
         self._concluded += 1
         if isinstance(admitted, Rejection):
             return admitted
-        if admitted.plaintext_index is None:
-            return admitted.outcome, admitted.fee
-        result = results[admitted.plaintext_index]
-        return (_make_plaintext_abort(result.reason) if result.status is Status.INADMISSIBLE else COMMIT), admitted.fee
+        outcome = admitted.outcome
+        if admitted.plaintext_index is not None:
+            result = results[admitted.plaintext_index]
+            outcome = _make_plaintext_abort(result.reason) if result.status is Status.INADMISSIBLE else COMMIT
+        return decisions.add(admitted.bundle.id, (self._header.height, len(results)), outcome, admitted.fee)
 
     def _admit(self, bundles: Sequence[Bundle], system: Journal) -> Generator[int, None, None]:
         """Consume sequence numbers and fees. Set gas aside, so that no revealed plaintext lacks it (H6)."""
@@ -175,9 +183,10 @@ class BlockDecryption:
                 rejection = Rejection(Reason.DECRYPTION_FULL, "item")
             elif rejection is None and gas and available_gas <= 0:
                 rejection = Rejection(Reason.GAS_FULL, "item")
-            rejection = rejection or system_state.admit_and_charge(system, bundle, self._header.height, fee, quotas)
+            rejection = rejection or check_prepaid_room(bundle, system.get_amount, quotas)
             self._admissions.append(rejection or _Admitted(bundle, fee))
             if rejection is None:
+                system_state.charge(system, bundle, fee)
                 room, available_gas = room - 1, available_gas - gas
             yield 1
 

@@ -57,7 +57,7 @@ from sequencer.protocol.state.witness import PartialTree
 from sequencer.vm.evm.execution import Sliced
 from sequencer.vm.interface import BlockContext, LegFailure
 from sequencer.vm.steps import StepVM
-from sequencer.vm.versioned_vm import SealedBlock
+from sequencer.vm.versioned_journal import SealedBlock
 
 
 class ExecutedState:
@@ -282,7 +282,7 @@ class ExecutedState:
 
         `expected_sequence` and `pending_fees` account for the payer's bundles that are already queued.
         """
-        fee = pending_fees + bundle.value + fees.compute_max_fee(bundle, self._config.parameters)
+        fee = pending_fees + bundle.value + fees.compute_fee(bundle, self._config.parameters)
         rejection = system_state.check_admission(
             bundle, height, expected_sequence, self.get_fee_balance(bundle.payer), fee
         )

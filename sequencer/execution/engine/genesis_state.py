@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from sequencer.execution.messaging.reserves import make_genesis_reserves
 from sequencer.execution.staking.genesis import make_genesis_stakes, map_genesis_bonds, map_genesis_stakes
+from sequencer.execution.transfers.reserves import make_genesis_reserves
 from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.chain.inherited_state import States, read_inherited_state
 from sequencer.protocol.codec import U64_MAX, encode

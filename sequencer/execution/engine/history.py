@@ -9,6 +9,7 @@ from collections import deque
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from functools import cached_property
+from operator import attrgetter
 from typing import NamedTuple
 
 from sequencer.execution.atomicity.pending_record import PendingRecord
@@ -17,7 +18,6 @@ from sequencer.protocol.chain.commitment import Commitment
 from sequencer.protocol.errors import DecodeError, LocalError
 from sequencer.protocol.items.bundle import validate_key
 from sequencer.protocol.items.leaves import ExecutionEntry, MerklePath
-from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, Height, RollupId, StateValue
 from sequencer.protocol.state.state_proof import KeyProof
 from sequencer.protocol.state.state_tree import StateTree
@@ -41,8 +41,10 @@ class StateVersion:
     """The leaves of `exec_root`, sorted by namespace."""
     states: Mapping[RollupId, StateTree]
     """The states of the system and of the locally executed rollups."""
-    pending: tuple[PendingRecord, ...]
-    """The unresolved items in log order. Only the latest version has all of them (see `compact`)."""
+    pending_by_id: Mapping[Digest, PendingRecord]
+    """The unresolved items. Only the latest version keeps them."""
+    resolved_heights: Mapping[RollupId, Height]
+    """For each rollup with an undecided item, the height before the oldest one."""
     local_entries: Mapping[RollupId, ExecutionEntry]
     """The roots that this node computed for the external rollups that it executes (A11)."""
 
@@ -52,23 +54,13 @@ class StateVersion:
         return self.states[SYSTEM_NAMESPACE]
 
     @cached_property
-    def pending_by_id(self) -> Mapping[Digest, PendingRecord]:
-        """The unresolved items by id."""
-        return {entry.id: entry for entry in self.pending}
+    def pending(self) -> tuple[PendingRecord, ...]:
+        """The unresolved items in log order."""
+        return tuple(sorted(self.pending_by_id.values(), key=attrgetter("position"))) if self.pending_by_id else ()
 
     def get_resolved_height(self, namespace: RollupId) -> Height:
         """Return the greatest height up to which all items of the rollup are decided (A11)."""
-        heights = [entry.height - 1 for entry in self.pending if entry.is_undecided_on(namespace)]
-        return min(heights, default=self.header.height)
-
-    def compact(self) -> StateVersion:
-        """Return a copy with only each rollup's oldest undecided item, which suffices for `get_resolved_height`."""
-        oldest: dict[RollupId, PendingRecord] = {}
-        for entry in self.pending:
-            if entry.status is Status.PENDING:
-                for participant in entry.participants:
-                    oldest.setdefault(participant.rollup, entry)
-        return replace(self, pending=tuple({entry.id: entry for entry in oldest.values()}.values()))
+        return self.resolved_heights.get(namespace, self.header.height)
 
     def get_state(self, namespace: RollupId) -> StateTree:
         """Return a namespace's state, or raise `LocalError` if this node does not have it."""
@@ -123,8 +115,8 @@ class VersionHistory:
 
     def append(self, version: StateVersion) -> None:
         """Add the next height and evict the oldest if the history is full."""
-        if self.latest.pending:
-            self._versions[-1] = self.latest.compact()
+        if self.latest.pending_by_id:
+            self._versions[-1] = replace(self.latest, pending_by_id={})
         self._versions.append(version)
         while len(self._versions) > MIN_PROOF_HEIGHTS and self._get_retained_bytes() > MAX_HISTORY_BYTES:
             self._versions.popleft()
@@ -169,7 +161,7 @@ class VersionHistory:
         entry = version.get_committed_entry(namespace)
         tree = prove(self._find_state(version, entry), key)
         path = MerklePath.build(tuple(other.to_bytes() for other in version.entries), version.entries.index(entry))
-        roots = (entry.resolved_height, entry.receipt_root, entry.outbox_root)
+        roots = (entry.resolved_height, entry.receipt_root)
         return KeyProof(namespace, key, tree.get_value(key), tree, *roots, path).to_bytes()
 
     def _find_state(self, version: StateVersion, entry: ExecutionEntry) -> StateTree:

@@ -60,7 +60,6 @@ class _WireNamespace(WireStruct, frozen=True):
     namespace: RollupId
     resolved_height: Height
     receipt_root: Digest
-    outbox_root: Digest
     state: _StateEntries | Digest
     """An external rollup has only its state root here."""
 
@@ -225,7 +224,7 @@ def _dump_chunks(values: Iterable[object]) -> list[bytes]:
 
 def _dump_namespace(namespace: NamespaceSnapshot) -> list[bytes]:
     entry, tree = namespace.entry, namespace.state
-    fields = (entry.namespace, entry.resolved_height, entry.receipt_root, entry.outbox_root)
+    fields = (entry.namespace, entry.resolved_height, entry.receipt_root)
     state = [encode(entry.state_root)] if tree is None else _dump_chunks(tree.iterate_encoded_entries())
     return _dump_array(*([encode(field)] for field in fields), state)
 
@@ -254,7 +253,7 @@ def _load_namespace(wire: _WireNamespace, path: str) -> NamespaceSnapshot:
     else:
         state = _load_state(wire.state, f"{path}.state")
         root = state.root
-    entry = ExecutionEntry(wire.namespace, wire.resolved_height, root, wire.receipt_root, wire.outbox_root)
+    entry = ExecutionEntry(wire.namespace, wire.resolved_height, root, wire.receipt_root)
     return NamespaceSnapshot(entry, state)
 
 

@@ -88,8 +88,8 @@ def _read_newest_digest(stream: ValueStream) -> Digest | None:
 
 
 def _read_namespace_entry(stream: ValueStream) -> ExecutionEntry:
-    stream.enter_array(5)
-    fields = [stream.read(MAX_SCALAR_BYTES) for _ in range(4)]
+    stream.enter_array(4)
+    fields = [stream.read(MAX_SCALAR_BYTES) for _ in range(3)]
     root = _compute_state_root(stream) if stream.is_at_array else stream.read(MAX_SCALAR_BYTES)
     return read_namespace((*fields, root), "namespaces").entry
 

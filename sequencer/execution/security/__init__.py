@@ -6,7 +6,7 @@
 2. `segments` hashes each committed step.
 3. `assertions` admits the results of a segment, and `challenges` replays a step that `uploads` has received.
    On a validity rollup, `validity` records each step as a payment and verifies the proofs.
-4. `finality` releases the exports of a segment.
+4. `finality` releases the transfers of a segment.
 
 `step_log` is not part of the protocol. It holds what an executor needs in order to assert and to challenge.
 """

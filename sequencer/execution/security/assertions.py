@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from sequencer.execution.messaging.deliveries import get_in_flight
 from sequencer.execution.security import bonds
 from sequencer.execution.security.context import RollupContext
 from sequencer.execution.security.finality import finalize_segment
@@ -19,7 +18,7 @@ from sequencer.protocol.security.records import AssertionRecord, make_assertion_
 from sequencer.vm.evm.execution import Sliced
 
 MAX_OPEN_EFFECTS = 65_536
-"""Limit on a rollup's void steps and exports that are asserted, and neither final nor delivered."""
+"""Limit on a rollup's void steps and transfers that are asserted and not final."""
 MAX_EXCLUSIVE_MS = 60_000
 """Executors alone may assert a segment for this long, or for one window if that is shorter."""
 
@@ -36,9 +35,8 @@ def check_assertion(context: RollupContext, assertion: Assertion) -> Rejection |
         return Rejection(Reason.STALE, f"{path}.start_root", "is not the last root of the preceding assertion")
     if len(assertion.results) != len(context.get_segment(assertion.segment).steps):
         return Rejection(Reason.STALE, f"{path}.results", "must have one element for each step of the segment")
-    stored = progress.effects + get_in_flight(context.system.get, context.rollup.id)
-    if stored + sum(map(_has_effect, assertion.results)) > MAX_OPEN_EFFECTS:
-        return Rejection(Reason.PENDING_FULL, f"{path}.results", "must wait until earlier exports have left")
+    if progress.effects + sum(map(_has_effect, assertion.results)) > MAX_OPEN_EFFECTS:
+        return Rejection(Reason.PENDING_FULL, f"{path}.results", "must wait until earlier steps are final")
     return None
 
 
@@ -108,4 +106,4 @@ def finalize_next(context: RollupContext) -> bool:
 
 
 def _has_effect(result: StepResult) -> bool:
-    return isinstance(result, Void) or result.export is not None
+    return isinstance(result, Void) or result.transfer is not None

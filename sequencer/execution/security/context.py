@@ -22,7 +22,7 @@ class RollupContext(NamedTuple):
     block: BlockContext
     parameters: Parameters
     destinations: Container[RollupId]
-    """Where exports can go: the rollups with balances, and `L1_DESTINATION` in a network with an L1."""
+    """Where transfers can go: the rollups with balances, and `L1_DESTINATION` in a network with an L1."""
 
     @property
     def progress(self) -> Progress:

@@ -7,12 +7,15 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from sequencer.execution.messaging.exports import release_export
 from sequencer.execution.security import bonds
 from sequencer.execution.security.context import RollupContext
+from sequencer.execution.security.segments import make_sender_key
+from sequencer.execution.transfers import queues, reserves
 from sequencer.protocol.codec import decode
-from sequencer.protocol.items.steps import StepResult, Void
-from sequencer.protocol.primitives import Digest, Height
+from sequencer.protocol.items.inbox import ETHER
+from sequencer.protocol.items.steps import L1_DESTINATION, StepResult, Void
+from sequencer.protocol.items.transfer import Transfer
+from sequencer.protocol.primitives import Digest, Height, StateValue
 from sequencer.protocol.security.records import Progress, make_effect_key, make_segment_key, make_void_key
 
 VOID_SLOTS = 16_384
@@ -24,6 +27,8 @@ def finalize_segment(context: RollupContext, root: Digest) -> None:
     system, rollup, progress = context.system, context.rollup, context.progress
     segment = context.get_segment(progress.final)
     for step in segment.steps:
+        if sender := system.get(key := make_sender_key(rollup.id, step)):
+            system.set(key, None)
         if not isinstance(effect := system.get(key := make_effect_key(rollup.id, step)), bytes):
             continue
         system.set(key, None)
@@ -34,10 +39,31 @@ def finalize_segment(context: RollupContext, root: Digest) -> None:
             # mutant: false_yes_unpunished
             bonds.slash(context, [rollup.seat_accounts[seat] for seat in segment.iterate_signers(step)], "W7", None)
             progress = _mark_void(context, progress, result.item_id, segment.last_height)
-        elif result.export is not None:
-            release_export(system, rollup.id, result.export, context.destinations)
+        elif result.transfer is not None:
+            _release(context, result.transfer, sender)
     system.set(make_segment_key(rollup.id, progress.final), None)
     context.set_progress(replace(progress, final=progress.final + 1, final_root=root))
+
+
+def _release(context: RollupContext, transfer: Transfer, sender: StateValue | None) -> None:
+    """Move a step's transfer out of the rollup's reserve, or drop it if it cannot be a true one.
+
+    A false transfer gets here only if nobody has challenged it. It must still neither create assets nor repeat an id,
+    so it has to name the step's bundle, whose id is `sender`.
+    """
+    system, reserve_key = context.system, reserves.make_reserve_key(transfer.source, transfer.asset)
+    if transfer.source != context.rollup.id or transfer.destination not in context.destinations:
+        return
+    # mutant: final_reserve_unchecked
+    if transfer.amount > system.get_amount(reserve_key):
+        return
+    if transfer.destination != L1_DESTINATION:
+        # mutant: false_transfer_repeats_id
+        if transfer.bundle_id == sender:
+            queues.push(system, transfer)
+    elif transfer.asset == ETHER and any(payee := transfer.to[-20:]):
+        system.add(reserve_key, -transfer.amount)
+        reserves.record_withdrawal(system, payee, transfer.amount)
 
 
 def _mark_void(context: RollupContext, progress: Progress, item_id: Digest, height: Height) -> Progress:

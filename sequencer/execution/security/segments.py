@@ -11,6 +11,7 @@ from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.items.secured_bundle import is_escape
 from sequencer.protocol.items.steps import MAX_SEGMENT_STEPS, Step, extend_chain
+from sequencer.protocol.primitives import RollupId
 from sequencer.protocol.security.payments import read_validity
 from sequencer.protocol.security.records import SIGNER_BYTES, Segment, make_segment_key, read_segment
 
@@ -50,6 +51,8 @@ def add_step(context: RollupContext, step: Step, signers: int) -> int:
         signers=segment.signers + signers.to_bytes(SIGNER_BYTES),
     )
     context.system.set(make_segment_key(context.rollup.id, progress.closed), encode(segment))
+    if step.bundle and any(source == context.rollup.id for source, _ in step.bundle.sends):
+        context.system.set(make_sender_key(context.rollup.id, segment.steps[-1]), step.bundle.id)
     if len(segment.steps) == MAX_SEGMENT_STEPS:
         _close(context, segment)
     return progress.closed
@@ -70,3 +73,8 @@ def close_if_due(context: RollupContext) -> None:
 def _close(context: RollupContext, segment: Segment) -> None:
     progress = context.progress
     context.set_progress(replace(progress, closed=progress.closed + 1, closed_steps=segment.steps.stop))
+
+
+def make_sender_key(rollup: RollupId, step: int) -> str:
+    """Return the key that holds the bundle id of a step with a `send`, until the step is final (W7)."""
+    return f"sender/{rollup}/{step}"

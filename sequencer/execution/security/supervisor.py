@@ -1,4 +1,4 @@
-"""Apply the rules of secured rollups to one block, on behalf of the coordinator."""
+"""Apply the rules of secured rollups to one block."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class SecurityConfig(NamedTuple):
     """The secured rollups."""
     parameters: Parameters
     destinations: Container[RollupId]
-    """Where exports can go."""
+    """Where transfers can go."""
     settings: Mapping[RollupId, Kind]
     """The setting of each secured rollup."""
 
@@ -91,8 +91,9 @@ class Supervisor:
         if assertion.rollup in self._logs:
             self._logs[assertion.rollup].on_asserted(assertion)
 
-    def add_step(self, context: RollupContext, step: Step, signers: int) -> int:
+    def add_step(self, rollup: RollupId, step: Step, signers: int) -> int:
         """Append a step whose YES the seats with these bits have certified, and return the number of its segment."""
+        context = self.contexts[rollup]
         if context.rollup.supports.validity_proofs:
             validity.record_payment(context, step, self._vm_factories[context.rollup.id])
         return segments.add_step(context, step, signers)

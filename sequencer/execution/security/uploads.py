@@ -12,13 +12,13 @@ Uploads do not count towards the quota of the system state, so a full state prot
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import NamedTuple
 
 from sequencer.protocol.codec import encode
 from sequencer.protocol.items.assets import BURNED_KEY, make_fee_balance_key
 from sequencer.protocol.primitives import MAX_VALUE_BYTES, Address, Height, RollupId
 from sequencer.protocol.security.records import Upload, make_upload_key, read_upload
 from sequencer.protocol.state.journal import Journal
+from sequencer.protocol.state.queue import StateQueue
 from sequencer.vm.evm.execution import Sliced
 
 UPLOAD_HEIGHTS = 1_024
@@ -26,31 +26,12 @@ UPLOAD_HEIGHTS = 1_024
 DEPOSITS_KEY = "upload_deposits"
 
 
-class _Queue(NamedTuple):
-    """A queue in the keys `<name>/<position>`, from position `<name>/head` up to but excluding `<name>/tail`."""
-
-    system: Journal
-    name: str
-
-    def push(self, value: bytes) -> None:
-        self.system.set(f"{self.name}/{self.system.get_amount(f'{self.name}/tail')}", value)
-        self.system.add(f"{self.name}/tail", 1)
-
-    def peek(self) -> bytes | None:
-        value = self.system.get(f"{self.name}/{self.system.get_amount(f'{self.name}/head')}")
-        return value if isinstance(value, bytes) else None
-
-    def pop(self) -> None:
-        self.system.set(f"{self.name}/{self.system.get_amount(f'{self.name}/head')}", None)
-        self.system.add(f"{self.name}/head", 1)
-
-
 class Uploads:
     """The uploads in the system state of the block at `height`."""
 
     def __init__(self, system: Journal, height: Height, deposit: int) -> None:
         self._system, self._height, self._deposit = system, height, deposit
-        self._started, self._completed = _Queue(system, "started"), _Queue(system, "completed")
+        self._started, self._completed = StateQueue(system, "started"), StateQueue(system, "completed")
 
     def add_part(self, account: Address, size: int, offset: int, part: bytes) -> str | None:
         """Store a part, or change nothing and return the reason for which its bundle aborts.

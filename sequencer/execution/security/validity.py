@@ -46,7 +46,7 @@ from sequencer.vm.steps.payments import find_movement
 
 
 def record_payment(context: RollupContext, step: Step, make_vm: VMFactory) -> None:
-    """Extend the rollup's step chain by a step that commits, and hold its export."""
+    """Extend the rollup's step chain by a step that commits, and hold its transfer."""
     system, rollup = context.system, context.rollup.id
     record = read_validity(system.get, rollup)
     payment, result = _make_payment(record.steps, step, rollup, make_vm)
@@ -56,8 +56,8 @@ def record_payment(context: RollupContext, step: Step, make_vm: VMFactory) -> No
         make_payment_key(rollup, record.steps), encode(PaymentRecord(step.item_id, *keys, payment.amount, chain))
     )
     system.set(make_proven_key(rollup), encode(replace(record, step_chain=chain, steps=record.steps + 1)))
-    if isinstance(result, Applied) and result.export is not None:
-        _set_effect(context, record.steps, Applied(ZERO_DIGEST, result.export))  # No step has a root of its own.
+    if isinstance(result, Applied) and result.transfer is not None:
+        _set_effect(context, record.steps, Applied(ZERO_DIGEST, result.transfer))  # No step has a root of its own.
 
 
 def _make_payment(number: int, step: Step, rollup: RollupId, make_vm: VMFactory) -> tuple[Payment, StepResult]:

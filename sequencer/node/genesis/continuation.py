@@ -29,7 +29,7 @@ from sequencer.protocol.chain.inherited_state import encode_states
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.items.assets import make_fee_balance_key
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address
-from sequencer.vm.discovery import load_node_vms, load_vm
+from sequencer.vm.discovery import load_vm
 
 
 class Continuation(NamedTuple):
@@ -69,7 +69,7 @@ def generate_continuation(
 def assemble_continuation(continuation: Continuation, members: Sequence[Member]) -> NetworkSpec:
     """Return the genesis and the state that it inherits, without any private key, or raise `LocalError`."""
     export, name, parameters, quotas, allowed, stake = continuation
-    old, states = export.genesis, derive_states(export, load_node_vms)
+    old, states = export.genesis, derive_states(export)
     check_executor_rollups(members, [rollup.name for rollup in old.rollups if rollup.supports.attestations])
     sizes = dict(_parse_quota(entry, old) for entry in quotas)
     draft = replace(

@@ -29,7 +29,7 @@ from sequencer.protocol.light.trust import TrustedEpoch
 Role: TypeAlias = Literal["validator", "executor", "full node"]
 DurabilityName: TypeAlias = Literal["fsync", "os"]
 
-BEHAVIOURS = ("false-attestations", "forged-exports")
+BEHAVIOURS = ("false-attestations", "forged-transfers")
 """Byzantine behaviours that a devnet executor can be given."""
 MAX_SEEDS = 128
 ANY_LOOPBACK_PORT = HostPort("127.0.0.1", 0)
@@ -156,7 +156,7 @@ class ExecutionConfig:
     trust_peers: bool = False
     """Whether to accept such a state from one peer, although it lacks the signatures of a majority of the executors."""
     behaviour: str = ""
-    """On a devnet, "false-attestations" or "forged-exports" makes the executor Byzantine."""
+    """On a devnet, "false-attestations" or "forged-transfers" makes the executor Byzantine."""
     rpc_url: str = ""
     """For a rollup of the VM "geth", the URL of geth's HTTP port. Nobody else may be able to reach it. If this is
     empty, the node runs geth from PATH itself.

@@ -4,7 +4,7 @@ Inadmissible items pay no fee, so a validator could use its lane to waste every 
 classifies the items of recently executed blocks and limits an offending lane to one batch per block. The result depends
 only on finalized blocks, so all validators that have executed the window agree on it.
 
-Relayed items are executor certificates and cross-rollup message deliveries. Any validator may submit them, so each lane
+Relayed items are executor certificates and others that no client submits. Any validator may submit them, so each lane
 is allowed some duplicates. System items count as relayed too, and an encrypted bundle that found no room in its block
 counts as a duplicate.
 

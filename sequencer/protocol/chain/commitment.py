@@ -52,7 +52,7 @@ class Commitment(WireStruct, frozen=True, dict=True):
     outcome_root: Digest
     """Commits to the outcomes that were decided at this height, sorted by item id."""
     exec_root: Digest
-    """Commits to the state, receipt and outbox roots of every rollup and of the system namespace."""
+    """Commits to the state and receipt roots of every rollup and of the system namespace."""
     next_validators_hash: Digest = ZERO_DIGEST
     """The digest of the next epoch's committee."""
     claims_root: Digest = ZERO_DIGEST

@@ -35,7 +35,7 @@ class Tag(bytes, enum.Enum):
     ASSUMPTION = b"ssq-asmp"
     STEP = b"ssq-step"
     STEP_CHAIN = b"ssq-schn"
-    MESSAGE = b"ssq-mesg"
+    TRANSFER = b"ssq-xfer"
     INBOX_ENTRY = b"ssq-inbx"
     PENDING = b"ssq-pend"
     ORDER = b"ssq-ordr"

@@ -29,7 +29,7 @@ from sequencer.protocol.parameters import MAX_COMMITTEE_SIZE
 from sequencer.protocol.primitives import Digest, Epoch, Height, Position, ValidatorIndex, View
 from sequencer.protocol.share_allocation import MAX_BLOCK_SHARE_BYTES, ValidatorShares
 
-PROTOCOL_VERSION = 11
+PROTOCOL_VERSION = 12
 MAX_MESSAGE_BYTES = 4 << 20
 MAX_VOTES_MESSAGE_BYTES = 1 << 20
 MAX_FIXED_SIZE_MESSAGE_BYTES = 256

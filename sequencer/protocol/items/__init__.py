@@ -6,7 +6,7 @@ is to commit or to abort. An item's *work* estimates its cost from its size, and
 
 Executors sign *attestations*, which report verdicts or state roots, or are *heartbeats* that only show that the
 executors are running. An *executor certificate* is an attestation with enough signatures to include a correct one. A
-*delivery* credits a cross-rollup message to its recipient. The *inbox* is the L1 contract's queue of deposits and
+*delivery* credits a transfer to its recipient. The *inbox* is the L1 contract's queue of deposits and
 forced items. A *wrapper* is a bundle that carries Ethereum transactions to an external rollup. An *envelope* is the
 Merkle leaf that records an item's kind and id.
 """

@@ -2,7 +2,6 @@
 
 balance/<asset>/<hex address>   an account's balance
 pool/<pair>/<asset>             a reserve of a market maker's pool
-outbox/<hex message id>         an undelivered cross-rollup message
 withdrawn/<hex payee>           all ether ever withdrawn to an L1 address; no operation can spend it
 
 The system state holds each payer's fee balance and sequence numbers, whose keys clients need to verify proofs.
@@ -15,10 +14,8 @@ from collections.abc import Iterable, Mapping
 from functools import lru_cache
 
 from sequencer.protocol.chain.genesis import Genesis
-from sequencer.protocol.codec import decode
-from sequencer.protocol.items.cross_rollup import CrossRollupMessage
 from sequencer.protocol.items.inbox import ETHER
-from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address, Digest, RollupId, StateValue
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address, RollupId, StateValue
 
 FEE_BALANCE_PREFIX = "deposit/"
 BURNED_KEY = "burned"
@@ -26,8 +23,8 @@ BURNED_KEY = "burned"
 SEQUENCE_PREFIX = "sequence/"
 BALANCE_PREFIX = "balance/"
 POOL_PREFIX = "pool/"
-OUTBOX_PREFIX = "outbox/"
-"""Legs cannot read these keys, so sends never conflict (A19)."""
+TRANSFER_PREFIX = "transfer/"
+"""The system keys of the queued transfers (A19)."""
 WITHDRAWN_PREFIX = "withdrawn/"
 
 
@@ -54,11 +51,6 @@ def make_balance_key(asset: str, address: Address) -> str:
     return f"balance/{asset}/{address.hex()}"
 
 
-def make_outbox_key(message_id: Digest) -> str:
-    """Return the key under which the source rollup stores an undelivered message."""
-    return OUTBOX_PREFIX + message_id.hex()
-
-
 def make_withdrawn_key(payee: bytes) -> str:
     """Return the key of the gwei withdrawn to an L1 address so far, in a rollup's state or the system state."""
     return WITHDRAWN_PREFIX + payee.hex()
@@ -69,10 +61,8 @@ def sum_assets(entries: Iterable[tuple[str, StateValue]]) -> Counter[str]:
     totals: Counter[str] = Counter()
     for key, value in entries:
         if isinstance(value, bytes):
-            if key.startswith(OUTBOX_PREFIX):
-                message = decode(value, CrossRollupMessage, key)
-                totals[message.asset] += message.amount
-        elif key.startswith((BALANCE_PREFIX, POOL_PREFIX)):
+            continue
+        if key.startswith((BALANCE_PREFIX, POOL_PREFIX)):
             totals[key.split("/")[1 if key.startswith(BALANCE_PREFIX) else -1]] += value
         elif key.startswith(WITHDRAWN_PREFIX):
             totals[ETHER] += value

@@ -110,7 +110,7 @@ class HeartbeatAttestation(_Attestation, frozen=True, tag=AttestationKind.HEARTB
 
 
 class RootAttestation(_Attestation, frozen=True, tag=AttestationKind.ROOT.value):
-    """A rollup's roots at `height`. Once certified, they anchor its state proofs and message proofs (A11, A19)."""
+    """A rollup's roots at `height`. Once certified, they anchor its state proofs (A11)."""
 
     KIND = AttestationKind.ROOT
     height: Height
@@ -118,7 +118,6 @@ class RootAttestation(_Attestation, frozen=True, tag=AttestationKind.ROOT.value)
     """All items that touch the rollup at or below this height are decided."""
     state_root: Digest
     receipt_root: Digest
-    outbox_root: Digest
 
     def validate(self) -> None:
         if self.resolved_height > self.height:

@@ -14,6 +14,7 @@ from sequencer.protocol.chain.genesis import ExecutorSet, ItemRules
 from sequencer.protocol.items.bundle import (
     BURN,
     MINT,
+    SEND,
     TRANSACT,
     Argument,
     Bundle,
@@ -158,11 +159,12 @@ def _check_references(bundle: Bundle) -> Rejection | None:
     for leg_index, leg in enumerate(bundle.legs):
         for op_index, operation in enumerate(leg.operations):
             for arg_index, argument in enumerate(operation.arguments):
-                if isinstance(argument, OutputReference) and (
-                    argument.leg >= leg_index or bundle.legs[argument.leg].gas
-                ):
+                if isinstance(argument, OutputReference):
                     path = f"item.body.legs[{leg_index}].operations[{op_index}].arguments[{arg_index}]"
-                    return Rejection(Reason.BAD_REFERENCE, path, "must point to an earlier leg of operations")
+                    if argument.leg >= leg_index or bundle.legs[argument.leg].gas:
+                        return Rejection(Reason.BAD_REFERENCE, path, "must point to an earlier leg of operations")
+                    if operation.name == SEND and arg_index == 0:
+                        return Rejection(Reason.BAD_REFERENCE, path, "is a destination, so it must be a rollup id")
     return None
 
 

@@ -19,7 +19,7 @@ from sequencer.protocol.codec import U64, U64_MAX, WireStruct, encode
 from sequencer.protocol.crypto.hashing import Tag, hash_tagged
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum.hashing import keccak
-from sequencer.protocol.items.cross_rollup import CrossRollupMessage
+from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.parameters import MAX_COMMITTEE_SIZE
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, Epoch, Height, PublicKey, RollupId, Signature
 from sequencer.protocol.signing import QuorumSignatures, SignatureKind, compute_signing_bytes
@@ -89,10 +89,10 @@ class Deposit(NamedTuple):
         """Return the entry."""
         return _DEPOSIT.pack(EntryKind.DEPOSIT, *self)
 
-    def to_message(self, index: int) -> CrossRollupMessage:
-        """Return the message that credits the entry at `index`. Its id identifies the deposit's receipt."""
+    def to_transfer(self, index: int) -> Transfer:
+        """Return the transfer that credits the entry at `index`. Its id identifies the deposit's receipt."""
         sender, origin = self.sender.rjust(32, b"\0"), _hash_entry(index, self.to_bytes())
-        return CrossRollupMessage(SYSTEM_NAMESPACE, self.rollup, ETHER, sender, self.recipient, self.gwei, origin, 0, 0)
+        return Transfer(SYSTEM_NAMESPACE, self.rollup, ETHER, sender, self.recipient, self.gwei, origin, 0, 0)
 
 
 class ForcedItem(NamedTuple):
@@ -144,7 +144,7 @@ def decode_entry(data: bytes) -> Entry:
 
 def compute_entry_id(index: int, entry: Entry) -> Digest:
     """Return the id under which a block lists an entry. A forced item is listed under its own id instead."""
-    return entry.to_message(index).id if isinstance(entry, Deposit) else _hash_entry(index, entry.to_bytes())
+    return entry.to_transfer(index).id if isinstance(entry, Deposit) else _hash_entry(index, entry.to_bytes())
 
 
 def _hash_entry(index: int, data: bytes) -> Digest:

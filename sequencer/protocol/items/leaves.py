@@ -49,8 +49,6 @@ class ExecutionEntry(NamedTuple):
     """All items that touch the namespace at or below this height are decided."""
     state_root: Digest
     receipt_root: Digest
-    outbox_root: Digest
-    """Commits to the rollup's undelivered cross-rollup messages."""
 
     def to_bytes(self) -> bytes:
         """Return the Merkle leaf."""

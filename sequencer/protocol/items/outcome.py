@@ -54,19 +54,15 @@ class Reason(str, enum.Enum):
     """The payer's fee balance does not cover the fee."""
     PENDING_FULL = "PENDING_FULL"
     """A rollup has reached a limit on undecided items."""
-    OUTBOX_FULL = "OUTBOX_FULL"
-    """A rollup has reached its limit on undelivered cross-rollup messages (A19)."""
+    TRANSFERS_FULL = "TRANSFERS_FULL"
+    """Too many transfers are in flight between two rollups (A19)."""
     STATE_FULL = "STATE_FULL"
-    """The state has no room for a new nonce key or for the delivery of a message (A28)."""
+    """The state has no room for a new nonce key or for the delivery of a transfer (A28)."""
     STALE = "STALE"
     """An executor certificate concerns an unknown or decided bundle, or is not newer than the last one.
 
     An accusation is stale if its key did not serve in that epoch or is no longer liable (K3).
     """
-    NO_PROOF = "NO_PROOF"
-    """A delivery's Merkle path does not lead to the source rollup's outbox root (A19)."""
-    DELIVERED = "DELIVERED"
-    """This message, or every message that its source has sent, has already been delivered (A19)."""
     RESERVE = "RESERVE"
     """A delivery's amount exceeds what its source rollup holds of the asset (A24)."""
     BAD_BINDING = "BAD_BINDING"

@@ -1,7 +1,7 @@
 """The steps of a secured rollup, which is an external rollup with fraud proofs or validity proofs (W2).
 
 Each bundle or delivery that commits on such a rollup is a *step*. The rollup's true state results from running its
-steps in order. A step that cannot run is *void* and has no effect. Any other step may have one *export*, which is an
+steps in order. A step that cannot run is *void* and has no effect. Any other step may have one *transfer*, which is an
 amount that leaves the rollup once the step is final.
 """
 
@@ -15,8 +15,8 @@ from sequencer.protocol.codec import U64, WireStruct, cached_property, encode
 from sequencer.protocol.crypto.hashing import Tag, hash_tagged
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.items.bundle import MAX_REFERENCES_PER_LEG, Bundle, Identifier
-from sequencer.protocol.items.cross_rollup import CrossRollupMessage
 from sequencer.protocol.items.leaves import LegIndex
+from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.parameters import MAX_LEGS
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, Height
 
@@ -26,14 +26,14 @@ MAX_WITNESS_BYTES = 384 << 10
 MIN_WITHDRAWAL_GWEI = 1_000_000
 """0.001 ether. Each new payee takes room in the system state that nothing can refuse, so it must have a cost (W9)."""
 L1_DESTINATION = SYSTEM_NAMESPACE
-"""The destination of an export that is a withdrawal. Its `to` is the payee, after 12 zero bytes."""
+"""The destination of a transfer that is a withdrawal. Its `to` is the payee, after 12 zero bytes."""
 
 
 class Step(WireStruct, frozen=True, dict=True):
-    """Everything but the state that determines the result of a step. Exactly one of `bundle` and `message` is set."""
+    """Everything but the state that determines the result of a step. Exactly one of `bundle` and `transfer` is set."""
 
     bundle: Bundle | None = None
-    message: CrossRollupMessage | None = None
+    transfer: Transfer | None = None
     height: Height = 0
     """The block that ordered the bundle. It is 0 for a delivery, and so is `time_ms`."""
     time_ms: U64 = 0
@@ -43,13 +43,13 @@ class Step(WireStruct, frozen=True, dict=True):
     """The leg, name and amount of each output of another rollup that this rollup's legs refer to, sorted (A15)."""
 
     def validate(self) -> None:
-        if (self.bundle is None) == (self.message is None):
-            raise DecodeError("bundle", "must be null exactly if there is a message")
+        if (self.bundle is None) == (self.transfer is None):
+            raise DecodeError("bundle", "must be null exactly if there is a transfer")
 
     @property
     def item_id(self) -> Digest:
-        """The id of the bundle or message."""
-        item = self.bundle or self.message
+        """The id of the bundle or transfer."""
+        item = self.bundle or self.transfer
         assert item is not None
         return item.id
 
@@ -64,7 +64,7 @@ class Applied(WireStruct, frozen=True, tag=1, tag_field="kind"):
 
     root: Digest
     """The state root after the step."""
-    export: CrossRollupMessage | None = None
+    transfer: Transfer | None = None
 
 
 class Void(WireStruct, frozen=True, tag=2, tag_field="kind"):

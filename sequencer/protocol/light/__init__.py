@@ -10,7 +10,7 @@ The genesis defines the committees of epochs 0 and 1. For later ones, pass a `Li
     effects        The receipts of an Ethereum transaction on every chain that it changed.
     lists          All items of a rollup in a block, or their absence.
     data           The entries that a data rollup published at a height. These proofs are streamed, not files.
-    state          The value of a state key, or a message in a rollup's outbox.
+    state          The value of a state key.
     solvency       An account's balances, and the total of all claims on an asset.
     directory      The rollups and executors that have joined since the genesis.
     certificates   An attestation by the executors of an external rollup.
@@ -39,7 +39,7 @@ from sequencer.protocol.light.evidence import EvidenceSummary, describe_evidence
 from sequencer.protocol.light.lists import VerifiedAbsence, VerifiedList, verify_absence, verify_list, verify_not_listed
 from sequencer.protocol.light.receipts import VerifiedInclusion, VerifiedReceipt, verify_inclusion, verify_receipt
 from sequencer.protocol.light.solvency import VerifiedSolvency, verify_solvency
-from sequencer.protocol.light.state import VerifiedMessage, VerifiedState, verify_message, verify_state_proof
+from sequencer.protocol.light.state import VerifiedState, verify_state_proof
 from sequencer.protocol.light.trust import TrustedEpoch
 from sequencer.protocol.results.proofs import (
     ABSENCE_FORMAT,
@@ -47,7 +47,6 @@ from sequencer.protocol.results.proofs import (
     EFFECTS_FORMAT,
     INCLUSION_FORMAT,
     LIST_FORMAT,
-    MESSAGE_FORMAT,
     RECEIPT_FORMAT,
 )
 from sequencer.protocol.state.solvency_proof import SOLVENCY_PROOF_FORMAT
@@ -66,7 +65,6 @@ __all__ = [
     "VerifiedFile",
     "VerifiedInclusion",
     "VerifiedList",
-    "VerifiedMessage",
     "VerifiedReceipt",
     "VerifiedSolvency",
     "VerifiedState",
@@ -78,7 +76,6 @@ __all__ = [
     "verify_file",
     "verify_inclusion",
     "verify_list",
-    "verify_message",
     "verify_not_listed",
     "verify_receipt",
     "verify_solvency",
@@ -92,7 +89,6 @@ VerifiedFile: TypeAlias = (
     | VerifiedList
     | VerifiedAbsence
     | VerifiedState
-    | VerifiedMessage
     | VerifiedEffects
     | VerifiedSolvency
     | VerifiedCertificate
@@ -108,7 +104,6 @@ _VERIFIERS: dict[str, FileVerifier[VerifiedFile]] = {
     LIST_FORMAT: verify_list,
     ABSENCE_FORMAT: verify_absence,
     STATE_PROOF_FORMAT: verify_state_proof,
-    MESSAGE_FORMAT: verify_message,
     EFFECTS_FORMAT: verify_effects,
     SOLVENCY_PROOF_FORMAT: verify_solvency,
     CERTIFICATE_FORMAT: lambda data, genesis, verifier, _: verify_certificate(data, genesis, verifier),

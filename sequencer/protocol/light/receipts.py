@@ -31,7 +31,7 @@ class VerifiedInclusion(VerifiedBlock):
     index: int
     """The item's index in the block."""
     rollups: tuple[RollupId, ...]
-    """The rollup of each leg. Only bundles and message deliveries have legs."""
+    """The rollup of each leg. Only bundles and deliveries have legs."""
     leg_digests: tuple[Digest, ...]
     leg_positions: tuple[int, ...]
     """The index of each leg in its rollup's list for this block."""
@@ -39,10 +39,10 @@ class VerifiedInclusion(VerifiedBlock):
 
 @dataclass(frozen=True, slots=True)
 class VerifiedReceipt(VerifiedBlock):
-    """The position and final outcome of a bundle or message delivery."""
+    """The position and final outcome of a bundle or delivery."""
 
     bundle_id: Digest
-    """For a delivery, the id of the message."""
+    """For a delivery, the id of the transfer."""
     status: Status
     """COMMIT or ABORT."""
     reason: str

@@ -1,4 +1,4 @@
-"""Verification of proofs against the exec root, which commits to every rollup's state and outbox.
+"""Verification of proofs against the exec root, which commits to every rollup's state.
 
 For an external rollup, validators commit to the roots that its executors last certified. Such a proof therefore also
 relies on an honest majority of those executors (A11).
@@ -11,10 +11,8 @@ from dataclasses import dataclass
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.committee import CommitteeSource
 from sequencer.protocol.crypto.signatures import Verifier
-from sequencer.protocol.items.cross_rollup import CrossRollupMessage
 from sequencer.protocol.light.chain import VerifiedBlock, decode_file, describe_block, root_mismatch, verify_chain
 from sequencer.protocol.primitives import Height, RollupId, StateValue
-from sequencer.protocol.results.proofs import MessageProof
 from sequencer.protocol.state.state_proof import StateProof
 
 
@@ -31,15 +29,6 @@ class VerifiedState(VerifiedBlock):
     """The state reflects all of the rollup's items up to this height, which may be below `height`."""
 
 
-@dataclass(frozen=True, slots=True)
-class VerifiedMessage(VerifiedBlock):
-    """A cross-rollup message that is in its source's outbox and has therefore been irrevocably sent (A19)."""
-
-    message: CrossRollupMessage
-    resolved_height: Height
-    """The outbox reflects all of the source's items up to this height."""
-
-
 def verify_state_proof(
     data: bytes, genesis: Genesis, verifier: Verifier, committees: CommitteeSource | None = None
 ) -> VerifiedState:
@@ -49,14 +38,3 @@ def verify_state_proof(
     if proof.compute_exec_root() != commitment.exec_root:
         raise root_mismatch("state", "exec", commitment)
     return VerifiedState(*describe_block(file.chain), proof.namespace, proof.key, proof.value, proof.resolved_height)
-
-
-def verify_message(
-    data: bytes, genesis: Genesis, verifier: Verifier, committees: CommitteeSource | None = None
-) -> VerifiedMessage:
-    """Verify a message proof file, or raise `VerificationError`."""
-    proof = decode_file(MessageProof.from_bytes, data)
-    commitment = verify_chain(proof.chain, genesis, verifier, committees)
-    if proof.compute_exec_root() != commitment.exec_root:
-        raise root_mismatch("message", "exec", commitment)
-    return VerifiedMessage(*describe_block(proof.chain), proof.message, proof.resolved_height)

@@ -16,19 +16,17 @@ from sequencer.protocol.codec import MAX_ARRAY_LENGTH, U64, WireStruct, check_si
 from sequencer.protocol.crypto.merkle import compute_root
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.items.attestation import Attestation, ExecutorBitmap, ExecutorCertificate, ExecutorSignatures
-from sequencer.protocol.items.cross_rollup import CrossRollupMessage
 from sequencer.protocol.items.item import INVALID_ITEM_KIND, ItemKind
 from sequencer.protocol.items.leaves import ExecutionEntry, MerklePath, encode_namespace_entry
 from sequencer.protocol.items.outcome import OutcomeLeaf
 from sequencer.protocol.parameters import MAX_DECIDE_WITHIN, MAX_LEGS
-from sequencer.protocol.primitives import Digest, Height, RollupId
+from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.protocol.signing import decode_signers, encode_signers
 
 RECEIPT_FORMAT = "ssq-receipt-2"
 INCLUSION_FORMAT = "ssq-inclusion-1"
 LIST_FORMAT = "ssq-list-1"
 ABSENCE_FORMAT = "ssq-absence-1"
-MESSAGE_FORMAT = "ssq-message-1"
 EFFECTS_FORMAT = "ssq-effects-1"
 CERTIFICATE_FORMAT = "ssq-certificate-1"
 
@@ -78,7 +76,7 @@ class LegInclusion(WireStruct, frozen=True):
 
 
 class Receipt(ProofFile, frozen=True, tag=RECEIPT_FORMAT):
-    """Proves the position and the outcome of a bundle or message delivery."""
+    """Proves the position and the outcome of a bundle or delivery."""
 
     chain: CertifiedChain
     """Starts at the height that ordered the item."""
@@ -142,30 +140,6 @@ class AbsenceProof(ProofFile, frozen=True, tag=ABSENCE_FORMAT):
     """None if the gap precedes the first entry."""
     after: NamespaceEntryProof | None
     """None if the gap follows the last entry."""
-
-
-class MessageProof(ProofFile, frozen=True, tag=MESSAGE_FORMAT):
-    """Proves that a cross-rollup message is in its source's outbox, and hence that it was irrevocably sent (A19)."""
-
-    chain: CertifiedChain
-    message: CrossRollupMessage
-    path: MerklePath
-    """From the message to the outbox root. The next three fields complete the source's `ExecutionEntry`."""
-    resolved_height: Height
-    state_root: Digest
-    receipt_root: Digest
-    entry_path: MerklePath
-    """From that entry to the exec root."""
-
-    def compute_exec_root(self) -> Digest | None:
-        """Return the exec root that the proof implies, or None if a path is malformed."""
-        outbox_root = self.path.compute_root(self.message.to_bytes())
-        if outbox_root is None:
-            return None
-        roots = (self.state_root, self.receipt_root, outbox_root)
-        return self.entry_path.compute_root(
-            ExecutionEntry(self.message.source, self.resolved_height, *roots).to_bytes()
-        )
 
 
 class CommittedEvmBlock(WireStruct, frozen=True):

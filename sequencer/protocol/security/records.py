@@ -3,7 +3,7 @@
 progress/<rollup>                 a `Progress`
 segment/<rollup>/<number>         a `Segment` that is not final
 assertion/<rollup>/<number>       an `AssertionRecord` for such a segment
-effect/<rollup>/<step>            the result of such a segment's step, if it is void or has an export
+effect/<rollup>/<step>            the result of such a segment's step, if it is void or has a transfer
 void/<rollup>/<hex item id>       1 for a recent final step that was void
 liable/<rollup>/<hex account>     the last height at which a segment can open that the account has signed for
 upload/<hex account>              an `Upload`
@@ -108,7 +108,7 @@ class StepStatus(str, enum.Enum):
     PROVISIONAL = "provisional"
     """Only executors vouch for its result so far."""
     FINAL = "final"
-    """It has run, and its export has been released."""
+    """It has run, and its transfer has been released."""
     VOID = "void"
     """It has had no effect on this rollup, although it committed."""
 

@@ -1,6 +1,6 @@
 """A revertible write buffer on top of an immutable state tree.
 
-Journals make bundles atomic (A8). Execution takes a checkpoint on every rollup that a bundle touches and reverts all of
+Journals make bundles atomic (A8). Execution takes a savepoint on every rollup that a bundle touches and reverts all of
 them unless the bundle commits. Reverting takes time proportional to the number of undone writes.
 """
 
@@ -73,44 +73,53 @@ class Journal:
         """Add to the integer under a key. The caller ensures that the result is a u64."""
         self.set(key, self.get_amount(key) + change)
 
-    def checkpoint(self) -> int:
+    def savepoint(self) -> int:
         """Return a marker for `revert`. It is valid until the next flush."""
         return len(self._undo)
 
-    def revert(self, checkpoint: int) -> None:
-        """Undo all writes since the checkpoint, or raise `LocalError` if it is out of range."""
-        if not 0 <= checkpoint <= len(self._undo):
-            raise LocalError(f"checkpoint {checkpoint} is outside the journal's range 0..{len(self._undo)}")
+    def revert(self, savepoint: int) -> None:
+        """Undo all writes since the savepoint, or raise `LocalError` if it is out of range."""
+        if not 0 <= savepoint <= len(self._undo):
+            raise LocalError(f"savepoint {savepoint} is outside the journal's range 0..{len(self._undo)}")
         # mutant: partial_revert
-        while len(self._undo) > checkpoint:
+        while len(self._undo) > savepoint:
             key, previous, _ = self._undo.pop()
             if isinstance(previous, _Unwritten):
                 del self._writes[key]
             else:
                 self._writes[key] = previous
 
-    def get_writes_since(self, checkpoint: int) -> dict[str, StateValue | None]:
-        """Return the current value of every key written since the checkpoint."""
-        return {key: self._writes[key] for key, _, _ in self._undo[checkpoint:]}
+    def get_writes_since(self, savepoint: int) -> dict[str, StateValue | None]:
+        """Return the current value of every key written since the savepoint."""
+        return {key: self._writes[key] for key, _, _ in self._undo[savepoint:]}
 
-    def list_growth_since(self, checkpoint: int, keys: Container[str] | None = None) -> list[int]:
-        """Return the change in size, in bytes, that each write since the checkpoint made to `keys`, or to any key."""
-        return [growth for key, _, growth in self._undo[checkpoint:] if keys is None or key in keys]
+    def get_additions_since(self, savepoint: int) -> int:
+        """Return the bytes that the writes since the savepoint have added, without subtracting what others removed."""
+        return sum(growth for _, _, growth in self._undo[savepoint:] if growth > 0)
 
-    def get_growth_since(self, checkpoint: int, keys: Container[str] | None = None) -> int:
-        """Return the sum of `list_growth_since`."""
+    def get_growth_since(self, savepoint: int, keys: Container[str] | None = None) -> int:
+        """Return the bytes by which `keys`, or all keys, have grown since the savepoint. It may be negative."""
         total = 0
-        for key, _, growth in self._undo[checkpoint:]:
+        for key, _, growth in self._undo[savepoint:]:
             if growth and (keys is None or key in keys):
                 total += growth
         return total
 
+    def apply_writes(self, writes: Writes) -> None:
+        """Write several keys."""
+        for key, value in writes.items():
+            self.set(key, value)
+
+    def compute_state(self) -> StateTree:
+        """Return the tree that has all buffered writes."""
+        return self.base.update(self._writes)
+
     def flush(self) -> Writes:
-        """Replace `base` with a tree that includes the buffered writes, and return those writes."""
+        """Replace `base` with that tree, and return the writes, which can no longer be reverted."""
+        self.base = self.compute_state()
         writes, self._writes = self._writes, {}
         self._undo.clear()
         self._reads.clear()
-        self.base = self.base.update(writes)
         return writes
 
     @property

@@ -26,7 +26,6 @@ class KeyProof(WireStruct, frozen=True):
     tree: TreeProof
     resolved_height: Height
     receipt_root: Digest
-    outbox_root: Digest
     entry_path: MerklePath
     """The path to `exec_root` from the namespace's entry, which is rebuilt from the fields above."""
 
@@ -47,7 +46,7 @@ class KeyProof(WireStruct, frozen=True):
         if self.tree.get_value(self.key) != self.value:
             raise VerificationError("state proof: the bucket does not hold the claimed value", check="state.value")
         state_root = self.tree.compute_root(self.key)
-        entry = ExecutionEntry(self.namespace, self.resolved_height, state_root, self.receipt_root, self.outbox_root)
+        entry = ExecutionEntry(self.namespace, self.resolved_height, state_root, self.receipt_root)
         return self.entry_path.compute_root(entry.to_bytes())
 
 

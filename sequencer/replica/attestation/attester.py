@@ -3,7 +3,7 @@
 `AttestationExchange` drives the attester, which signs four kinds of attestation:
 
 * A verdict (YES or NO) on each undecided bundle, as predicted by `Speculation`.
-* The rollup's roots at signed heights, which make its state and outgoing messages provable.
+* The rollup's roots at signed heights, which make its state provable.
 * A heartbeat while the rollup is suspended for missing a deadline, which lifts the suspension.
 * An assertion on each segment of an optimistic rollup, as chosen by the `Watcher`.
 
@@ -206,7 +206,7 @@ class Attester:
         are_roots_due = certified < self._activity_height or certified + MAX_ROOTS_AGE_HEIGHTS <= height
         if executed.is_signed_height and roots is not None and are_roots_due:
             self._due[AttestationKind.ROOT] = RootAttestation(
-                rollup, height, roots.resolved_height, roots.state_root, roots.receipt_root, roots.outbox_root
+                rollup, height, roots.resolved_height, roots.state_root, roots.receipt_root
             )
             if self.geth is not None:
                 due = self._due.pop(AttestationKind.ROOT)

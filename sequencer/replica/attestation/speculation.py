@@ -19,7 +19,6 @@ from typing import NamedTuple, Protocol, TypeAlias
 
 from sequencer.execution.atomicity.pending_record import Ancestor, ParticipantRecord, PendingRecord
 from sequencer.execution.engine.engine import ExecutionEngine
-from sequencer.execution.messaging.deliveries import apply_delivery
 from sequencer.protocol.items.attestation import (
     AncestorOutcome,
     LegOutput,
@@ -53,7 +52,7 @@ class SpeculativeRun(NamedTuple):
     inputs: tuple[LegOutput, ...] | None
     """The values read from legs on other rollups, or None if some are unknown (A15)."""
     result: RollupResult
-    exports: Mapping[int, Outputs]
+    outputs: Mapping[int, Outputs]
     """The outputs of the completed legs by leg index."""
     writes: Mapping[str, StateValue | None]
 
@@ -173,7 +172,7 @@ class Speculation:
                 state.outcomes[entry.id, participant.rollup] = (entry.id, status, compute_assumption(ancestors, inputs))
         if status is Status.COMMIT:
             for rollup, run in prediction.runs.items():
-                state.vms[rollup].apply_writes(run.writes)
+                state.vms[rollup].journal.apply_writes(run.writes)
         needs_verdict = entry.status is Status.PENDING and entry.bundle.decide_within > 0
         return self._make_attestation(prediction) if needs_verdict else None
 
@@ -204,7 +203,7 @@ class Speculation:
         run = state.previous_runs.get(key)
         if run is None or inputs is None or (run.ancestors, run.inputs) != (ancestors, inputs):
             run = self._run(rollup, ancestors, inputs, prediction, state.vms[rollup])
-        prediction.outputs.update(run.exports)
+        prediction.outputs.update(run.outputs)
         is_external = rollup == self._rollup
         if run.result.verdict is None or (inputs is None and is_external):
             return False
@@ -220,17 +219,17 @@ class Speculation:
         prediction: Prediction,
         vm: VM,
     ) -> SpeculativeRun:
-        bundle, checkpoint = prediction.bundle, vm.checkpoint()
+        bundle, savepoint = prediction.bundle, vm.journal.savepoint()
         evaluation = evaluate(bundle, {rollup: vm}, prediction.context, prediction.outputs)
         self.runs_executed += 1
-        exports = {
+        outputs = {
             index: outputs
             for index, (leg, outputs) in enumerate(zip(bundle.legs, evaluation.outputs, strict=True))
             if leg.rollup == rollup and outputs is not None
         }
         result = make_rollup_result(bundle, rollup, evaluation)
-        run = SpeculativeRun(ancestors, inputs, result, exports, vm.get_writes_since(checkpoint))
-        vm.revert(checkpoint)
+        run = SpeculativeRun(ancestors, inputs, result, outputs, vm.journal.get_writes_since(savepoint))
+        vm.journal.revert(savepoint)
         return run
 
     def _predict_status(self, prediction: Prediction, state: SpeculationPass) -> Status:
@@ -260,13 +259,14 @@ class Speculation:
 
 
 def _visit_delivery(entry: PendingRecord, state: SpeculationPass) -> None:
-    """Apply a message delivery, which always commits, if the outcomes of its ancestors are known (A19)."""
+    """Apply a delivery, which always commits, if the outcomes of its ancestors are known (A19)."""
     state.statuses[entry.id] = Status.COMMIT
     for participant in entry.participants:
         ancestors = state.get_ancestor_outcomes(participant)
-        if ancestors is not None and entry.message is not None:
+        if ancestors is not None and entry.transfer is not None:
             state.outcomes[entry.id, participant.rollup] = (entry.id, Status.COMMIT, compute_assumption(ancestors, ()))
-            apply_delivery(state.vms, entry.message)
+            if participant.rollup in state.vms:
+                state.vms[participant.rollup].credit(entry.transfer)
 
 
 def _find_remote_verdict(

@@ -37,7 +37,7 @@ NONCE_KEY = 0
 
 def compute_max_upload_fee(parameters: Parameters) -> int:
     """Return an upper bound on the fees of all parts of one upload, without its deposit."""
-    part_fee = parameters.fee_base + parameters.fee_per_operation + parameters.fee_per_byte * MAX_ITEM_BYTES
+    part_fee = parameters.fee_base + parameters.fee_per_byte * MAX_ITEM_BYTES
     return -(-MAX_UPLOAD_BYTES // MAX_PART_BYTES) * part_fee + parameters.fee_per_state_byte * NONCE_KEY_BYTES
 
 

@@ -1,6 +1,6 @@
 """Stagger the inclusion of items that every validator knows, so that usually only one lane carries them (A9, A19).
 
-Any validator can put an executor certificate or a message delivery in its lane, but only the first copy in the log
+Any validator can put an executor certificate or an accusation in its lane, but only the first copy in the log
 takes effect. An item's subject is a digest of the matter that it decides, such as a message id or a bundle and rollup.
 Copies with different signers or proofs have the same subject.
 

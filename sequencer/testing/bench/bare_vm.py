@@ -59,9 +59,9 @@ class BareVm:
     def seal(self) -> StateTree:
         """End the open block and return the state after it."""
         self._vm.end_block(self._block)
-        self._vm.flush()
-        self._open_block(self._vm.snapshot())
-        return self._vm.snapshot()
+        self._vm.journal.flush()
+        self._open_block(self._vm.journal.base)
+        return self._vm.journal.base
 
     def _open_block(self, state: StateTree) -> None:
         vm = self._factory(state)

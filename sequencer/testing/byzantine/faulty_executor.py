@@ -2,7 +2,7 @@
 
 A node with `"behaviour": "false-attestations"` executes correctly, but passes its votes through `falsify_votes`
 before it gossips them. Outcomes change only if enough executors do so to form a certificate (A9, A12). With
-`"forged-exports"`, it instead tries to steal from a secured rollup, as `forge_exports` describes.
+`"forged-transfers"`, it instead tries to steal from a secured rollup, as `forge_transfers` describes.
 """
 
 from __future__ import annotations
@@ -19,9 +19,9 @@ from sequencer.protocol.items.attestation import (
     VerdictAttestation,
     compute_attestation_signing_bytes,
 )
-from sequencer.protocol.items.cross_rollup import CrossRollupMessage
 from sequencer.protocol.items.inbox import ETHER
 from sequencer.protocol.items.steps import L1_DESTINATION, Applied, Void
+from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.primitives import Digest
 from sequencer.replica.attestation.attester import ExecutorIdentity
 
@@ -41,7 +41,7 @@ def falsify(attestation: Attestation) -> Attestation:
     return replace(attestation, height=attestation.height + 1_000)
 
 
-def forge_exports(attestation: Attestation) -> Attestation:
+def forge_transfers(attestation: Attestation) -> Attestation:
     """Turn each NO into YES, and assert that each void step has withdrawn `STOLEN_GWEI` to `THIEF`."""
     if isinstance(attestation, VerdictAttestation):
         return replace(attestation, verdict=Verdict.YES, reason="")
@@ -51,12 +51,12 @@ def forge_exports(attestation: Attestation) -> Attestation:
     for index, result in enumerate(results):
         if isinstance(result, Void):
             payee, origin = THIEF.rjust(32, b"\0"), (result.item_id, 0, 0)
-            export = CrossRollupMessage(attestation.rollup, L1_DESTINATION, ETHER, payee, payee, STOLEN_GWEI, *origin)
-            results[index] = Applied(attestation.get_root(index), export)
+            transfer = Transfer(attestation.rollup, L1_DESTINATION, ETHER, payee, payee, STOLEN_GWEI, *origin)
+            results[index] = Applied(attestation.get_root(index), transfer)
     return replace(attestation, results=tuple(results))
 
 
-FORGERIES = {"false-attestations": falsify, "forged-exports": forge_exports}
+FORGERIES = {"false-attestations": falsify, "forged-transfers": forge_transfers}
 """What each behaviour does to an attestation."""
 
 

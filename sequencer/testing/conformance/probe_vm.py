@@ -26,7 +26,7 @@ def _pad(context: LegContext, arguments: tuple[Any, ...]) -> None:
         context.set(f"kv/{index}", bytes(length))
 
 
-def _export(context: LegContext, arguments: tuple[Any, ...]) -> None:
+def _output(context: LegContext, arguments: tuple[Any, ...]) -> None:
     prefix, count = arguments
     context.outputs.update({f"{prefix}{index}": 1 for index in range(count)})
 
@@ -35,7 +35,7 @@ def _follow(context: LegContext, arguments: tuple[Any, ...]) -> None:
     context.set(f"kv/{context.get_amount(arguments[0])}", 1)
 
 
-_OPERATIONS = {"crash": _crash, "refuse": _refuse, "write": _write, "pad": _pad, "export": _export, "follow": _follow}
+_OPERATIONS = {"crash": _crash, "refuse": _refuse, "write": _write, "pad": _pad, "output": _output, "follow": _follow}
 PROBE = VMDefinition(
     operations={**BUILTIN_VMS["transfer"].operations, **_OPERATIONS}, dynamic_operations=("write", "pad")
 )

@@ -18,6 +18,7 @@ from sequencer.protocol.chain.directory import amend_genesis, decode_directory
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import decode as decode_node_object
 from sequencer.protocol.codec import encode
+from sequencer.protocol.errors import InvariantViolation
 from sequencer.protocol.items.accusation import Accusation
 from sequencer.protocol.items.attestation import ExecutorCertificate
 from sequencer.protocol.items.bundle import Bundle
@@ -42,7 +43,6 @@ from sequencer_spec.types import (
     attestation,
     block,
     bundle,
-    cross_rollup,
     encryption,
     genesis,
     inbox,
@@ -97,8 +97,7 @@ def _translate_item(checked: CheckedItem) -> item.CheckedItem:
     if isinstance(checked, EvmBundle):
         transactions = tuple(decode_transaction(each.raw) for each in checked.transactions)
         return item.EvmBundle(translate(checked.terms, EvmTerms), transactions, checked.rollups)
-    delivery: cross_rollup.MessageDelivery = translate(checked, cross_rollup.MessageDelivery)
-    return delivery
+    raise InvariantViolation("no batch has a delivery")
 
 
 class ReferenceInterpreter(ChainState):

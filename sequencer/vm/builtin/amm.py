@@ -34,7 +34,7 @@ def compute_amount_out(reserve_in: int, reserve_out: int, amount_in: int) -> int
 
 
 def swap(context: LegContext, arguments: tuple[Value, ...]) -> None:
-    """`swap(asset_in, asset_out, amount_in, min_out)` trades against the pool and exports `out`."""
+    """`swap(asset_in, asset_out, amount_in, min_out)` trades against the pool and outputs `out`."""
     expect_count(arguments, 4)
     asset_in, asset_out = _parse_pair(arguments)
     amount_in, min_out = parse_amount(arguments, 2), parse_argument(arguments, 3, int)

@@ -1,6 +1,6 @@
 """The checks of the assets in a genesis.
 
-An asset's supply is the sum of all balances, pool reserves, undelivered messages and withdrawals. Execution conserves
+An asset's supply is the sum of all balances, pool reserves, undelivered transfers and withdrawals. Execution conserves
 it (A20), so the engine only needs to check at startup that the genesis supply fits in a u64.
 """
 
@@ -12,7 +12,6 @@ from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.state import read_account
 from sequencer.protocol.items.assets import (
     BALANCE_PREFIX,
-    OUTBOX_PREFIX,
     POOL_PREFIX,
     WITHDRAWN_PREFIX,
     sum_assets,
@@ -31,11 +30,9 @@ def _holds_ether(rollup: Rollup) -> bool:
 
 
 def verify_genesis_assets(genesis: Genesis) -> None:
-    """Raise `LocalError` if the genesis contains a message or could make a later delivery fail (A19)."""
+    """Raise `LocalError` if the genesis could make a later delivery fail (A19)."""
     for rollup in genesis.rollups:
         for key, value in rollup.state:
-            if key.startswith(OUTBOX_PREFIX):
-                raise LocalError(f"genesis.rollups.{rollup.name}: {key}: the outbox must be empty at genesis")
             if isinstance(value, bytes) and key.startswith((BALANCE_PREFIX, POOL_PREFIX)):
                 raise LocalError(f"genesis.rollups.{rollup.name}: {key}: must be an amount")
             if key.startswith(WITHDRAWN_PREFIX):

@@ -13,7 +13,7 @@ from sequencer.protocol.items.bundle import AccessMode, Argument, Bundle, Leg, O
 from sequencer.protocol.primitives import Height, RollupId
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.vm.builtin.conditions import check_condition
-from sequencer.vm.builtin.context import LegContext, LegOrigin, OperationTable, Revert, Value
+from sequencer.vm.builtin.context import LegContext, OperationTable, Revert, Value
 from sequencer.vm.builtin.tracing import trace_access
 from sequencer.vm.interface import BlockContext, LegFailure, Outputs
 from sequencer.vm.journal_vm import JournalVM
@@ -23,7 +23,7 @@ class BuiltinVM(JournalVM):
     """Interprets legs on a journal. `VM` documents the methods."""
 
     def __init__(self, operations: OperationTable, destinations: Mapping[RollupId, Height], state: StateTree) -> None:
-        """Start from `state`. `destinations` is explained in `LegOrigin`."""
+        """Start from `state`. `destinations` is explained in `LegContext`."""
         super().__init__(state)
         self._operations = operations
         self._destinations = destinations
@@ -32,23 +32,21 @@ class BuiltinVM(JournalVM):
         self, bundle: Bundle, index: int, earlier_outputs: Sequence[Outputs | None], block: BlockContext
     ) -> Outputs | LegFailure:
         leg = bundle.legs[index]
-        origin = LegOrigin(leg.rollup, bundle.id, index, self._destinations)
-        context = LegContext(self._journal, leg.signer, self._get_access(leg), origin, block)
+        context = LegContext(self.journal, leg.signer, self._get_access(leg), self._destinations, block)
         for step, condition in enumerate(leg.conditions):
             try:
                 check_condition(condition, context, block)
             except Revert as revert:
-                return _make_failure(origin, f"conditions[{step}]", revert)
-        try:
-            for operation in leg.operations:
+                return _make_failure(leg, f"legs[{index}].conditions[{step}]", revert)
+        for step, operation in enumerate(leg.operations):
+            try:
                 run = self._operations.get(operation.name)
                 if run is None:
                     raise Revert("UNKNOWN_OPERATION", f"one of {', '.join(sorted(self._operations))}", operation.name)
                 arguments: tuple[Any, ...] = operation.arguments
                 run(context, _resolve_all(arguments, earlier_outputs) if bundle.has_references else arguments)
-                context.operation_index += 1
-        except Revert as revert:
-            return _make_failure(origin, f"operations[{context.operation_index}]", revert)
+            except Revert as revert:
+                return _make_failure(leg, f"legs[{index}].operations[{step}]", revert)
         return context.outputs
 
     def _get_access(self, leg: Leg) -> Mapping[str, AccessMode] | None:
@@ -60,8 +58,8 @@ class BuiltinVM(JournalVM):
         return trace_access(leg, self._operations)
 
 
-def _make_failure(origin: LegOrigin, step: str, revert: Revert) -> LegFailure:
-    return LegFailure(origin.rollup, revert.code, f"legs[{origin.leg}].{step}", revert.expected, revert.actual)
+def _make_failure(leg: Leg, path: str, revert: Revert) -> LegFailure:
+    return LegFailure(leg.rollup, revert.code, path, revert.expected, revert.actual)
 
 
 def _resolve_all(arguments: tuple[Argument, ...], outputs: Sequence[Outputs | None]) -> tuple[Value, ...]:
@@ -70,8 +68,8 @@ def _resolve_all(arguments: tuple[Argument, ...], outputs: Sequence[Outputs | No
 
 def _resolve(reference: OutputReference, outputs: Sequence[Outputs | None]) -> int:
     """Return the referenced output of an earlier leg (A15)."""
-    exported = outputs[reference.leg] or {}
-    if reference.name not in exported:
-        names = ", ".join(sorted(exported)) or "none"
-        raise Revert("NO_OUTPUT", f"legs[{reference.leg}] exports {reference.name}", names)
-    return exported[reference.name]
+    produced = outputs[reference.leg] or {}
+    if reference.name not in produced:
+        names = ", ".join(sorted(produced)) or "none"
+        raise Revert("NO_OUTPUT", f"legs[{reference.leg}] outputs {reference.name}", names)
+    return produced[reference.name]

@@ -31,7 +31,7 @@ def delete(context: LegContext, arguments: tuple[Value, ...]) -> None:
 
 
 def add(context: LegContext, arguments: tuple[Value, ...]) -> None:
-    """`add(key, integer)` increments the key and exports the result as `value`."""
+    """`add(key, integer)` increments the key and outputs the result as `value`."""
     expect_count(arguments, 2)
     key, amount = _parse_kv_key(arguments), parse_argument(arguments, 1, int)
     total = context.get_amount(key) + amount
@@ -40,7 +40,7 @@ def add(context: LegContext, arguments: tuple[Value, ...]) -> None:
 
 
 def read(context: LegContext, arguments: tuple[Value, ...]) -> None:
-    """`read(key)` exports the amount under any key as `value`, or 0 if the key is absent."""
+    """`read(key)` outputs the amount under any key as `value`, or 0 if the key is absent."""
     expect_count(arguments, 1)
     context.outputs["value"] = context.get_amount(_parse_key(arguments))
 

@@ -11,7 +11,7 @@ from sequencer.vm.builtin.transfer import debit
 
 
 def withdraw(context: LegContext, arguments: tuple[Value, ...]) -> None:
-    """`withdraw(payee, amount)` moves the signer's gwei to the total withdrawn to `payee`, and exports `amount`."""
+    """`withdraw(payee, amount)` moves the signer's gwei to the total withdrawn to `payee`, and outputs `amount`."""
     expect_count(arguments, 2)
     key, amount = make_withdrawn_key(parse_payee(arguments, 0)), parse_amount(arguments, 1)
     debit(context, ETHER, amount)

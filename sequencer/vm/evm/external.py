@@ -18,14 +18,15 @@ from sequencer.vm.evm.execution import Execution, Sliced, run_to_end
 from sequencer.vm.evm.legs import check_deadline, check_sender, make_receipt, run_legs, run_wrapper
 from sequencer.vm.evm.vm import EvmVM
 from sequencer.vm.interface import BlockContext, LegFailure, Outputs
-from sequencer.vm.versioned_vm import SealedBlock, VersionedVM
+from sequencer.vm.journal_vm import JournalVM
+from sequencer.vm.versioned_journal import SealedBlock, VersionedJournal
 
 
-class ExternalEvmVM(VersionedVM):
+class ExternalEvmVM(JournalVM):
     """Runs wrappers. A bundle's first leg on the rollup stands for all its legs there."""
 
     def __init__(self, rollup: RollupId, make_vm: Callable[[StateTree], EvmVM], state: StateTree) -> None:
-        super().__init__(state)
+        self.journal: VersionedJournal = VersionedJournal(state)
         self._rollup, self._make_vm = rollup, make_vm
 
     def execute_leg(
@@ -43,7 +44,7 @@ class ExternalEvmVM(VersionedVM):
     def run_bundle(self, item_id: Digest, wrapper: Wrapper, block: BlockContext) -> Sliced[LegFailure | None]:
         """Give the rollup's legs of a wrapper that is not plain one block, or return a failure and change nothing."""
         transactions = [leg.transaction for leg in wrapper.legs if leg.rollup == self._rollup]
-        vm, executions = self._make_vm(self.compute_state()), list[Execution]()
+        vm, executions = self._make_vm(self.journal.compute_state()), list[Execution]()
         vms = {self._rollup: vm}
         if failure := check_deadline(wrapper, vms, block) or (yield from run_wrapper(wrapper, vms, block, executions)):
             return failure
@@ -55,7 +56,7 @@ class ExternalEvmVM(VersionedVM):
 
     def run_plain(self, item_id: Digest, transaction: Transaction, block: BlockContext) -> Sliced[str | None]:
         """Give a transaction a block as an embedded rollup would, or return why it is invalid and change nothing."""
-        vm, executions = self._make_vm(self.compute_state()), list[Execution]()
+        vm, executions = self._make_vm(self.journal.compute_state()), list[Execution]()
         if problem := check_sender(vm, transaction):
             return problem[1]
         failure = yield from run_legs([(vm, transaction)], block, executions, None)
@@ -63,7 +64,7 @@ class ExternalEvmVM(VersionedVM):
             return failure.actual
         gas = executions[0].gas_used
         if failure is not None and executions[0].error is None:  # It has sent a message, which nobody can take.
-            vm.revert(0)
+            vm.journal.revert(0)
             vm.charge(transaction, gas := executions[0].gas_spent)
             vm.inputs.aborted[transaction.hash] = True
         yield from vm.include(make_receipt(item_id, transaction, executions[0], failure is None, gas))
@@ -73,14 +74,13 @@ class ExternalEvmVM(VersionedVM):
 
     def deposit(self, address: bytes, wei: int) -> None:
         """Credit ether from the L1 in a block that has its parent's timestamp (W14)."""
-        vm = self._make_vm(self.compute_state())
+        vm = self._make_vm(self.journal.compute_state())
         vm.deposit(address, wei)
         self._seal(vm, BlockContext(0, 0), 1)
 
     def _seal(self, vm: EvmVM, block: BlockContext, content_count: int) -> None:
-        self.apply_writes(vm.flush())
+        self.journal.apply_writes(vm.journal.flush())
         vm.seal(block)
-        self.apply_writes(vm.flush())
+        self.journal.apply_writes(vm.journal.flush())
         vm.inputs.steps.extend(range(content_count))
-        self.sealed.append(SealedBlock(structs.replace(vm.sealed[0], is_external=True), vm.snapshot(), vm.inputs))
-        self._add_version(vm.snapshot())
+        self.journal.add_block(SealedBlock(structs.replace(vm.sealed[0], is_external=True), vm.journal.base, vm.inputs))

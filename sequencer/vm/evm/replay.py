@@ -50,7 +50,7 @@ class Replay:
         self._chains = {chain.environment.chain_id: chain for chain in chains}
         steps = (pair for chain in chains for pair in zip(chain.inputs.steps, _list_steps(chain), strict=True))
         self._steps = deque(step for _, step in sorted(steps, key=lambda pair: pair[0]))
-        self._checkpoints: dict[EvmVM, int] = {}
+        self._savepoints: dict[EvmVM, int] = {}
         """The states before the current bundle, if it aborted."""
         self._charges: list[tuple[EvmVM, Transaction, int]] = []
         """The legs of that bundle so far, and their gas."""
@@ -74,7 +74,7 @@ class Replay:
         transaction, execution = decode_transaction(included.raw, included.sender), None
         is_aborted = transaction.hash in inputs.aborted
         if is_aborted and not self._charges:
-            self._checkpoints = {chain.vm: chain.vm.checkpoint() for chain in self._chains.values()}
+            self._savepoints = {chain.vm: chain.vm.journal.savepoint() for chain in self._chains.values()}
         if not is_aborted or inputs.aborted[transaction.hash]:
             execution = yield from self._execute(leg, transaction, tracer)
             if (gas := execution.gas_spent if is_aborted else execution.gas_used) != included.gas_used:
@@ -92,10 +92,10 @@ class Replay:
         assert leg is not None
         if not leg.chain.inputs.aborted.get(leg.included.hash, True):
             return None
-        checkpoints = {chain.vm: chain.vm.checkpoint() for chain in self._chains.values()}
+        savepoints = {chain.vm: chain.vm.journal.savepoint() for chain in self._chains.values()}
         execution = yield from self._execute(leg, decode_transaction(leg.included.raw, leg.included.sender), tracer)
-        for vm, checkpoint in checkpoints.items():
-            vm.revert(checkpoint)
+        for vm, savepoint in savepoints.items():
+            vm.journal.revert(savepoint)
         return execution
 
     def _execute(self, leg: Leg, transaction: Transaction, tracer: Tracer | None) -> Sliced[Execution]:
@@ -113,8 +113,8 @@ class Replay:
             self._steps.popleft()
 
     def _abort(self) -> None:
-        for vm, checkpoint in self._checkpoints.items():
-            vm.revert(checkpoint)
+        for vm, savepoint in self._savepoints.items():
+            vm.journal.revert(savepoint)
         for vm, transaction, gas in self._charges:
             vm.charge(transaction, gas)
         self._charges.clear()

@@ -74,7 +74,7 @@ class EvmVM(JournalVM):
         self._has_controls = has_controls
         self.rollup = rollup
         self.console = ConsoleRecorder()
-        self.state: layout.State = self._journal
+        self.state: layout.State = self.journal
         """The current state, including buffered writes."""
         self.sealed: list[EvmBlock] = []
         """The blocks that this VM has sealed. Only a test control seals more than one."""
@@ -133,7 +133,7 @@ class EvmVM(JournalVM):
         tracer: Tracer | None = None,
         find_chain: ChainFinder | None = None,
     ) -> Sliced[Execution]:
-        """Run a transaction as `Engine.execute` does. `revert` undoes it, and only `include` adds it to the block.
+        """Run a transaction as `Engine.execute` does. The journal can undo it, and only `include` adds it to the block.
 
         The transaction can call and change those results of `find_chain` that are in this rollup's call group (A45).
         """
@@ -142,12 +142,12 @@ class EvmVM(JournalVM):
         if self._has_controls:
             environment = environment._replace(max_code_bytes=self.settings.max_code_bytes)
         find_journal = find_chain and partial(self._find_journal, find_chain)
-        return self._engine.execute(self._journal, environment, transaction, transient, tracer, find_journal)
+        return self._engine.execute(self.journal, environment, transaction, transient, tracer, find_journal)
 
     def _find_journal(self, find_chain: ChainFinder, chain_id: int) -> tuple[Journal, Environment] | None:
         if (found := find_chain(chain_id)) is None or not self.rollup.can_call(found[0].rollup):
             return None
-        return found[0]._journal, found[1]
+        return found[0].journal, found[1]
 
     def charge(self, transaction: Transaction, gas: int) -> None:
         """Consume the nonce of a transaction that has no other effect, and make its sender pay for `gas` (A32)."""
@@ -159,14 +159,14 @@ class EvmVM(JournalVM):
         ):
             nonce, balance, code_hash = layout.read_account(self.state, address)
             account = layout.Account(nonce + nonces, balance + wei, code_hash)
-            self._journal.set(layout.make_account_key(address), account.to_bytes())
+            self.journal.set(layout.make_account_key(address), account.to_bytes())
 
     def deposit(self, address: bytes, wei: int) -> int:
         """Credit ether from the L1 without running code, as EIP-4895 does, and return the state's growth (B5)."""
-        checkpoint, account = self.checkpoint(), layout.read_account(self.state, address)
-        self._journal.set(layout.make_account_key(address), account._replace(balance=account.balance + wei).to_bytes())
+        savepoint, account = self.journal.savepoint(), layout.read_account(self.state, address)
+        self.journal.set(layout.make_account_key(address), account._replace(balance=account.balance + wei).to_bytes())
         self.inputs.deposits.setdefault(len(self._transactions), []).append((address, wei))
-        return self.get_growth_since(checkpoint)
+        return self.journal.get_growth_since(savepoint)
 
     def include(self, included: IncludedTransaction) -> Sliced[None]:
         """Append a transaction to the open block. It can have 20,000 logs, so they are encoded in slices."""
@@ -195,18 +195,18 @@ class EvmVM(JournalVM):
     def seal(self, block: BlockContext) -> None:
         """Seal the open block at the time of `block`, and open the next one."""
         self.sealed.append(self.preview(block))
-        self.apply_writes(dict(layout.list_head_entries(self.sealed[-1].header)))
+        self.journal.apply_writes(dict(layout.list_head_entries(self.sealed[-1].header)))
         self._transactions, self._receipts, self._bloom, self._gas_used = [], [], 0, 0
         del self._open_block
 
     def preview(self, block: BlockContext) -> EvmBlock:
         """Flush the journal, and return the block that `seal` would produce."""
         parent, timestamp = layout.read_head(self.state), self.get_environment(block).timestamp
-        self._journal.flush()
+        self.journal.flush()
         header = Header(
             parent_hash=parent.hash,
             coinbase=self.settings.coinbase,
-            state_root=self.state_root,
+            state_root=self.journal.base.root,
             transactions_root=compute_list_root(included.raw for included in self._transactions),
             receipts_root=compute_list_root(self._receipts),
             logs_bloom=self._bloom.to_bytes(BLOOM_BYTES),

@@ -65,29 +65,29 @@ class GethVM(JournalVM):
     ) -> Outputs | LegFailure | None:
         if any(leg.rollup == self._rollup.id for leg in bundle.legs[:index]):
             return {}
-        history = read_history(self._journal)
+        history = read_history(self.journal)
         if bundle.decide_within:
             if history not in (verdicts := self.verdicts.get(bundle.id, {})):
                 self.missing = self.missing or bundle.id
                 return None
             if failure := verdicts[history]:
                 return failure
-        self._journal.set(_HISTORY_KEY, extend_history(history, bundle.id))
+        self.journal.set(_HISTORY_KEY, extend_history(history, bundle.id))
         return {}
 
     def on_admitted(self, bundle: Bundle, position: tuple[Height, int]) -> None:
         """Queue a bundle that does not abort at its position."""
-        blocks.add_item(self._journal, blocks.Item(bundle.id, *position, bundle.declared_gas[self._rollup.id]))
+        blocks.add_item(self.journal, blocks.Item(bundle.id, *position, bundle.declared_gas[self._rollup.id]))
 
     def on_decided(self, bundle: Bundle, status: Status) -> None:
         """Record an outcome without running the bundle. Sealing its block will show whether a YES was true."""
-        blocks.decide_item(self._journal, bundle, status)
+        blocks.decide_item(self.journal, bundle, status)
         if status is Status.COMMIT:
-            self._journal.set(_HISTORY_KEY, extend_history(read_history(self._journal), bundle.id))
+            self.journal.set(_HISTORY_KEY, extend_history(read_history(self.journal), bundle.id))
 
     def on_certified(self, roots: RootAttestation) -> None:
         """Forget the blocks that certified roots cover. Their receipt root is the hash of the last one."""
-        blocks.certify(self._journal, roots.height, roots.receipt_root)
+        blocks.certify(self.journal, roots.height, roots.receipt_root)
 
     def end_block(self, block: BlockContext) -> None:
-        blocks.advance(self._journal, block.height, block.time_ms // 1_000, get_block_gas_limit(self._rollup))
+        blocks.advance(self.journal, block.height, block.time_ms // 1_000, get_block_gas_limit(self._rollup))

@@ -2,11 +2,11 @@
 
 `sequencer.protocol.items.steps` defines steps, and `sequencer.protocol.state.witness` their witnesses.
 
-function  runs a step on a partial tree with the rollup's ordinary VM, and decides whether it is void
-exports   finds what a step sends or withdraws
-payments  relates the steps of a validity rollup to its circuit
-vm        the `VM` with which executors run steps on the full state
-replay    makes the witness of a step, and replays the step from it
+function     runs a step on a partial tree with the rollup's ordinary VM, and decides whether it is void
+withdrawals  finds what a step withdraws
+payments     relates the steps of a validity rollup to its circuit
+vm           the `VM` with which executors run steps on the full state
+replay       makes the witness of a step, and replays the step from it
 """
 
 from sequencer.vm.steps.replay import make_witness, replay_step

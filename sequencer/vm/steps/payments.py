@@ -27,8 +27,8 @@ HAS_LEAF_PREFIX = "has_leaf/"
 def find_movement(step: Step, rollup: RollupId) -> Movement:
     """Return the balances that a step of this validity rollup changes if it is not void."""
     if step.bundle is None:
-        assert step.message is not None
-        return Movement(None, make_balance_key(step.message.asset, step.message.to), step.message.amount)
+        assert step.transfer is not None
+        return Movement(None, make_balance_key(step.transfer.asset, step.transfer.to), step.transfer.amount)
     movement = read_movement(next(leg for leg in step.bundle.legs if leg.rollup == rollup))
     assert movement is not None, "the stateless checks admit only payments"
     return movement

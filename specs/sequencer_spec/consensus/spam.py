@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 WINDOW_HEIGHTS = 64
-RELAYED_KINDS = (2, 3, 4, 5, 6)
-"""The item kinds of executor certificates, message deliveries and system items."""
-EXEMPT_REASONS = ("DUPLICATE", "STALE", "DELIVERED", "RESERVE", "DECRYPTION_FULL", "GAS_FULL", "SEQUENCE_GAP")
+RELAYED_KINDS = (2, 3, 4, 6, 10)
+"""The item kinds of executor certificates and system items."""
+EXEMPT_REASONS = ("DUPLICATE", "STALE", "RESERVE", "DECRYPTION_FULL", "GAS_FULL", "SEQUENCE_GAP")
 
 
 class ExecutedItem(NamedTuple):

@@ -6,19 +6,13 @@ from dataclasses import replace
 
 from sequencer_spec.continuation.exports import VerifiedExport
 from sequencer_spec.continuation.states import States, encode_states, hash_states
-from sequencer_spec.encoding import U64_MAX, DecodeError, decode, require
-from sequencer_spec.execution.access import read_access
+from sequencer_spec.encoding import U64_MAX, require
 from sequencer_spec.execution.claims import compute_supplies
-from sequencer_spec.execution.entry import LogEntry
-from sequencer_spec.execution.genesis import make_declared_state
-from sequencer_spec.execution.state import Environment
-from sequencer_spec.execution.vm import BALANCE_VMS, OUTBOX, State
-from sequencer_spec.execution.waiting import compute_key_fee
-from sequencer_spec.types.bundle import Bundle
-from sequencer_spec.types.cross_rollup import CrossRollupMessage
+from sequencer_spec.execution.transfers import list_queued
+from sequencer_spec.execution.vm import State
 from sequencer_spec.types.genesis import Genesis, Predecessor, Rollup
 from sequencer_spec.types.outcome import Status
-from sequencer_spec.types.primitives import StateValue
+from sequencer_spec.types.transfer import Transfer
 
 KEPT_PREFIXES = ("deposit/", "sequence/", "exit/", "reserve/", "withdrawn/")
 KEPT_KEYS = ("burned", "inbox_count", "inbox_hash", "ether_deposited", "bridge_frozen")
@@ -29,7 +23,7 @@ def derive_states(export: VerifiedExport) -> States:
     states = keep_entries(export)
     return_stakes(export, states)
     conclude_pending_items(export, states)
-    empty_outboxes(export, states)
+    empty_queues(export, states)
     return states
 
 
@@ -49,45 +43,24 @@ def return_stakes(export: VerifiedExport, states: States) -> None:
 
 
 def conclude_pending_items(export: VerifiedExport, states: States) -> None:
-    """Step 3: refund the undecided bundles, and credit the undecided deliveries."""
+    """Step 3: return the deposits of the undecided bundles, and credit the undecided deliveries."""
     for record in (each for each in export.pending if each.status is Status.PENDING):
-        if record.message is not None:
-            credit(states, record.message)
-        elif record.bundle is not None and f"forced/{record.bundle.id.hex()}" not in export.states[0]:
-            _add(states[0], f"deposit/{record.bundle.payer.hex()}", compute_withheld(export.genesis, record.bundle))
+        if record.transfer is not None:
+            credit(states, record.transfer)
+        elif record.bundle is not None:
+            _add(states[0], f"deposit/{record.bundle.payer.hex()}", record.deposit)
 
 
-def compute_withheld(genesis: Genesis, bundle: Bundle) -> int:
-    """Return the maximum fee and the deposits of a pending bundle that was not forced (A17, A25, A28)."""
-    state = make_declared_state(genesis, Environment())
-    entry = LogEntry(bundle.id, 0, state.block, read_access(bundle, state.rollups), bundle)
-    entry.parents = {rollup: [] for rollup in bundle.rollups}
-    entry.evm_rollups = frozenset(state.evms).intersection(bundle.rollups)
-    embedded = [leg for leg in bundle.legs if leg.rollup not in state.rollups.external]
-    plugins = [each.id for each in genesis.rollups if each.plugin is not None]
-    deposits = compute_key_fee(state, entry, genesis.blocking_heights)
-    deposits += state.accounts.compute_state_deposit(embedded, plugins)
-    return state.accounts.compute_max_fee(bundle) + deposits
+def empty_queues(export: VerifiedExport, states: States) -> None:
+    """Step 4: credit the queued transfers."""
+    for transfer in list_queued(export.states[0]):
+        credit(states, transfer)
 
 
-def empty_outboxes(export: VerifiedExport, states: States) -> None:
-    """Step 4: deliver the messages that wait, unless a delivery was admitted or the message cannot be honest."""
-    destinations = [each.id for each in export.genesis.rollups if _has_balances(each)]
-    for rollup in sorted(states):
-        for key in sorted(key for key in states[rollup] if key.startswith(OUTBOX)):
-            message = _decode_message(states[rollup].pop(key))
-            if message is None or message.source != rollup or message.destination not in destinations:
-                continue
-            reserve, is_admitted = f"reserve/{rollup}/{message.asset}", f"inbox/{message.id.hex()}" in export.states[0]
-            if not is_admitted and message.amount <= int(states[0].get(reserve, 0)):
-                _add(states[0], reserve, -message.amount)
-                credit(states, message)
-
-
-def credit(states: States, message: CrossRollupMessage) -> None:
-    """Add a message's amount to its recipient and to the destination's reserve."""
-    _add(states[message.destination], f"balance/{message.asset}/{message.to.hex()}", message.amount)
-    _add(states[0], f"reserve/{message.destination}/{message.asset}", message.amount)
+def credit(states: States, transfer: Transfer) -> None:
+    """Add a transfer's amount to its recipient and to the destination's reserve."""
+    _add(states[transfer.destination], f"balance/{transfer.asset}/{transfer.to.hex()}", transfer.amount)
+    _add(states[0], f"reserve/{transfer.destination}/{transfer.asset}", transfer.amount)
 
 
 def name_predecessor(export: VerifiedExport) -> Predecessor:
@@ -110,18 +83,6 @@ def verify_genesis(genesis: Genesis, export: VerifiedExport) -> None:
 
 def _get_fixed_fields(rollup: Rollup) -> Rollup:
     return replace(rollup, state=(), executors=(), plugin=None, state_quota=0)
-
-
-def _has_balances(rollup: Rollup) -> bool:
-    return rollup.plugin.has_balances if rollup.plugin else rollup.vm in BALANCE_VMS
-
-
-def _decode_message(value: StateValue) -> CrossRollupMessage | None:
-    try:
-        message: CrossRollupMessage = decode(value if isinstance(value, bytes) else b"", CrossRollupMessage)
-    except DecodeError:
-        return None
-    return message
 
 
 def _add(state: State, key: str, amount: int) -> None:

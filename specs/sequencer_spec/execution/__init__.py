@@ -10,7 +10,7 @@ needs journals and indexes.
 | atomicity.md, admission | `admission` (A3, A6, A26), `limits` (A3) |
 | atomicity.md, execution | `access` (A7), `commit_rule`, `verdicts`, `legs` and `decisions` (A8), |
 | | `entry` and `certificates` (A9), `commitment` (A11), `executor` (A12), `dependencies` (A16) |
-| atomicity.md, the rest | `fees` (A17), `growth` and `quotas` (A28), `deliveries` and `messages` (A19), |
+| atomicity.md, the rest | `fees` (A17), `growth` and `quotas` (A28), `deliveries` and `transfers` (A19), |
 | | `reserves` (A24), `system_items` (A27), `waiting` (A25), `vm`, `plugins` (A40) |
 | evm.md, wrappers.md, execution-clients.md | The package `evm` |
 | security.md, validity.md | The package `security` |

@@ -54,7 +54,7 @@ def _list_implied_access(leg: Leg, rollups: RollupTable) -> Iterator[tuple[str, 
         arguments = [1 if isinstance(each, OutputReference) else each for each in operation.arguments]
         try:
             _, pattern = OPERATIONS[rollups.vms[leg.rollup]][operation.name]
-            check_arguments(LegView({}, leg, b"", 0, rollups.vms), arguments, pattern.replace("d", "i"))
+            check_arguments(LegView({}, leg, rollups.vms), arguments, pattern.replace("d", "i"))
         except (KeyError, Revert):
             continue
         for key in _list_keys(operation.name, arguments, leg.signer.hex()):

@@ -13,6 +13,7 @@ from sequencer_spec.execution.growth import check_prepaid_room
 from sequencer_spec.execution.limits import check_pending_limits
 from sequencer_spec.execution.quotas import SYSTEM
 from sequencer_spec.execution.state import ChainState
+from sequencer_spec.execution.transfers import count_sends
 from sequencer_spec.execution.waiting import bound_blocking, compute_key_fee
 from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.outcome import ItemResult, Status
@@ -21,7 +22,7 @@ from sequencer_spec.types.outcome import ItemResult, Status
 def apply_bundle(state: ChainState, entry: LogEntry, bundle: Bundle) -> ItemResult:
     """Check and admit a bundle, and decide it unless it has to wait (A3)."""
     entry.evm_rollups = frozenset(state.evms.keys() & bundle.rollups)
-    entry.held_fee = compute_max_fee(state, entry, bundle)
+    entry.fee = compute_fee(state, entry, bundle)
     if rejection := check_admission(state, entry, bundle):
         return get_result(state, entry, rejection)
     link_parents(state, entry)
@@ -31,9 +32,10 @@ def apply_bundle(state: ChainState, entry: LogEntry, bundle: Bundle) -> ItemResu
         admit(state, entry, bundle)
         decide(state, entry, Status.ABORT, reason)
         return get_result(state, entry)
-    if rejection := check_pending_limits(state, entry) or state.messages.check_capacity(bundle, entry.would_wait):
+    rejection = check_pending_limits(state, entry) or state.transfers.check_capacity(bundle, entry.would_wait)
+    if rejection and not entry.is_forced:
         return get_result(state, entry, rejection)
-    entry.held_fee += deposit
+    entry.deposit = deposit
     admit(state, entry, bundle)
     append_to_log(state, entry)
     if entry.status is not Status.ABORT:
@@ -44,9 +46,9 @@ def apply_bundle(state: ChainState, entry: LogEntry, bundle: Bundle) -> ItemResu
     return result
 
 
-def compute_max_fee(state: ChainState, entry: LogEntry, bundle: Bundle) -> int:
-    """Return the fee to withhold, which is 0 for a forced item (A17, B8)."""
-    return 0 if entry.is_forced else state.accounts.compute_max_fee(bundle)
+def compute_fee(state: ChainState, entry: LogEntry, bundle: Bundle) -> int:
+    """Return the fee, which is 0 for a forced item (A17, B8)."""
+    return 0 if entry.is_forced else state.accounts.compute_fee(bundle)
 
 
 def check_admission(state: ChainState, entry: LogEntry, bundle: Bundle) -> str:
@@ -54,7 +56,7 @@ def check_admission(state: ChainState, entry: LogEntry, bundle: Bundle) -> str:
     height = state.height
     if entry.is_forced and bundle.valid_from == U64_MAX:
         height = U64_MAX  # Such a bundle is valid only if it is forced.
-    if rejection := state.accounts.check_admission(bundle, height, entry.held_fee, entry.is_decrypted):
+    if rejection := state.accounts.check_admission(bundle, height, entry.fee, entry.is_decrypted):
         return rejection
     if entry.is_forced:
         return ""
@@ -69,9 +71,10 @@ def check_admission(state: ChainState, entry: LogEntry, bundle: Bundle) -> str:
 
 
 def admit(state: ChainState, entry: LogEntry, bundle: Bundle) -> None:
-    """Consume the sequence number, withhold the fee, and take outbox capacity and gas (A6, A17, A19, A36)."""
-    state.quotas.sizes[SYSTEM] += state.accounts.admit(bundle, entry.held_fee, entry.is_decrypted)
-    state.messages.reserve(bundle)
+    """Consume the sequence number, charge the payer, count the sends and take gas (A6, A17, A19, A36)."""
+    state.quotas.sizes[SYSTEM] += state.accounts.admit(bundle, entry.fee, entry.is_decrypted)
+    state.accounts.withhold(bundle.payer, entry.deposit)
+    state.transfers.in_flight += count_sends(bundle)
     for rollup, gas in count_gas(state, bundle).items():
         spend_gas(state, rollup, gas)
 
@@ -117,6 +120,6 @@ def check_may_wait(state: ChainState, entry: LogEntry, bundle: Bundle, deposit: 
     has_unknown_keys = any(keys is None for each, keys in entry.access.items() if each not in state.rollups.external)
     if (bundle.no_wait and entry.is_contended) or (has_unknown_keys and entry.would_wait):
         return "CONTENDED"
-    if state.fee_balances.get(bundle.payer, 0) < entry.held_fee + deposit:
+    if state.fee_balances.get(bundle.payer, 0) < entry.fee + deposit:
         return "DEPOSIT_UNFUNDED"
     return ""

@@ -9,6 +9,7 @@ from sequencer_spec.execution.evm.wrappers import run_wrapper
 from sequencer_spec.execution.growth import account_for_bundle, account_for_delivery
 from sequencer_spec.execution.security.execution import execute_step
 from sequencer_spec.execution.state import ChainState
+from sequencer_spec.execution.transfers import compute_credit
 from sequencer_spec.execution.verdicts import collect_verdicts, run_certified_legs
 from sequencer_spec.execution.vm import write_all
 from sequencer_spec.types.bundle import Bundle
@@ -118,8 +119,9 @@ def has_used_grace_period(state: ChainState, entry: LogEntry, rollup: RollupId) 
 def compute_writes(state: ChainState, entry: LogEntry) -> None:
     """Set the writes of a committed, resolved item. A frozen rollup gets none (A11, A12, W2)."""
     writes = dict(entry.embedded_writes)
-    if entry.message is not None:
-        writes = state.messages.compute_writes(entry.message, state.get_state(entry.message.destination, entry))
+    if entry.transfer is not None:
+        destination = entry.transfer.destination
+        writes = {destination: compute_credit(entry.transfer, state.get_state(destination, entry))}
     for rollup in entry.rollups:
         if rollup in state.secured:
             writes[rollup] = execute_step(state, entry, rollup)

@@ -71,7 +71,7 @@ class Decryption:
         capacity, growth = get_capacity(self.allocation), 0
         for encrypted in self.bundles:
             bundle = encrypted.bundle
-            fee, declared_gas = accounts.compute_max_fee(bundle), get_declared_gas(bundle)
+            fee, declared_gas = accounts.compute_fee(bundle), get_declared_gas(bundle)
             if rejection := accounts.check_admission(bundle, height, fee):
                 encrypted.reason = rejection
             elif capacity == 0:
@@ -82,7 +82,7 @@ class Decryption:
                 encrypted.reason = "STATE_FULL"
             else:
                 growth += accounts.admit(bundle, fee)
-                encrypted.fee = accounts.charge(bundle, fee, "", 0, 0)
+                encrypted.fee = fee
                 capacity, gas = capacity - 1, gas - declared_gas
                 self._verify(encrypted)
         return growth

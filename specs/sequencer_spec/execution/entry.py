@@ -17,17 +17,17 @@ from dataclasses import dataclass, field
 
 from sequencer_spec.execution.access import Access
 from sequencer_spec.execution.legs import get_inputs, select_outputs
-from sequencer_spec.execution.vm import BlockPosition, Exports
+from sequencer_spec.execution.vm import BlockPosition, Outputs
 from sequencer_spec.types.attestation import VerdictAttestation, compute_assumption
 from sequencer_spec.types.bundle import Bundle
-from sequencer_spec.types.cross_rollup import CrossRollupMessage
 from sequencer_spec.types.outcome import Status
 from sequencer_spec.types.primitives import Digest, Height, RollupId, StateValue
+from sequencer_spec.types.transfer import Transfer
 
 
 @dataclass(eq=False)
 class LogEntry:
-    """An admitted bundle or cross-rollup message delivery (A8, A19)."""
+    """An admitted bundle or delivery (A8, A19)."""
 
     item_id: Digest
     index: int
@@ -35,7 +35,7 @@ class LogEntry:
     """The block that ordered the item, against which height and time conditions are evaluated (A10)."""
     access: dict[RollupId, Access]
     bundle: Bundle | None = None
-    message: CrossRollupMessage | None = None
+    transfer: Transfer | None = None
     status: Status = Status.PENDING
     deadline: Height = 0
     """The height by whose end the item is decided, which is set when it becomes pending (A8)."""
@@ -49,8 +49,10 @@ class LogEntry:
     """The embedded EVM rollups of a mixed bundle, which give their verdicts last (A48)."""
     is_deferred: bool = False
     """Whether the item was still undecided after its own position."""
-    held_fee: int = 0
-    """The maximum fee, which is withheld from the payer until the item is decided (A17)."""
+    fee: int = 0
+    """What the bundle has paid so far (A17)."""
+    deposit: int = 0
+    """What is withheld from the payer until the bundle is decided (A17)."""
     state_fee: int = 0
     """The fee for state growth, which is set when the bundle commits (A28)."""
     parents: dict[RollupId, list[LogEntry]] = field(default_factory=dict)
@@ -63,9 +65,9 @@ class LogEntry:
     """Certified verdicts, keyed by rollup and assumption (A9)."""
     verdicts: dict[RollupId, str] = field(default_factory=dict)
     """The verdicts that count so far. An empty string means YES, and any other string is the reason for a NO."""
-    exports: dict[int, Exports] = field(default_factory=dict)
+    outputs: dict[int, Outputs] = field(default_factory=dict)
     """The known outputs, by leg index (A15)."""
-    local_exports: dict[int, Exports] = field(default_factory=dict)
+    local_outputs: dict[int, Outputs] = field(default_factory=dict)
     """All outputs of the committed legs on external rollups, which only their executors know."""
     ready: dict[RollupId, Height] = field(default_factory=dict)
     """Per external rollup: the height since which its executors have had all inputs for a verdict (A13)."""
@@ -116,7 +118,7 @@ class LogEntry:
     def _compute_assumption(self, rollup: RollupId, inputs: list[tuple[int, str]]) -> Digest:
         parents = self.parents[rollup]
         links = [(parent.item_id, parent.status, parent.compute_own_assumption(rollup)) for parent in parents]
-        return compute_assumption(links, select_outputs(inputs, self.exports))
+        return compute_assumption(links, select_outputs(inputs, self.outputs))
 
     @property
     def needs_executors(self) -> bool:

@@ -14,8 +14,8 @@ AUDITED_HEIGHTS = 1_024
 
 def make_root_attestation(state: ChainState, rollup: RollupId) -> RootAttestation:
     """Return the roots that a correct executor signs after the latest block (A11)."""
-    _, resolved_height, state_root, receipt_root, outbox_root = compute_execution_entry(state, rollup)
-    return RootAttestation(rollup, state.height, resolved_height, state_root, receipt_root, outbox_root)
+    _, resolved_height, state_root, receipt_root = compute_execution_entry(state, rollup)
+    return RootAttestation(rollup, state.height, resolved_height, state_root, receipt_root)
 
 
 class Executor:

@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Container, Sequence, Sized
 
 from sequencer_spec.encoding import encode
-from sequencer_spec.execution.messages import count_sends
 from sequencer_spec.execution.plugins import compute_max_growth
+from sequencer_spec.execution.transfers import count_sends
 from sequencer_spec.execution.vm import State, measure
 from sequencer_spec.types.bundle import Bundle, Leg, OutputReference
 from sequencer_spec.types.genesis import Genesis
 from sequencer_spec.types.primitives import Address, Height, RollupId
 
 NONCE_KEY_BYTES = 108
-DELIVERY_BYTES = 223
+DELIVERY_BYTES = 121
 FEE_BALANCE_BYTES = 104
 
 
@@ -34,16 +34,8 @@ class FeeAccounts:
         entries |= {f"sequence/{payer.hex()}/{nonce_key}": n for (payer, nonce_key), n in self.sequences.items()}
         return entries | {"held": self.held, "burned": self.burned}
 
-    def compute_max_fee(self, bundle: Bundle) -> int:
-        """Return the bundle's maximum fee, which applies if it stays pending until its deadline."""
-        return self._compute_fee(bundle, bundle.decide_within)
-
-    def _compute_fee(self, bundle: Bundle, heights: int) -> int:
-        operations = sum(len(leg.operations) for leg in bundle.legs)
-        rent = self._prices.fee_per_rollup_height * len(bundle.rollups) * heights
-        return self._compute_inclusion_fee(bundle) + self._prices.fee_per_operation * operations + rent
-
-    def _compute_inclusion_fee(self, bundle: Bundle) -> int:
+    def compute_fee(self, bundle: Bundle) -> int:
+        """Return the fee that is due at admission."""
         prices = self._prices
         fee = (
             prices.fee_base + prices.fee_per_byte * count_bytes(bundle) + prices.fee_per_work * (count_work(bundle) - 1)
@@ -54,35 +46,33 @@ class FeeAccounts:
         """Return the amount that is withheld for the state growth of a waiting bundle's embedded legs (A28)."""
         return self._prices.fee_per_state_byte * sum(compute_max_growth(leg, leg.rollup in plugins) for leg in legs)
 
-    def check_admission(self, bundle: Bundle, height: Height, held_fee: int, is_decrypted: bool = False) -> str:
+    def check_admission(self, bundle: Bundle, height: Height, fee: int, is_decrypted: bool = False) -> str:
         """Return the reason why the bundle is inadmissible, or an empty string (A3, H8)."""
         expected = self.sequences.get((bundle.payer, bundle.nonce_key), 0)
         if bundle.sequence != expected and not is_decrypted:
             return "SEQUENCE_USED" if bundle.sequence < expected else "SEQUENCE_GAP"
         if not bundle.valid_from <= height <= bundle.valid_until:
             return "NOT_YET_VALID" if height < bundle.valid_from else "EXPIRED"
-        return "" if self.fee_balances.get(bundle.payer, 0) >= held_fee else "UNFUNDED"
+        return "" if self.fee_balances.get(bundle.payer, 0) >= fee else "UNFUNDED"
 
-    def admit(self, bundle: Bundle, held_fee: int, is_decrypted: bool = False) -> int:
-        """Reserve the maximum fee, consume the sequence number and return the growth of the state (A6, H8)."""
-        self.fee_balances[bundle.payer] = self.fee_balances.get(bundle.payer, 0) - held_fee
-        self.held += held_fee
+    def admit(self, bundle: Bundle, fee: int, is_decrypted: bool = False) -> int:
+        """Burn the fee, consume the sequence number and return the growth of the state (A6, H8)."""
+        self.fee_balances[bundle.payer] = self.fee_balances.get(bundle.payer, 0) - fee
+        self.burned += fee
         if is_decrypted:
             return 0
         self.sequences[bundle.payer, bundle.nonce_key] = bundle.sequence + 1
         return 0 if bundle.sequence else NONCE_KEY_BYTES
 
-    def charge(self, bundle: Bundle, held_fee: int, reason: str, heights: int, surcharge: int) -> int:
-        """Burn the fee of a bundle that was pending for `heights` blocks, refund the rest and return the fee."""
-        fee = self._compute_fee(bundle, heights if bundle.decide_within else 0)
-        if reason.startswith(("TIMEOUT:", "SUSPENDED:", "CONTENDED", "DEPOSIT_UNFUNDED")) and not bundle.is_upload:
-            # The payer is not charged for an executor outage.
-            fee = self._compute_inclusion_fee(bundle)
-        fee += surcharge
-        self.held -= held_fee
-        self.burned += fee
-        self.fee_balances[bundle.payer] += held_fee - fee
-        return fee
+    def withhold(self, payer: Address, deposit: int) -> None:
+        self.fee_balances[payer] -= deposit
+        self.held += deposit
+
+    def settle(self, payer: Address, deposit: int, surcharge: int) -> None:
+        """Return a decided bundle's deposit, and burn its key fee and state fee."""
+        self.held -= deposit
+        self.burned += surcharge
+        self.fee_balances[payer] += deposit - surcharge
 
 
 def count_excess_bytes(bundle: Bundle | None) -> int:

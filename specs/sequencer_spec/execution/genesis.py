@@ -11,7 +11,6 @@ from sequencer_spec.execution.epochs import Epochs
 from sequencer_spec.execution.evm.rollup import make_evm_rollup
 from sequencer_spec.execution.fees import FeeAccounts
 from sequencer_spec.execution.inbox import Inbox
-from sequencer_spec.execution.messages import MessageTracker
 from sequencer_spec.execution.quotas import Quotas
 from sequencer_spec.execution.reserves import Reserves
 from sequencer_spec.execution.rollup_table import RollupTable
@@ -20,6 +19,7 @@ from sequencer_spec.execution.security.uploads import Uploads
 from sequencer_spec.execution.security.validity import ValidityRollup
 from sequencer_spec.execution.staking import Staking
 from sequencer_spec.execution.state import ChainState, Environment
+from sequencer_spec.execution.transfers import TransferQueues
 from sequencer_spec.execution.vm import BlockPosition
 from sequencer_spec.state_tree import compute_state_root
 from sequencer_spec.types.genesis import EVM_VM, Genesis, Rollup, Security
@@ -50,7 +50,7 @@ def make_declared_state(genesis: Genesis, environment: Environment) -> ChainStat
         proven={},
         accounts=accounts,
         quotas=Quotas(genesis),
-        messages=MessageTracker(rollups),
+        transfers=TransferQueues(),
         reserves=Reserves(genesis),
         epochs=Epochs(genesis),
         staking=Staking(genesis),

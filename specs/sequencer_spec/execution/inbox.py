@@ -48,7 +48,7 @@ class Inbox:
         """Apply a checkpoint, the freeze, or a deposit with a bad destination. Return the growth of the state."""
         entry = listed.entry
         if entry[0] == DEPOSIT:
-            return self.withdraw(entry[1:21], listed.message.amount)
+            return self.withdraw(entry[1:21], listed.transfer.amount)
         if entry[0] == CHECKPOINT:
             epoch = int.from_bytes(entry[1:9]) - self._first_epoch
             if epoch >= 0:  # Any other checkpoint is that of a predecessor (U5).

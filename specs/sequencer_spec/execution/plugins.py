@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from sequencer_spec.encoding import U64_MAX
-from sequencer_spec.execution.vm import OUTBOX, Exports, LegView, Revert, State, is_key, require
+from sequencer_spec.execution.vm import LegView, Outputs, Revert, State, is_key, require
 from sequencer_spec.types.bundle import AccessMode, Leg, NonceIs
 from sequencer_spec.types.primitives import MAX_VALUE_BYTES
 
@@ -53,7 +53,7 @@ def run_plugin_operation(run: Callable[..., None], view: LegView, arguments: Seq
 
 def is_valid_write(key: str, value: int | bytes) -> bool:
     """Return whether an operation of a plug-in may write this value (A40)."""
-    if not is_key(key) or key.startswith(OUTBOX):
+    if not is_key(key):
         return False
     if isinstance(value, int):
         return 0 <= value <= U64_MAX
@@ -76,8 +76,8 @@ def is_valid_code(code: str) -> bool:
     return re.fullmatch(r"[A-Z][A-Z0-9_]{0,31}", code) is not None
 
 
-def are_valid_outputs(outputs: Exports) -> bool:
-    """Return whether a leg may export these outputs (A40)."""
+def are_valid_outputs(outputs: Outputs) -> bool:
+    """Return whether a leg may have these outputs (A40)."""
     are_names = all(re.fullmatch(r"[a-z0-9_]{1,32}", name) for name in outputs)
     return len(outputs) <= MAX_OUTPUTS and are_names and all(0 <= value <= U64_MAX for value in outputs.values())
 

@@ -17,7 +17,6 @@ from sequencer_spec.execution.evm.rollup import EvmRollup
 from sequencer_spec.execution.evm.transactions import RunCode, refuse_code
 from sequencer_spec.execution.fees import FeeAccounts
 from sequencer_spec.execution.inbox import Inbox
-from sequencer_spec.execution.messages import MessageTracker
 from sequencer_spec.execution.plugins import PluginVm
 from sequencer_spec.execution.quotas import Quotas
 from sequencer_spec.execution.reserves import Reserves
@@ -26,6 +25,7 @@ from sequencer_spec.execution.security.rollup import SecuredRollup
 from sequencer_spec.execution.security.uploads import Uploads
 from sequencer_spec.execution.security.validity import ValidityRollup
 from sequencer_spec.execution.staking import Staking
+from sequencer_spec.execution.transfers import TransferQueues
 from sequencer_spec.execution.vm import BlockPosition, State, write_all
 from sequencer_spec.hashing import ZERO_DIGEST
 from sequencer_spec.types.attestation import RootAttestation
@@ -105,7 +105,7 @@ class ChainState:
     # The system state
     accounts: FeeAccounts
     quotas: Quotas
-    messages: MessageTracker
+    transfers: TransferQueues
     reserves: Reserves
     epochs: Epochs
     staking: Staking
@@ -200,9 +200,8 @@ class ChainState:
     def system_state(self) -> State:
         """The state of namespace 0 (objects.md, "Exec root")."""
         state: State = {**self.quotas.entries, **self.reserves.entries, **self.bridge}
-        state |= self.accounts.entries | self.messages.entries | self.epochs.entries | self.staking.entries
+        state |= self.accounts.entries | self.transfers.entries | self.epochs.entries | self.staking.entries
         state |= self.inbox.entries | self.directory.entries | self.uploads.entries | self.development
-        state |= {f"forced/{each.item_id.hex()}": 1 for each in self.undecided if each.is_forced and each.bundle}
         state |= {f"suspended/{rollup}": height for rollup, height in self.suspended.items()}
         state |= {f"changed/{rollup}": height for rollup, height in self.changed.items()}
         state |= {f"certified/{rollup}": roots.height for rollup, roots in self.roots.items()}

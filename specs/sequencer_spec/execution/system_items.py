@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 
 from sequencer_spec.execution import directory, staking
-from sequencer_spec.execution.admission import admit, check_admission, compute_max_fee
+from sequencer_spec.execution.admission import admit, check_admission, compute_fee
 from sequencer_spec.execution.decisions import decide, get_result
 from sequencer_spec.execution.entry import LogEntry
 from sequencer_spec.execution.evm.development import admit_control
@@ -44,7 +44,7 @@ def make_draft(state: ChainState) -> Draft:
 
 def apply_system_item(state: ChainState, entry: LogEntry, bundle: Bundle) -> ItemResult:
     """Admit a system item like any bundle, and decide it at its position (A27)."""
-    entry.held_fee = compute_max_fee(state, entry, bundle)
+    entry.fee = compute_fee(state, entry, bundle)
     if rejection := check_admission(state, entry, bundle):
         return get_result(state, entry, rejection)
     admit(state, entry, bundle)
@@ -93,7 +93,7 @@ def run_on_fee_balances(state: ChainState, draft: Draft, bundle: Bundle) -> str:
 
 def pay_for_draft(state: ChainState, draft: Draft, entry: LogEntry, bundle: Bundle) -> str:
     """Keep the draft and set the state fee, or return why its growth aborts the item (A28, B8)."""
-    growth = measure_draft(state, draft, entry.held_fee)
+    growth = measure_draft(state, draft)
     if not entry.is_forced:
         if growth > state.quotas.get_room(SYSTEM) and not is_exit(state, bundle):
             return "STATE_FULL"
@@ -104,14 +104,14 @@ def pay_for_draft(state: ChainState, draft: Draft, entry: LogEntry, bundle: Bund
     return ""
 
 
-def measure_draft(state: ChainState, draft: Draft, fee: int) -> int:
-    """Return the growth of the system state, in which the item's `fee` already counts as burned (A28)."""
+def measure_draft(state: ChainState, draft: Draft) -> int:
+    """Return the growth of the system state (A28)."""
     funded = [each for each, amount in draft.fee_balances.items() if amount and not state.fee_balances.get(each)]
     return (
         FEE_BALANCE_BYTES * len(funded)
         + measure_growth(state.staking.entries, draft.staking.entries)
         + measure_growth(state.directory.entries, draft.directory.entries)
-        + measure_growth({"burned": state.accounts.burned + fee}, {"burned": draft.burned})
+        + measure_growth({"burned": state.accounts.burned}, {"burned": draft.burned})
         + (measure(draft.bridge) - measure(state.bridge))
     )
 
@@ -142,5 +142,5 @@ def apply_accusation(state: ChainState, accusation: Accusation) -> str:
         draft.burned = draft.staking.slash(accusation, draft.fee_balances, state.block, state.system_state)
     except Revert as revert:
         return "DUPLICATE" if str(revert) == "SLASHED" else "STALE"
-    keep_draft(state, draft, measure_draft(state, draft, fee=0))
+    keep_draft(state, draft, measure_draft(state, draft))
     return ""

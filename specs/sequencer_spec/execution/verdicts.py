@@ -22,8 +22,8 @@ def collect_verdicts(state: ChainState, entry: LogEntry) -> None:
         entry.verdicts = dict.fromkeys(rollups, "")
         return
     known = None
-    while known != (len(entry.verdicts), len(entry.exports)):
-        known = len(entry.verdicts), len(entry.exports)
+    while known != (len(entry.verdicts), len(entry.outputs)):
+        known = len(entry.verdicts), len(entry.outputs)
         for rollup in rollups:
             if rollup in entry.verdicts or rollup in entry.evm_rollups:
                 continue
@@ -36,7 +36,7 @@ def collect_verdicts(state: ChainState, entry: LogEntry) -> None:
 def collect_embedded_verdict(state: ChainState, entry: LogEntry, bundle: Bundle, rollup: RollupId) -> None:
     """Give NO as soon as a leg fails, and YES once all have run (A8)."""
     run = run_on_rollup(state, entry, bundle, rollup)
-    entry.exports.update(run.exports)
+    entry.outputs.update(run.outputs)
     if run.rejection or run.is_complete:
         entry.verdicts[rollup] = run.rejection
         entry.embedded_writes[rollup] = run.writes
@@ -44,7 +44,7 @@ def collect_embedded_verdict(state: ChainState, entry: LogEntry, bundle: Bundle,
 
 def collect_external_verdict(state: ChainState, entry: LogEntry, bundle: Bundle, rollup: RollupId) -> None:
     """Take the verdict of the certificate that carries the final assumption (A9)."""
-    if any(leg not in entry.exports for leg, _ in get_inputs(bundle, rollup)):
+    if any(leg not in entry.outputs for leg, _ in get_inputs(bundle, rollup)):
         return
     entry.ready.setdefault(rollup, state.height)
     entry.ready_ms.setdefault(rollup, state.block.time_ms)
@@ -55,7 +55,7 @@ def collect_external_verdict(state: ChainState, entry: LogEntry, bundle: Bundle,
     if attestation.verdict is Verdict.YES:
         for index, leg in enumerate(bundle.legs):
             if leg.rollup == rollup:
-                entry.exports[index] = {name: amount for at, name, amount in attestation.outputs if at == index}
+                entry.outputs[index] = {name: amount for at, name, amount in attestation.outputs if at == index}
     audit_verdict(state, entry, bundle, attestation)
 
 
@@ -72,7 +72,7 @@ def run_on_rollup(state: ChainState, entry: LogEntry, bundle: Bundle, rollup: Ro
         return LegsResult(after, is_complete=True, writes=find_writes(before, after))
     if state.rollups.vms[rollup] == GETH_VM:  # Only its execution client has its Ethereum state.
         return LegsResult(before, is_complete=True)
-    foreign = {index: outputs for index, outputs in entry.exports.items() if bundle.legs[index].rollup != rollup}
+    foreign = {index: outputs for index, outputs in entry.outputs.items() if bundle.legs[index].rollup != rollup}
     return run_legs(bundle, rollup, before, foreign, state.rollups, entry.block)
 
 
@@ -82,7 +82,7 @@ def audit_verdict(state: ChainState, entry: LogEntry, bundle: Bundle, attestatio
     if state.rollups.vms[rollup] == GETH_VM:  # Only its execution client can tell.
         return
     run = run_on_rollup(state, entry, bundle, rollup)
-    outputs = () if run.rejection else get_outputs(bundle, rollup, run.exports)
+    outputs = () if run.rejection else get_outputs(bundle, rollup, run.outputs)
     if rollup not in state.frozen and (attestation.reason, attestation.outputs) != (run.rejection, outputs):
         state.false_verdicts.append((entry.item_id, rollup))
 
@@ -90,7 +90,7 @@ def audit_verdict(state: ChainState, entry: LogEntry, bundle: Bundle, attestatio
 def run_certified_legs(state: ChainState, entry: LogEntry, bundle: Bundle, rollup: RollupId) -> State:
     """Return a committed bundle's writes on an external rollup, which freezes if its YES was false (A12)."""
     run = run_on_rollup(state, entry, bundle, rollup)
-    entry.local_exports.update(run.exports)
-    if not run.is_complete or get_outputs(bundle, rollup, run.exports) != get_outputs(bundle, rollup, entry.exports):
+    entry.local_outputs.update(run.outputs)
+    if not run.is_complete or get_outputs(bundle, rollup, run.outputs) != get_outputs(bundle, rollup, entry.outputs):
         state.frozen.setdefault(rollup, entry.item_id)
     return run.writes

@@ -69,7 +69,7 @@ def _make_block(
         committed = replace(CommittedBundle(*to_array(bundle)[1:]), legs=(bundle.legs[0].digest, POST))
         bundles.append(AbortedBundle(bundle.id, (1,)) if bundle is ABORTED else committed)
     outcomes.sort()
-    entry = ExecutionEntry(DATA, 0, fill(0), compute_root(receipts), EMPTY_ROOT)
+    entry = ExecutionEntry(DATA, 0, fill(0), compute_root(receipts))
     names = (genesis.network_id, 0, FIRST_HEIGHT, fill(1), genesis.time_ms, fill(2), genesis.committee.digest)
     roots = (compute_root(each) for each in (entries, (), [*map(encode, outcomes)], [encode(entry)]))
     data = DataProof(entry, MerklePath(0, 1, ()), tuple(bundles)) if namespace == DATA else None

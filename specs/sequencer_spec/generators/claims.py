@@ -22,16 +22,16 @@ from sequencer_spec.execution.vm import State
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
 from sequencer_spec.generators.proofs import list_chain_rows
-from sequencer_spec.generators.samples import ALICE, ALPHA, BETA, BOB, EVM, EXTERNAL, MESSAGE, fill, to_wire
+from sequencer_spec.generators.samples import ALICE, ALPHA, BETA, BOB, EVM, EXTERNAL, TRANSFER, fill, to_wire
 from sequencer_spec.generators.variants import list_tamperings, name_positions, put
 from sequencer_spec.merkle import MerklePath, compute_root
 from sequencer_spec.proofs import CertifiedChain, KeyProof, SolvencyProof, verify_file
 from sequencer_spec.signatures import SignatureKind
 from sequencer_spec.state_tree import TreeProof, compute_state_root
 from sequencer_spec.types.commitment import Commitment, CommitmentCertificate, ExecutionEntry
-from sequencer_spec.types.cross_rollup import CrossRollupMessage
 from sequencer_spec.types.genesis import Genesis, Plugin, Predecessor, Rollup, RollupKind
 from sequencer_spec.types.l1 import L1Config
+from sequencer_spec.types.transfer import Transfer
 
 PLUGIN = 8
 PAYEE, RECOVERY, WALLET = (bytes([byte]) * 20 for byte in (0xA1, 0xEC, 0xE0))
@@ -56,7 +56,7 @@ def _assign(given: Json) -> Json:
     states: dict[int, State] = {namespace: {} for namespace in (0, *(rollup.id for rollup in genesis.rollups))}
     for namespace, state in given["states"].items():
         states[int(namespace)] = {key: from_hex(text) if text[:2] == "0x" else int(text) for key, text in state.items()}
-    deliveries = [decode(from_hex(message), CrossRollupMessage) for message in given["deliveries"]]
+    deliveries = [decode(from_hex(transfer), Transfer) for transfer in given["deliveries"]]
     assignment = assign_claims(genesis, states[0], states, deliveries)
     claims = {asset: [to_wire(claim) for claim in claims] for asset, claims in assignment.claims.items()}
     return {"solvent": assignment.is_solvent, "claims": claims, "claims_root": to_hex(assignment.root)}
@@ -71,7 +71,7 @@ def _list_assignments() -> list[Case]:
         name: str,
         rules: str,
         states: Mapping[int, State],
-        *deliveries: CrossRollupMessage,
+        *deliveries: Transfer,
         has_l1: bool = True,
         is_solvent: bool = True,
     ) -> Case:
@@ -97,8 +97,9 @@ def _list_assignments() -> list[Case]:
         return {"ether_deposited": gwei, f"reserve/{rollup}/eth": gwei}
 
     exits: State = {f"exit/{BOB.hex()}": PAYEE}
-    sent: State = {ALICE_USD: 95, f"outbox/{MESSAGE.id.hex()}": encode(MESSAGE)}
-    admitted: State = {"reserve/1/usd": 95, "in_transit/usd": 5, f"inbox/{MESSAGE.id.hex()}": 3}
+    sent: State = {ALICE_USD: 95}
+    admitted: State = exits | {"reserve/1/usd": 95, "in_transit/usd": 5}
+    queued: State = admitted | {f"transfer/{BETA}/0": encode(TRANSFER), f"transfer/{BETA}/tail": 1}
     withdrawn, ether = f"withdrawn/{PAYEE.hex()}", f"balance/eth/{BOB.hex()}"
     evm: State = {
         f"a/{WALLET.hex()}": _make_account(7 * GWEI + 999),
@@ -114,7 +115,7 @@ def _list_assignments() -> list[Case]:
         f"a/{WALLET.hex()}": _make_account(7 * GWEI, delegation),
         f"c/{keccak(delegation).hex()}/0": delegation,
     }
-    pending_deposit = CrossRollupMessage(0, ALPHA, "eth", fill(1), BOB, 9, fill(2), 0, 0)
+    pending_deposit = Transfer(0, ALPHA, "eth", fill(1), BOB, 9, fill(2), 0, 0)
     return [
         case("With an L1, ether has an empty tree before any deposit", "S1.1 S1.2 S4.5 S5.1 S5.2", {}),
         case("Without an L1, only the assets of the genesis have trees", "S2.2 S5.2", {EVM: evm}, has_l1=False),
@@ -132,8 +133,8 @@ def _list_assignments() -> list[Case]:
                 BETA: {BOB_USD: 30, "pool/a-usd/usd": 70},
             },
         ),
-        case("An undelivered message belongs to its recipient", "S2.1 S2.3", {0: exits, ALPHA: sent}),
-        case("A message whose delivery is pending counts once", "S2.1", {0: exits | admitted, ALPHA: sent}, MESSAGE),
+        case("A queued transfer belongs to its recipient", "S2.1 S2.3", {0: queued, ALPHA: sent}),
+        case("A transfer whose delivery is pending counts once", "S2.1", {0: admitted, ALPHA: sent}, TRANSFER),
         case("A pending deposit is in transit", "S2.1", {0: {"ether_deposited": 9}}, pending_deposit),
         case(
             "Withdrawals to one payee from a rollup and from the system state have different ids",
@@ -186,7 +187,7 @@ def _verify_solvency(given: Json) -> Json:
 def _prove(asset: str, account: bytes, claims: list[Claim], *indices: tuple[int, int], **options: Any) -> SolvencyProof:
     """Return the proof of the claims at these (rollup, index) pairs, under a commitment that certifies the tree."""
     system: State = {"ether_deposited": 12, "burned": 12}
-    entry = ExecutionEntry(options.get("namespace", 0), 5, compute_state_root(system), fill(1), fill(2))
+    entry = ExecutionEntry(options.get("namespace", 0), 5, compute_state_root(system), fill(1))
     assets = [encode_asset_entry(asset, options.get("root", compute_sum_root(claims))), fill(3) + bytes(16) + b"zinc"]
     genesis = options.get("genesis", GENESIS)
     names = (genesis.network_id, 0, 5, fill(4), genesis.time_ms, fill(5), genesis.committee.digest)
@@ -198,7 +199,7 @@ def _prove(asset: str, account: bytes, claims: list[Claim], *indices: tuple[int,
     )
     chain = CertifiedChain((commitment,), CommitmentCertificate(0, 5, commitment.digest, *signatures))
     key, path = options.get("key", "ether_deposited"), MerklePath(0, 1, ())
-    deposits = KeyProof(entry.namespace, key, 12, TreeProof.build(system, key), 5, fill(1), fill(2), path)
+    deposits = KeyProof(entry.namespace, key, 12, TreeProof.build(system, key), 5, fill(1), path)
     balances = tuple((rollup, ClaimProof.build(claims, index)) for rollup, index in indices)
     return SolvencyProof(chain, asset, account, balances, MerklePath.build(assets, 0), deposits)
 
@@ -313,7 +314,7 @@ HANDLERS = [
         "claims",
         """Compute the claims of a closing block (solvency.md, S2 to S6).
         Input: {genesis (encoded), states, deliveries}. `states` maps namespace ids to objects whose values are decimal
-        amounts or hex bytes. A missing namespace is empty. `deliveries` are the encoded messages of pending deliveries.
+        amounts or hex bytes. A missing namespace is empty. `deliveries` are the encoded transfers of the pending ones.
         Output: {solvent, claims (by asset, each encoded as [kind, id, payee, amount], in tree order), claims_root}.""",
         _assign,
         _list_assignments,

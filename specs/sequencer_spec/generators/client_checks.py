@@ -32,7 +32,6 @@ ANY_FILE = (
     | proofs.EffectsProof
     | proofs.ListProof
     | proofs.AbsenceProof
-    | proofs.MessageProof
     | proofs.CertificateFile
     | proofs.SolvencyProof
 )
@@ -49,13 +48,13 @@ def _prove(
 ) -> StateProof:
     """Return the proof of a state that has at most this key. The changes are to the commitment."""
     state = {} if value is None else {key: value}
-    entry = ExecutionEntry(namespace, 5, compute_state_root(state), fill(1), fill(2))
+    entry = ExecutionEntry(namespace, 5, compute_state_root(state), fill(1))
     committee = make_committee(genesis.network_id, epoch, genesis.committee.validators)
     names: dict[str, Any] = {"network_id": genesis.network_id, "epoch": epoch, "validators_hash": committee.digest}
     commitment = replace(FIRST, exec_root=compute_root([encode(entry)]), **names | changes)
     subject = (commitment.height, commitment.digest)
     signatures = samples.sign_quorum(SignatureKind.COMMITMENT, *subject, signers, epoch=epoch, genesis=genesis)
-    proof = KeyProof(namespace, key, value, TreeProof.build(state, key), 5, fill(1), fill(2), MerklePath(0, 1, ()))
+    proof = KeyProof(namespace, key, value, TreeProof.build(state, key), 5, fill(1), MerklePath(0, 1, ()))
     return StateProof(CertifiedChain((commitment,), CommitmentCertificate(epoch, *subject, *signatures)), proof)
 
 
@@ -75,10 +74,10 @@ def _compare(given: Json) -> Json:
 
 
 def _list_request_cases() -> list[Case]:
-    rule, alice, alpha = "objects#proof-files.32", to_hex(ALICE), {"rollup": "alpha"}
-    receipt, inclusion, effects, message, verdict = map(
+    rule, alice, alpha = "objects#proof-files.31", to_hex(ALICE), {"rollup": "alpha"}
+    receipt, inclusion, effects, verdict = map(
         get_sample_file,
-        (proofs.Receipt, proofs.InclusionProof, proofs.EffectsProof, proofs.MessageProof, proofs.CertificateFile),
+        (proofs.Receipt, proofs.InclusionProof, proofs.EffectsProof, proofs.CertificateFile),
     )
     sequence, deposit = f"sequence/{ALICE.hex()}/2", f"deposit/{ALICE.hex()}"
     answers: list[tuple[str, Json, Any]] = [
@@ -90,7 +89,6 @@ def _list_request_cases() -> list[Case]:
         ("effects", {"id": to_hex(effects.list_transactions(GENESIS)[-1])}, effects),
         ("list", alpha | {"height": 5}, get_sample_file(proofs.ListProof)),
         ("list", {"rollup": "blobs", "height": 5}, get_sample_file(proofs.AbsenceProof)),
-        ("message", alpha | {"id": to_hex(message.message.id)}, message),
         ("verdict", {"rollup": "gamma", "id": to_hex(verdict.attestation.bundle_id)}, verdict),
         ("solvency", {"address": alice, "asset": "usd", "epoch": 0}, claims.prove_sample()),
     ]
@@ -111,7 +109,7 @@ def _list_request_cases() -> list[Case]:
             rule,
             give("outcome", {"id": to_hex(receipt.legs[0][0])}, receipt),
         ),
-        ("A heartbeat in place of a verdict", rule, give("verdict", answers[9][1], unrelated)),
+        ("A heartbeat in place of a verdict", rule, give("verdict", answers[8][1], unrelated)),
         ("A sequence number of a rollup", rule, give(*answers[1][:2], _prove(ALPHA, sequence, genesis=GENESIS))),
         ("A fee balance of a rollup", rule, give(*answers[2][:2], _prove(ALPHA, deposit, genesis=GENESIS))),
     ]

@@ -28,7 +28,6 @@ from sequencer_spec.types.bundle import (
     OutputReference,
 )
 from sequencer_spec.types.commitment import Commitment, CommitmentCertificate, CommitmentVote
-from sequencer_spec.types.cross_rollup import MessageDelivery
 from sequencer_spec.types.directory import ExecutorKey, RollupRequest
 from sequencer_spec.types.encryption import ValidatorShares
 from sequencer_spec.types.epoch_change import EpochChange, L1Certificate
@@ -39,13 +38,14 @@ from sequencer_spec.types.outcome import OutcomeLeaf, Status
 from sequencer_spec.types.parameters import Parameters
 from sequencer_spec.types.staking import ConsensusOffence, L1Offence, Offence, Registration
 from sequencer_spec.types.steps import Applied, Step, Void
+from sequencer_spec.types.transfer import Transfer
 from sequencer_spec.types.uploads import Challenge, ProvenSegments, UploadContent, ValidityProof
 from sequencer_spec.types.vote import Certificate, Vote, VoteKind
 
 TYPES: dict[str, Any] = {
     cls.__name__: cls
     for cls in (
-        *(Operation, Leg, BatchHeader, BlockHeader, Commitment, OutcomeLeaf, ListProof, Bundle, MessageDelivery, Step),
+        *(Operation, Leg, BatchHeader, BlockHeader, Commitment, OutcomeLeaf, ListProof, Bundle, Transfer, Step),
         *(RollupRequest, ExecutorKey, Registration, InboxBody),
     )
 } | {"Attestation": Attestation, "Offence": Offence, "UploadContent": UploadContent}
@@ -77,7 +77,7 @@ def _derive_object_rows() -> tuple[Rows, Rows]:
     leg = make_leg(access=tuple((f"kv/{i}", AccessMode.READ) for i in four), entries=(b"a",))
     verdict = VerdictAttestation(3, fill(1), Verdict.YES, "", tuple((i, "a", 1) for i in four), fill(2))
     assertion = Assertion(3, 5, 0, fill(1), (Void(fill(3)), Applied(fill(2))))
-    step, signed = Step(None, samples.MESSAGE, 5, 6, ((0, "a", 1),)), [(fill(i), SIGNATURE) for i in (1, 2)]
+    step, signed = Step(None, samples.TRANSFER, 5, 6, ((0, "a", 1),)), [(fill(i), SIGNATURE) for i in (1, 2)]
     segments = [ProvenSegments(i + 1, 0, 1, fill(1), 2, tuple(four)) for i in four]
     hosts, proofs = (fill(2), fill(3), fill(4)), (SIGNATURE, bytes(65), bytes(65), (SIGNATURE,) * 3)
     examples: list[tuple[str, str, Any]] = [
@@ -92,9 +92,9 @@ def _derive_object_rows() -> tuple[Rows, Rows]:
         ("A block header", "blockheader", HEADER),
         ("A YES", "verdictattestation", verdict),
         ("A NO", "verdictattestation", replace(verdict, verdict=Verdict.NO, reason="TOO_LOW@legs[0]", outputs=())),
-        ("A root", "rootattestation", RootAttestation(3, 5, 4, fill(1), fill(2), fill(3))),
+        ("A root", "rootattestation", RootAttestation(3, 5, 4, fill(1), fill(2))),
         ("An assertion", "assertion", assertion),
-        ("A delivery", "messagedelivery", MessageDelivery(samples.MESSAGE, 2, MerklePath(0, 2, (fill(1),)))),
+        ("A transfer", "transfer", samples.TRANSFER),
         ("A step", "step", step),
         ("A challenge", "challenge", Challenge(assertion, (fill(1),), 0, step, (b"a",))),
         ("A validity proof", "validityproof", ValidityProof(tuple(segments), b"proof")),
@@ -156,7 +156,7 @@ def _list_object_cases() -> list[Case]:
         ("A commitment", "objects#commitment", ("Commitment", COMMITMENT)),
         ("A YES with outputs", attestations, verdict(outputs=((0, "b", 1), (1, "a", 0)))),
         ("A NO with a reason", attestations, verdict(**no)),
-        ("An assertion", "objects#assertion", assertion(Applied(fill(2), samples.MESSAGE), Void(fill(3)))),
+        ("An assertion", "objects#assertion", assertion(Applied(fill(2), samples.TRANSFER), Void(fill(3)))),
     ]
     invalid = [
         ("A negative integer", "1", argument("ff")),
@@ -485,7 +485,7 @@ HANDLERS = [
         "node_object_decoding",
         """Like object_decoding, for objects that a client may never decode. Input: {type, bytes}, where type is
         Attestation, UploadContent (Challenge, AccountAssertion or ValidityProof) or Offence (K3), each with its kind,
-        or BatchHeader, BlockHeader, Bundle, MessageDelivery, Step, ListProof (a List file), InboxBody (B4),
+        or BatchHeader, BlockHeader, Bundle, Transfer, Step, ListProof (a List file), InboxBody (B4),
         Registration (K2), RollupRequest (the argument of A51) or ExecutorKey (that of A52).
         Output: {valid: false}, or {valid: true} with the digest of an attestation or header.""",
         _decode_object,

@@ -27,7 +27,7 @@ from sequencer_spec.generators.samples import (
     EXTERNAL,
     GENESIS,
     GETH,
-    MESSAGE,
+    TRANSFER,
     bind,
     certify,
     fill,
@@ -40,11 +40,9 @@ from sequencer_spec.generators.samples import (
 )
 from sequencer_spec.generators.variants import name_positions, put
 from sequencer_spec.item_checks import check_item
-from sequencer_spec.merkle import MerklePath
 from sequencer_spec.signatures import sign
 from sequencer_spec.types.attestation import HeartbeatAttestation, RootAttestation, Verdict, VerdictAttestation
 from sequencer_spec.types.bundle import AtLeast, HeightWindow, Leg, Operation, OutputReference
-from sequencer_spec.types.cross_rollup import MessageDelivery
 from sequencer_spec.types.item import SignedBundle, compute_item_id, get_item_kind, list_legs
 from sequencer_spec.types.outcome import Rejection
 from sequencer_spec.types.primitives import MAX_ITEM_BYTES
@@ -104,7 +102,7 @@ def _list_item_cases() -> list[Case]:
         return make_leg(0, Operation("decrypt", arguments), **{"entries": (b"?",), **changes})
 
     verdict = VerdictAttestation(EXTERNAL, fill(1), Verdict.YES, "", (), fill(2))
-    certificate, delivery = certify(verdict), MessageDelivery(MESSAGE, 2, MerklePath(0, 1, ()))
+    certificate = certify(verdict)
     bare_signature = sign(samples.get_seed("alice"), good.bundle.id)
     executors, bitmap = "objects#attestations.1", "objects#signer-bitmaps"
     return _make_cases(
@@ -123,11 +121,11 @@ def _list_item_cases() -> list[Case]:
                 ("An encrypted bundle with the most gas", "H4.1", _sign(encrypted(2**24, entries=(b"a", b"b")))),
                 ("A verdict by two of three executors", f"{executors} {bitmap}.2", certificate.item_bytes),
                 ("A heartbeat", executors, certify(HeartbeatAttestation(EXTERNAL, 9)).item_bytes),
-                ("A root", executors, certify(RootAttestation(EXTERNAL, 9, 9, fill(1), fill(2), fill(3))).item_bytes),
-                ("A delivery", "A19", delivery.item_bytes),
+                ("A root", executors, certify(RootAttestation(EXTERNAL, 9, 9, fill(1), fill(2))).item_bytes),
             ],
             "OVERSIZE": [("An item of 65,537 bytes", ORDER, _pad(MAX_ITEM_BYTES + 1))],
             "UNKNOWN_KIND": [
+                ("A delivery in a batch", "A19", TRANSFER.item_bytes),
                 ("An item of kind 6", ORDER, (6, good.bundle, good.signatures)),
                 ("An item of kind 127 with an undecodable body", ORDER, b"\x93\x7f\xc1"),
             ],
@@ -163,12 +161,6 @@ def _list_item_cases() -> list[Case]:
                 ("A system item with an access set", "A27", _sign(replace(system, access=()))),
                 ("A system item with a state condition", "A27", _sign(replace(system, conditions=(AtLeast("a", 1),)))),
                 ("A verdict under the kind of a root", "objects#item", b"\x93\4" + certificate.item_bytes[2:]),
-                ("A delivery with a signature", "objects#item", (5, delivery, good.signatures)),
-                (
-                    "A message to its own source",
-                    "A19",
-                    (5, replace(delivery, message=replace(MESSAGE, destination=ALPHA)), ()),
-                ),
             ],
             "WRONG_CHAIN": [
                 ("Another network's bundle with a bad window", ORDER, _sign(network_id=fill(1), valid_from=101))
@@ -184,11 +176,6 @@ def _list_item_cases() -> list[Case]:
                     "One signature for an embedded rollup",
                     ORDER,
                     certify(replace(verdict, rollup=ALPHA), (0,)).item_bytes,
-                ),
-                (
-                    "A message to an unknown rollup",
-                    "A19",
-                    (5, replace(delivery, message=replace(MESSAGE, destination=9)), ()),
                 ),
             ],
             "BAD_DECIDE_WITHIN": [

@@ -13,7 +13,7 @@ PLUGIN_DESCRIPTION = """
     - `crash()` raises an unexpected error, and `refuse(code)` fails with that code.
     - `write(key, value)` writes without any check of its own. The VM cannot determine its keys.
     - `pad(length, ...)` writes that many zero bytes to kv/0, kv/1 and so on. The VM cannot determine its keys.
-    - `export(prefix, count)` exports 1 under the prefix followed by each decimal number below the count.
+    - `output(prefix, count)` outputs 1 under the prefix followed by each decimal number below the count.
     - `follow(key)` reads an amount n and writes 1 to kv/<n>. It implies reading the key and writing kv/1.
     """
 
@@ -35,8 +35,8 @@ def _pad(view: LegView, *lengths: int) -> None:
         view.write(f"kv/{index}", bytes(length))
 
 
-def _export(view: LegView, prefix: str, count: int) -> None:
-    view.exports |= {f"{prefix}{index}": 1 for index in range(count)}
+def _output(view: LegView, prefix: str, count: int) -> None:
+    view.outputs |= {f"{prefix}{index}": 1 for index in range(count)}
 
 
 def _follow(view: LegView, key: str) -> None:
@@ -51,7 +51,7 @@ PLUGIN_VMS = {
             "refuse": _refuse,
             "write": _write,
             "pad": _pad,
-            "export": _export,
+            "output": _output,
             "follow": _follow,
         },
         implied_keys={"follow": lambda key: [(key, AccessMode.READ), ("kv/1", AccessMode.WRITE)]},

@@ -15,7 +15,7 @@ from sequencer_spec.evm_calls import encode_system_transaction
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
 from sequencer_spec.generators.certificates import Draft, certify_as_executors, list_certificate_rows
-from sequencer_spec.generators.samples import ALPHA, BETA, DATA, EXTERNAL, GENESIS, MESSAGE, fill, make_leg, to_wire
+from sequencer_spec.generators.samples import ALPHA, BETA, DATA, EXTERNAL, GENESIS, TRANSFER, fill, make_leg, to_wire
 from sequencer_spec.generators.variants import Constraints, Rows, list_tamperings, name_positions, put
 from sequencer_spec.item_checks import check_item
 from sequencer_spec.merkle import MerklePath, compute_root
@@ -32,7 +32,6 @@ from sequencer_spec.proofs import (
     InclusionProof,
     KeyProof,
     ListProof,
-    MessageProof,
     Position,
     Receipt,
     StateProof,
@@ -58,7 +57,6 @@ from sequencer_spec.types.commitment import (
     list_namespace_entries,
 )
 from sequencer_spec.types.committee import make_committee
-from sequencer_spec.types.cross_rollup import CrossRollupMessage, MessageDelivery
 from sequencer_spec.types.genesis import Genesis
 from sequencer_spec.types.item import compute_item_id, get_item_kind, list_leaves, list_legs
 from sequencer_spec.types.outcome import OutcomeLeaf, Status
@@ -74,18 +72,17 @@ ITEMS = [
     encode(samples.sign_bundle(samples.make_bundle(make_leg(), make_leg(BETA, signer=samples.BOB), make_leg()))),
     encode(samples.sign_bundle(samples.make_bundle(make_leg(EXTERNAL), sequence=1, decide_within=6))),
     encode(samples.sign_bundle(samples.make_bundle(make_leg(0, Operation("pay", (samples.BOB, 9))), sequence=2))),
-    MessageDelivery(MESSAGE, 2, MerklePath(0, 1, ())).item_bytes,
+    TRANSFER.item_bytes,
     encode((7, TERMS, [transaction.raw for transaction in TRANSACTIONS])),
     b"garbage",
 ]
 """The block at height 5. The rollups 4 and 7 have no legs in it."""
-CHECKED = [(item, check_item(item, GENESIS)) for item in ITEMS]
+CHECKED = [(item, TRANSFER if item == ITEMS[DELIVERY] else check_item(item, GENESIS)) for item in ITEMS]
 IDS = [compute_item_id(*each) for each in CHECKED]
 LEAVES = list_leaves(CHECKED)
 COMMITS = sorted(OutcomeLeaf(IDS[index], Status.COMMIT, "") for index in (SWAP, SYSTEM, DELIVERY, EVM_BUNDLE))
 TIMEOUT = OutcomeLeaf(IDS[TIMED_OUT], Status.ABORT, "TIMEOUT:gamma")
 STATE: dict[str, int | bytes] = {"kv/color": b"blue", **{f"kv/{number}": number + 1 for number in range(20)}}
-OUTBOX = [encode(replace(MESSAGE, operation=index)) for index in range(3)]
 
 
 def _make_commitment(**changes: Any) -> Commitment:
@@ -243,7 +240,7 @@ def _list_receipts() -> tuple[Rows, Rows]:
         ("A receipt of a bundle that timed out six heights later", "3 4 14", late),
         ("A receipt that a later height's certificate covers", "3 4 5", chain(_extend([FIRST], 2))),
         ("A receipt of a system item without legs", "10", prove_outcome(SYSTEM)),
-        ("A receipt of a delivery with two legs", "9 11", prove_outcome(DELIVERY)),
+        ("A receipt of a delivery", "9 11", prove_outcome(DELIVERY)),
         ("A receipt of an Ethereum bundle", "9 11", prove_outcome(EVM_BUNDLE)),
     ], [
         ("A receipt with a trailing byte", "1", encode(good) + b"\0"),
@@ -374,14 +371,14 @@ def _make_deep_state() -> dict[str, int | bytes]:
 
 
 def _list_states() -> tuple[Rows, Rows]:
-    commitment, path = _commit_to(ExecutionEntry(ALPHA, 4, compute_state_root(STATE), fill(1), fill(2)))
+    commitment, path = _commit_to(ExecutionEntry(ALPHA, 4, compute_state_root(STATE), fill(1)))
 
     def prove(key: str, state: Mapping[str, int | bytes] = STATE, **changes: Any) -> StateProof:
-        proof = KeyProof(ALPHA, key, state.get(key), TreeProof.build(state, key), 4, fill(1), fill(2), path)
+        proof = KeyProof(ALPHA, key, state.get(key), TreeProof.build(state, key), 4, fill(1), path)
         return StateProof(_certify([commitment]), replace(proof, **changes))
 
     deep = _make_deep_state()
-    deep_commitment, deep_path = _commit_to(ExecutionEntry(ALPHA, 4, compute_state_root(deep), fill(1), fill(2)))
+    deep_commitment, deep_path = _commit_to(ExecutionEntry(ALPHA, 4, compute_state_root(deep), fill(1)))
     nested = replace(prove("kv/0", deep, entry_path=deep_path), chain=_certify([deep_commitment]))
     return [
         ("A proof through three branches", "23 24", nested),
@@ -403,30 +400,6 @@ def _list_states() -> tuple[Rows, Rows]:
     ]
 
 
-def _list_messages() -> tuple[Rows, Rows]:
-    commitment, path = _commit_to(ExecutionEntry(ALPHA, 4, fill(1), fill(2), compute_root(OUTBOX)))
-    good = MessageProof(_certify([commitment]), MESSAGE, MerklePath.build(OUTBOX, 0), 4, fill(1), fill(2), path)
-    foreign, foreign_path = _commit_to(ExecutionEntry(EXTERNAL, 4, fill(1), fill(2), compute_root(OUTBOX)))
-
-    def send(message: CrossRollupMessage) -> MessageProof:
-        entry = ExecutionEntry(message.source, 4, fill(1), fill(2), _compute_root([message]))
-        chain, only = _certify([_make_commitment(exec_root=_compute_root([entry]))]), MerklePath(0, 1, ())
-        return MessageProof(chain, message, only, 4, fill(1), fill(2), only)
-
-    constraints = Constraints()
-    constraints.add("A certified message", "1", MESSAGE)
-    return [("A message in its source's outbox", "25", good)], [
-        *((subject, rules, send(message)) for subject, rules, message in constraints.invalid),
-        ("A message with a larger amount", "25", replace(good, message=replace(MESSAGE, amount=6))),
-        (
-            "A message in another rollup's outbox",
-            "25",
-            replace(good, chain=_certify([foreign]), entry_path=foreign_path),
-        ),
-        ("A message without a quorum", "6", replace(good, chain=_certify([commitment], signers=(0, 1)))),
-    ]
-
-
 def _list_effects() -> tuple[Rows, Rows]:
     def make_receipt(*logs: object) -> bytes:
         return b"\x02" + bytes(rlp.encode([1, 0, bytes(256), logs]))
@@ -441,7 +414,7 @@ def _list_effects() -> tuple[Rows, Rows]:
     def prove(*blocks: CommittedEvmBlock) -> EffectsProof:
         rollups = (each.id for each in GENESIS.rollups if each.chain_id in (901, 902))
         roots = {key: keccak(block.header) for key, block in zip(rollups, blocks, strict=False)}
-        entries = tuple(ExecutionEntry(key, 5, fill(0), roots.get(key, EMPTY_ROOT), EMPTY_ROOT) for key in range(8))
+        entries = tuple(ExecutionEntry(key, 5, fill(0), roots.get(key, EMPTY_ROOT)) for key in range(8))
         return EffectsProof(_certify([_make_commitment(exec_root=_compute_root(entries))]), digest, entries, blocks)
 
     def forge(**changes: Any) -> EffectsProof:
@@ -456,25 +429,25 @@ def _list_effects() -> tuple[Rows, Rows]:
     beside = _make_commitment(network_id=outer.network_id, exec_root=_compute_root(entries))
     beside_outer = _give(replace(good, chain=_certify([beside], genesis=outer), entries=entries), outer)
     return [
-        ("A transaction that changed another chain", "28 29 30 31", prove(seal(TRANSACTIONS[0].raw, 2), remote)),
-        ("A transaction that is alone in its blocks", "28 29 30 31", good),
+        ("A transaction that changed another chain", "27 28 29 30", prove(seal(TRANSACTIONS[0].raw, 2), remote)),
+        ("A transaction that is alone in its blocks", "27 28 29 30", good),
         (
             "A transaction at index 130, whose key in the trie has two bytes",
-            "30",
+            "29",
             prove(seal(TRANSACTIONS[0].raw, 130)),
         ),
-        ("A transaction beside an external EVM rollup, whose block the file omits", "29", beside_outer),
-        ("A transaction at whose height the other chain sealed no block", "29", prove(source)),
-        ("A transaction that did not change the other chain's block", "31", prove(source, seal(TRANSACTIONS[1].raw))),
+        ("A transaction beside an external EVM rollup, whose block the file omits", "28", beside_outer),
+        ("A transaction at whose height the other chain sealed no block", "28", prove(source)),
+        ("A transaction that did not change the other chain's block", "30", prove(source, seal(TRANSACTIONS[1].raw))),
     ], [
-        ("Effects whose entries hide a block", "28", replace(prove(source), chain=good.chain)),
-        ("Effects that omit the other chain's block", "29", replace(good, blocks=(source,))),
-        ("Effects whose blocks are swapped", "29", replace(good, blocks=(remote, source))),
-        ("Effects that omit a log", "30", forge(receipts=(make_receipt(),))),
-        ("Effects that replace the system transaction", "30", forge(transactions=(TRANSACTIONS[1].raw,))),
-        ("Effects with an empty transaction", "30", forge(transactions=(system, b""))),
-        ("Effects of an absent transaction", "31", replace(good, transaction_hash=fill(7))),
-        ("Effects of a system transaction", "31", replace(good, transaction_hash=keccak(system))),
+        ("Effects whose entries hide a block", "27", replace(prove(source), chain=good.chain)),
+        ("Effects that omit the other chain's block", "28", replace(good, blocks=(source,))),
+        ("Effects whose blocks are swapped", "28", replace(good, blocks=(remote, source))),
+        ("Effects that omit a log", "29", forge(receipts=(make_receipt(),))),
+        ("Effects that replace the system transaction", "29", forge(transactions=(TRANSACTIONS[1].raw,))),
+        ("Effects with an empty transaction", "29", forge(transactions=(system, b""))),
+        ("Effects of an absent transaction", "30", replace(good, transaction_hash=fill(7))),
+        ("Effects of a system transaction", "30", replace(good, transaction_hash=keccak(system))),
     ]
 
 
@@ -490,38 +463,39 @@ def _list_certificates() -> tuple[Rows, Rows]:
 
     constraints, assertion = (
         Constraints(),
-        Assertion(EXTERNAL, 9, 0, fill(1), (Applied(fill(2), MESSAGE), Void(fill(3)))),
+        Assertion(EXTERNAL, 9, 0, fill(1), (Applied(fill(2), TRANSFER), Void(fill(3)))),
     )
     constraints.add_rules("A signed YES", "1", replace(verdict, outputs=((0, "a", 5), (0, "b", 5))))
-    root = RootAttestation(EXTERNAL, 9, 8, fill(1), fill(2), fill(3))
+    root = RootAttestation(EXTERNAL, 9, 8, fill(1), fill(2))
     constraints.add_rules("A signed root", "1", root)
+    constraints.add("A signed assertion", "1", assertion)
     refusal = replace(verdict, verdict=Verdict.NO, reason="TOO_LOW@legs[0]")
     by_leg = ((2, "b", 5), (10, "a", 5))
-    signed, unsigned = list_certificate_rows("A heartbeat", "26", "27", build, of_executors=True)
+    signed, unsigned = list_certificate_rows("A heartbeat", "25", "26", build, of_executors=True)
     return [
-        ("A verdict by two of three executors", "26 27", sign(verdict)),
-        ("A YES with outputs of leg 2 and then leg 10", "26 27", sign(replace(verdict, outputs=by_leg))),
+        ("A verdict by two of three executors", "25 26", sign(verdict)),
+        ("A YES with outputs of leg 2 and then leg 10", "25 26", sign(replace(verdict, outputs=by_leg))),
         *signed,
-        ("An assertion by two of three executors", "26 27", sign(assertion)),
-        ("A NO by two of three executors", "26 27", sign(replace(refusal, outputs=()))),
-        ("A heartbeat by all executors", "26 27", sign(HeartbeatAttestation(EXTERNAL, 9), (0, 1, 2))),
-        ("A root by two of three executors", "26 27", sign(root)),
-        ("A root that is resolved up to its own height", "26 27", sign(replace(root, resolved_height=root.height))),
+        ("An assertion by two of three executors", "25 26", sign(assertion)),
+        ("A NO by two of three executors", "25 26", sign(replace(refusal, outputs=()))),
+        ("A heartbeat by all executors", "25 26", sign(HeartbeatAttestation(EXTERNAL, 9), (0, 1, 2))),
+        ("A root by two of three executors", "25 26", sign(root)),
+        ("A root that is resolved up to its own height", "25 26", sign(replace(root, resolved_height=root.height))),
     ], [
-        ("A verdict by one of three executors", "26", sign(verdict, (1,))),
-        ("A verdict with a signer beyond the executors", "26", sign(verdict, (0, 3))),
+        ("A verdict by one of three executors", "25", sign(verdict, (1,))),
+        ("A verdict with a signer beyond the executors", "25", sign(verdict, (0, 3))),
         ("A signed NO with outputs", "1", sign(refusal)),
         ("A YES with outputs of leg 10 and then leg 2", "1", sign(replace(verdict, outputs=by_leg[::-1]))),
         *((subject, rules, sign(attestation)) for subject, rules, attestation in constraints.invalid),
-        ("A verdict for an embedded rollup", "26", sign(replace(verdict, rollup=ALPHA))),
-        ("A verdict whose output has changed", "27", replace(sign(verdict), attestation=replace(verdict, outputs=()))),
+        ("A verdict for an embedded rollup", "25", sign(replace(verdict, rollup=ALPHA))),
+        ("A verdict whose output has changed", "26", replace(sign(verdict), attestation=replace(verdict, outputs=()))),
         *unsigned,
     ]
 
 
 def get_sample_file(layout: Any) -> Any:
     """Return the first valid file of a format."""
-    listers = (_list_inclusions, _list_lists, _list_absences, _list_messages, _list_effects, _list_certificates)
+    listers = (_list_inclusions, _list_lists, _list_absences, _list_effects, _list_certificates)
     files = (file for list_rows in listers for _, _, file in list_rows()[0])
     return prove_outcome(SWAP) if layout is Receipt else next(file for file in files if isinstance(file, layout))
 
@@ -605,7 +579,7 @@ def _list_data_cases() -> list[Case]:
     receipts = [(fill(9), 0, Status.ABORT, ()), (fill(9), 2, Status.ABORT, ()), (bundle.id, 1, Status.COMMIT, ())]
 
     def prove(*bundles: Any, root: bytes = _compute_root(receipts), rollup: int = DATA, **changes: Any) -> Json:
-        entry = ExecutionEntry(DATA, 5, fill(0), root, EMPTY_ROOT)
+        entry = ExecutionEntry(DATA, 5, fill(0), root)
         commitment, path = _commit_to(entry)
         proof = DataProof(entry._replace(**changes), path, bundles)
         return {"rollup": rollup, "commitment": to_wire(commitment), "proof": to_wire(proof)}
@@ -676,13 +650,6 @@ HANDLERS = [
         "height and resolved_height (decimal), namespace, key, and value (a decimal amount, hex bytes or null).",
         _describe_state,
         _list_states,
-    ),
-    _make_handler(
-        "message_proof",
-        MessageProof,
-        "height (decimal) and message_id.",
-        lambda proof, _: {"message_id": to_hex(proof.message.id)},
-        _list_messages,
     ),
     _make_handler(
         "effects_proof",

@@ -20,10 +20,10 @@ from sequencer_spec.generators.case import Case, Json, from_hex, to_hex
 from sequencer_spec.signatures import SCHEME, compute_signing_bytes, encode_signers, get_public_key, sign
 from sequencer_spec.types.attestation import Attestation, ExecutorCertificate, compute_attestation_signing_bytes
 from sequencer_spec.types.bundle import Bundle, Leg, Operation
-from sequencer_spec.types.cross_rollup import CrossRollupMessage
 from sequencer_spec.types.genesis import Genesis, GenesisExecutor, GenesisValidator, Rollup, RollupKind
 from sequencer_spec.types.item import SignedBundle
 from sequencer_spec.types.parameters import Parameters
+from sequencer_spec.types.transfer import Transfer
 
 
 def fill(byte: int) -> bytes:
@@ -82,7 +82,7 @@ GENESIS = Genesis(
     Parameters(),
 )
 SMALL_GENESIS = replace(GENESIS, rollups=GENESIS.rollups[:1])
-MESSAGE = CrossRollupMessage(ALPHA, BETA, "usd", ALICE, BOB, 5, fill(0x33), 0, 0)
+TRANSFER = Transfer(ALPHA, BETA, "usd", ALICE, BOB, 5, fill(0x33), 0, 0)
 
 
 KNOWN_EPOCHS = (

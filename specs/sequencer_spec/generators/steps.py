@@ -120,20 +120,20 @@ def _list_result_cases() -> Iterator[Case]:
             [_on_secured(pay), _on_secured(op("transfer", "usd", BOB, 96))],
             "INSUFFICIENT@legs[1]",
         ),
-        ("A send is an export", "W9.3 W9.5", [_on_secured(pay, send)], ""),
-        ("A withdrawal is an export", "W9.5", [_on_secured(pay, withdraw)], ""),
-        ("A second send makes the step void", "W9.6", [_on_secured(send, send)], "TOO_MANY_EXPORTS@legs[0]"),
+        ("A send is a transfer", "W9.3 W9.5", [_on_secured(pay, send)], ""),
+        ("A withdrawal is a transfer", "W9.5", [_on_secured(pay, withdraw)], ""),
+        ("A second send makes the step void", "W9.6", [_on_secured(send, send)], "TOO_MANY_TRANSFERS@legs[0]"),
         (
             "A second withdrawal to the same payee makes the step void",
             "W9.6",
             [_on_secured(withdraw, withdraw)],
-            "TOO_MANY_EXPORTS@legs[0]",
+            "TOO_MANY_TRANSFERS@legs[0]",
         ),
         (
-            "An export in a second leg makes the step void",
+            "A transfer in a second leg makes the step void",
             "W9.6",
             [_on_secured(send), _on_secured(withdraw)],
-            "TOO_MANY_EXPORTS@legs[1]",
+            "TOO_MANY_TRANSFERS@legs[1]",
         ),
         (
             "A small withdrawal makes the step void",
@@ -149,7 +149,7 @@ def _list_result_cases() -> Iterator[Case]:
     step = _make_step(leg(ALPHA), _on_secured(op("set", "kv/0", ref(0, "value"))))
     yield _make_case("A reference gets the step's input", "W9.1", replace(step, inputs=((0, "value", 9),)), nodes)
     yield _make_case("A reference without an input makes the step void", "W9.6", step, nodes, "NO_OUTPUT")
-    delivery = Step(None, replace(samples.MESSAGE, destination=EXTERNAL))
+    delivery = Step(None, replace(samples.TRANSFER, destination=EXTERNAL))
     yield _make_case("A delivery to an empty state needs no witness", "W9.1", delivery, [])
     for value, subject in ((U64_MAX, "the largest amount"), (b"x", "bytes")):
         name = f"A delivery to a balance that holds {subject} has a result"
@@ -271,14 +271,14 @@ def _list_evm_cases() -> Iterator[Case]:
             code_results=results,
         )
 
-    ether = replace(samples.MESSAGE, source=0, destination=REMOTE, asset="eth", to=_PAYEE.rjust(32, b"\0"))
+    ether = replace(samples.TRANSFER, source=0, destination=REMOTE, asset="eth", to=_PAYEE.rjust(32, b"\0"))
     marker, invalid = {"to": MARKER_CONTRACT, "value": 0, "gas": 60_000}, "INVALID_TRANSACTION"
     rows: list[tuple[str, str, Step, State, str]] = [
         ("A transfer of ether loads its accounts and the head", "W9.1 W9.3", transact(), {}, ""),
         ("A call loads the code and the storage slot", "W9.3", transact(**marker, data=samples.fill(1)), {}, ""),
         ("A call that reverts gets its block", "W9.1", transact(**marker, data=samples.fill(1) + b"!"), {}, ""),
         ("A deposit of ether seals a block", "W9.3 W14.3", Step(None, ether), {}, ""),
-        ("A logged withdrawal is an export", "W9.5", withdraw(10**6 * GWEI), {}, ""),
+        ("A logged withdrawal is a transfer", "W9.5", withdraw(10**6 * GWEI), {}, ""),
         ("A withdrawal of a fraction of a gwei is void", "W9.6", withdraw(10**6 * GWEI + 1), {}, "VM_ERROR"),
         ("A small logged withdrawal is void", "W9.6", withdraw(GWEI), {}, "BELOW_MINIMUM"),
         ("A transaction with a wrong nonce is void", "W9.6", transact(nonce=1), {}, invalid),

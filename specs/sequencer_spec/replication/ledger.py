@@ -74,8 +74,8 @@ class Ledger:
         states = {0: self._state.system_state, **self._state.states}
         chunks = {key: split_chunks(list_in_tree_order(state)) for key, state in states.items()}
         namespaces = tuple(
-            Namespace(key, height, receipts, outbox, root if key in self._state.rollups.external else chunks[key])
-            for key, height, root, receipts, outbox in list_execution_entries(self._state)
+            Namespace(key, height, receipts, root if key in self._state.rollups.external else chunks[key])
+            for key, height, root, receipts in list_execution_entries(self._state)
         )
         decided = tuple(zip(self.commitments, map(split_chunks, self.outcomes), strict=True))
         return Snapshot(self.commitments[-1].digest, decided, namespaces, ())

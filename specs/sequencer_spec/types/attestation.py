@@ -77,7 +77,6 @@ class RootAttestation(_Attestation):
     resolved_height: Height
     state_root: Digest
     receipt_root: Digest
-    outbox_root: Digest
 
     def validate(self) -> None:
         require(self.resolved_height <= self.height, "resolved_height must be at most height")

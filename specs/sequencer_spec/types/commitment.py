@@ -104,7 +104,6 @@ class ExecutionEntry(NamedTuple):
     resolved_height: Height
     state_root: Digest
     receipt_root: Digest
-    outbox_root: Digest
 
 
 def list_namespace_entries(leaves: Mapping[RollupId, Sequence[bytes]]) -> list[NamespaceEntry]:

@@ -9,8 +9,8 @@ from eth_hash.auto import keccak
 from sequencer_spec.encoding import U64, U64_MAX, DecodeError, Range, require
 from sequencer_spec.hashing import Tag, hash_tagged
 from sequencer_spec.signatures import SignatureKind, compute_signing_bytes
-from sequencer_spec.types.cross_rollup import CrossRollupMessage
 from sequencer_spec.types.primitives import Digest, Epoch, PublicKey, Signature
+from sequencer_spec.types.transfer import Transfer
 
 DEPOSIT, FORCED_ITEM, CHECKPOINT, FREEZE = range(1, 5)
 ENTRY_SIZES = {DEPOSIT: (65, 65), FORCED_ITEM: (21, 21 + 4_096), CHECKPOINT: (17, 17), FREEZE: (1, 1)}
@@ -60,15 +60,15 @@ class ListedEntry:
         return hash_tagged(Tag.INBOX_ENTRY, self.index, self.entry)
 
     @property
-    def message(self) -> CrossRollupMessage:
-        """The message of a deposit (B5). It need not be valid if the destination is bad."""
+    def transfer(self) -> Transfer:
+        """The transfer of a deposit (B5). It need not be valid if the destination is bad."""
         sender, rollup, recipient, gwei = self.entry[1:21], self.entry[21:25], self.entry[25:57], self.entry[57:]
         fields = (int.from_bytes(rollup), "eth", bytes(12) + sender, recipient, int.from_bytes(gwei))
-        return CrossRollupMessage(0, *fields, self.digest, 0, 0)
+        return Transfer(0, *fields, self.digest, 0, 0)
 
     @property
     def id(self) -> Digest:
-        return self.message.id if self.entry[0] == DEPOSIT else self.digest
+        return self.transfer.id if self.entry[0] == DEPOSIT else self.digest
 
 
 @dataclass(frozen=True)

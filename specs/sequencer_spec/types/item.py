@@ -9,11 +9,11 @@ from sequencer_spec.hashing import Tag, hash_tagged
 from sequencer_spec.types.attestation import ExecutorCertificate
 from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.commitment import EnvelopeLeaf, LegLeaf
-from sequencer_spec.types.cross_rollup import DELIVER_KIND, MessageDelivery
 from sequencer_spec.types.inbox import InboxBody, InboxItem, ListedEntry
 from sequencer_spec.types.outcome import Rejection
 from sequencer_spec.types.primitives import MAX_LEGS, SYSTEM_NAMESPACE, Digest, RollupId, Signature
 from sequencer_spec.types.staking import ACCUSATION_KIND, Accusation
+from sequencer_spec.types.transfer import DELIVER_KIND, Transfer
 
 INVALID_ITEM_KIND = 0
 SYSTEM_ITEM_KIND = 6
@@ -57,7 +57,7 @@ class CertifiedRange:
     items: tuple[tuple[bytes, CheckedEntry], ...]
 
 
-CheckedItem: TypeAlias = CheckedEntry | ExecutorCertificate | MessageDelivery | Accusation | CertifiedRange
+CheckedItem: TypeAlias = CheckedEntry | ExecutorCertificate | Transfer | Accusation | CertifiedRange
 """The result of the stateless checks."""
 
 
@@ -70,7 +70,7 @@ def get_item_kind(checked: CheckedItem) -> int:
             return EvmBundle.KIND
         case ExecutorCertificate(attestation):
             return attestation.KIND
-        case MessageDelivery():
+        case Transfer():
             return DELIVER_KIND
         case Accusation():
             return ACCUSATION_KIND
@@ -89,8 +89,8 @@ def compute_item_id(item: bytes, checked: CheckedItem) -> Digest:
             return bundle.id
         case EvmBundle(terms, transactions):
             return compute_evm_item_id(terms, transactions)
-        case MessageDelivery(message):
-            return message.id
+        case Transfer():
+            return checked.id
         case ListedEntry():
             return checked.id
         case _:
@@ -104,10 +104,10 @@ def list_legs(checked: CheckedItem) -> list[tuple[RollupId, Digest]]:
             return [(leg.rollup, leg.digest) for leg in bundle.legs]
         case EvmBundle(_, transactions, rollups):
             return [(rollup, each.hash) for rollup, each in zip(rollups, transactions, strict=True)]
-        case MessageDelivery(message):
-            return [(rollup, hash_tagged(Tag.LEG, encode(message))) for rollup in (message.destination, message.source)]
+        case Transfer():
+            return [(checked.destination, checked.id)]
         case ListedEntry(has_leg=True):
-            return [(checked.message.destination, checked.id)]
+            return [(checked.transfer.destination, checked.id)]
         case _:
             return []
 

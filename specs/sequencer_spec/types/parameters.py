@@ -35,8 +35,6 @@ class Parameters:
     max_delivery_lag: Annotated[int, Range(1, 1_024)] = 32
     snapshot_interval_heights: Annotated[int, Range(1, 10**9)] = 1_000
     fee_base: U64 = 1_000
-    fee_per_rollup_height: U64 = 10
-    fee_per_operation: U64 = 1
     fee_per_byte: U64 = 1
     fee_per_work: U64 = 250
     fee_per_state_byte: U64 = 100

@@ -6,8 +6,8 @@ from typing import Annotated, ClassVar, TypeAlias
 from sequencer_spec.encoding import U64, Range, encode, require
 from sequencer_spec.hashing import Tag, hash_tagged
 from sequencer_spec.types.bundle import MAX_REFERENCES_PER_LEG, Bundle
-from sequencer_spec.types.cross_rollup import CrossRollupMessage
 from sequencer_spec.types.primitives import MAX_LEGS, Digest, Height, Identifier, LegIndex
+from sequencer_spec.types.transfer import Transfer
 
 MAX_SEGMENT_STEPS = 256
 
@@ -17,17 +17,17 @@ class Step:
     """A committed bundle or delivery, with everything but the state that determines its result (W2)."""
 
     bundle: Bundle | None = None
-    message: CrossRollupMessage | None = None
+    transfer: Transfer | None = None
     height: Height = 0
     time_ms: U64 = 0
     inputs: Annotated[tuple[tuple[LegIndex, Identifier, U64], ...], Range(0, MAX_LEGS * MAX_REFERENCES_PER_LEG)] = ()
 
     def validate(self) -> None:
-        require((self.bundle is None) != (self.message is None), "a step has either a bundle or a message")
+        require((self.bundle is None) != (self.transfer is None), "a step has either a bundle or a transfer")
 
     @property
     def item_id(self) -> Digest:
-        item = self.bundle or self.message
+        item = self.bundle or self.transfer
         assert item is not None
         return item.id
 
@@ -38,11 +38,11 @@ class Step:
 
 @dataclass(frozen=True)
 class Applied:
-    """The state root after a step that has run, and its export (W9)."""
+    """The state root after a step that has run, and its transfer (W9)."""
 
     KIND: ClassVar = 1
     root: Digest
-    export: CrossRollupMessage | None = None
+    transfer: Transfer | None = None
 
 
 @dataclass(frozen=True)

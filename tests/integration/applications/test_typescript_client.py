@@ -29,7 +29,7 @@ ROLLUPS = "alpha:transfer,beta:amm,gamma:transfer:executors=1,blobs:data,evm-a:e
 HANDLERS = {
     *("bundle_signing", "commitment_certificate", "evm_binding", "genesis", "merkle_path", "protocol_signing"),
     *("object_decoding", "receipt_proof", "signature_verification", "state_proof", "tree_proof", "light_client"),
-    *("inclusion_proof", "list_proof", "absence_proof", "message_proof", "effects_proof", "solvency_proof", "evidence"),
+    *("inclusion_proof", "list_proof", "absence_proof", "effects_proof", "solvency_proof", "evidence"),
     *("executor_certificate", "data_proof", "directory_proof", "proof_request", "block_stream", "epoch_change"),
     *("current_state", "fork_detection", "next_committee", "share_allocation"),
     *("pvss_encryption", "pvss_verification", "pvss_decryption"),

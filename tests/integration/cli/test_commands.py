@@ -16,7 +16,7 @@ from sequencer.node.http.config import RpcConfig
 from sequencer.node.rpc.server import serve_rpc
 from sequencer.protocol.codec import decode
 from sequencer.protocol.items.bundle import Equals, NonceIs
-from sequencer.protocol.items.fees import compute_inclusion_fee
+from sequencer.protocol.items.fees import compute_fee
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.sdk import Account
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
@@ -268,7 +268,7 @@ async def test_cancel_uses_the_sequence_number_and_costs_the_inclusion_fee(shell
     command = await shell.run_json("bundle", "cancel", *arguments)
     assert (before["status"], command.status, command.result["status"]) == ("pending", 0, "committed")
     cancellation = decode(shell.node.items[-1][0], SignedBundle, "item").bundle
-    assert command.result["fee"] == str(compute_inclusion_fee(cancellation, shell.node.genesis.parameters))
+    assert command.result["fee"] == str(compute_fee(cancellation, shell.node.genesis.parameters))
 
 
 async def test_A18_ordered_bundle_cannot_be_cancelled(shell: Shell) -> None:

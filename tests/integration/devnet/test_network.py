@@ -80,7 +80,7 @@ def test_example_swap_passes_and_appears_in_the_block_output(devnet: DevnetProce
 
 
 def test_example_message_passes(devnet: DevnetProcess) -> None:
-    assert devnet.run_json("example", "message")["passed"]
+    assert devnet.run_json("example", "transfer")["passed"]
 
 
 def test_load_over_all_validators_finalizes_every_transaction(devnet: DevnetProcess) -> None:

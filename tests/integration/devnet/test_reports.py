@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from sequencer.protocol.items.cross_rollup import CrossRollupMessage
+from sequencer.protocol.items.transfer import Transfer
 from sequencer.testing.chaos.checker import Checker, ViolationError
 from sequencer.testing.devnet import Devnet
 from sequencer.testing.reports.page import render_page
@@ -92,13 +92,13 @@ def test_transcript_changes_nothing_and_reports_only_real_differences() -> None:
 
 
 def test_wrong_balance_on_an_executor_is_traced_to_an_item_without_a_marker(monkeypatch: pytest.MonkeyPatch) -> None:
-    credit = JournalVM.credit_message
+    credit = JournalVM.credit
 
-    def credit_twice(vm: JournalVM, message: CrossRollupMessage) -> None:
+    def credit_twice(vm: JournalVM, message: Transfer) -> None:
         for _ in range(1 + (message.destination == REKEYED_ROLLUP)):
             credit(vm, message)
 
-    monkeypatch.setattr(JournalVM, "credit_message", credit_twice)
+    monkeypatch.setattr(JournalVM, "credit", credit_twice)
     _, report = explain_seed(1, SimulationOptions(external="always", faults=()))
     assert "(executor of epsilon)" in report.findings[0].place
     assert f"bundle {report.bundle_id}, which uses the key balance/" in report.cause

@@ -98,7 +98,7 @@ async def test_A39_plain_transactions_beyond_the_gas_budget_all_run_and_are_arch
     assert balances == list(map(hex, range(13)))
     assert await evm.request("left", "trace_transaction", items[3].id)
     with monkeypatch.context() as patch:
-        patch.setattr("sequencer.node.rpc.eth.gateway.payer.compute_max_fee", lambda *_: 2**64)
+        patch.setattr("sequencer.node.rpc.eth.gateway.payer.compute_fee", lambda *_: 2**64)
         with pytest.raises(ResponseError, match=r"UNFUNDED.*sequencer account pay"):  # It must not wait in silence.
             await evm.submit(await evm.sign_transaction(Call("left", RECIPIENT, key=OTHER_KEY)))
     courier = Transaction(chain_id=evm.get_rollup("left").chain_id, gas=21_000, to=RECIPIENT, max_fee_per_gas=10**10)

@@ -60,8 +60,8 @@ async def test_estimates_within_the_second_of_the_head_refuse_a_tick_and_cover_t
         runner = make_runner(self)
         vm = next(iter(runner.vms.values()))
         head = read_head(vm.state).timestamp
-        vm.apply_writes({make_storage_key(each, 0): head.to_bytes(4) for each in (ticker, stamper)})
-        vm.flush()
+        vm.journal.apply_writes({make_storage_key(each, 0): head.to_bytes(4) for each in (ticker, stamper)})
+        vm.journal.flush()
         return EvmRunner(runner.config, BlockContext(runner.block.height, 1_000 * head), runner.system, runner.vms)
 
     monkeypatch.setattr(NodeEvmBackend, "make_runner", freeze)

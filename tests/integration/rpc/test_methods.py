@@ -27,17 +27,17 @@ from sequencer.protocol.items.attestation import (
     compute_attestation_signing_bytes,
 )
 from sequencer.protocol.items.bundle import AtLeast, Leg, Operation
-from sequencer.protocol.items.cross_rollup import CrossRollupMessage
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.leaves import encode_namespace_entry
 from sequencer.protocol.items.outcome import OutcomeLeaf, Reason, Rejection, Status
+from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.light import (
     VerifiedAbsence,
     VerifiedCertificate,
     VerifiedFile,
     VerifiedInclusion,
     VerifiedList,
-    VerifiedMessage,
+    VerifiedReceipt,
     verify_evidence,
     verify_file,
     verify_receipt,
@@ -247,7 +247,7 @@ async def test_range_starting_at_a_pruned_block_reports_the_oldest_height(server
     assert (error["code"], error["data"]["oldest_height"]) == (-32001, 3)
 
 
-FEE_BALANCE_AFTER_TRANSFER = 10_000_000 - 1_001 - 236 - 10_800
+FEE_BALANCE_AFTER_TRANSFER = 10_000_000 - 1_000 - 236 - 10_800
 """The fee covers one operation, 236 bytes and a new nonce key."""
 
 
@@ -344,7 +344,6 @@ async def test_list_proof_of_a_rollup_without_items_proves_absence(server: Runni
         ({"kind": "inclusion", "id": "0x" + "00" * 32}, "unknown"),
         ({"kind": "verdict", "id": "0x" + "00" * 32, "rollup": "alpha"}, "unknown"),
         ({"kind": "list", "rollup": "alpha", "height": 9}, "future"),
-        ({"kind": "message", "rollup": "alpha", "id": "0x" + "00" * 32}, "unknown"),
     ],
 )
 async def test_proof_of_an_unknown_id_or_future_height_is_not_found(
@@ -355,17 +354,17 @@ async def test_proof_of_an_unknown_id_or_future_height_is_not_found(
     assert (error["code"], error["data"]["reason"]) == (-32001, reason)
 
 
-async def test_message_proof_gives_the_sent_message(server: RunningServer) -> None:
+async def test_delivery_has_a_receipt_at_the_height_of_its_send(server: RunningServer) -> None:
     genesis = server.node.genesis
     leg = Leg(1, ALICE.public_key, (), (Operation("send", (2, "gold", BOB.public_key, 5)),), None)
     bundle = replace(make_transfer(genesis, 0).bundle, legs=(leg,))
     signed = SignedBundle(bundle, (ALICE.sign(bundle.signing_bytes),))
     await get(server, "seq_sendTransaction", transaction={"item": to_hex(signed.item_bytes)})
     server.node.advance()
-    message_id = CrossRollupMessage(1, 2, "gold", ALICE.public_key, BOB.public_key, 5, bundle.id, 0, 0).id
-    verified = await get_file(server, kind="message", rollup="alpha", id=to_hex(message_id))
-    assert isinstance(verified, VerifiedMessage)
-    assert (verified.message.id, verified.message.amount, verified.height) == (message_id, 5, 1)
+    transfer_id = Transfer(1, 2, "gold", ALICE.public_key, BOB.public_key, 5, bundle.id, 0, 0).id
+    verified = await get_file(server, kind="outcome", id=to_hex(transfer_id))
+    assert isinstance(verified, VerifiedReceipt)
+    assert (verified.bundle_id, verified.rollups, verified.height) == (transfer_id, (2,), 1)
 
 
 EXECUTOR = Ed25519Signer(bytes([77]) * 32)

@@ -56,7 +56,7 @@ def test_I15_run_with_executors_is_repeatable_and_exercises_every_feature() -> N
     assert result.violations == ()
     assert result == run_seed(HONEST_SEED, CALM)
     features = {f"committed_{name}" for name in ("joint", "references", "data", "after_waiting", "pay")}
-    assert features | {"messages_delivered", "executor_states_checked"} <= result.external.keys()
+    assert features | {"transfers_delivered", "executor_states_checked"} <= result.external.keys()
 
 
 @pytest.mark.parametrize("offset_ms", [30_000, -3_600_000])

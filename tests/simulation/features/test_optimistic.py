@@ -23,7 +23,7 @@ def list_seeds(behaviour: str) -> Iterator[int]:
 @pytest.mark.parametrize(
     ("behaviour", "outcomes"),
     [
-        ("forged_exports", ("frauds_proven", "seats_slashed", "account_assertions", "messages_delivered")),
+        ("forged_transfers", ("frauds_proven", "seats_slashed", "account_assertions", "transfers_delivered")),
         ("false_yes", ("seats_slashed", "void_steps")),
         ("silent_seats", ("account_assertions", "final_segments")),
     ],

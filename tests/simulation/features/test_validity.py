@@ -15,7 +15,7 @@ pytestmark = pytest.mark.slow
 
 def test_I28_I29_dishonest_seats_and_provers_break_no_invariant_under_faults_and_epoch_changes() -> None:
     """A change to the protocol changes what a seed does, so this tries seeds until each outcome has occurred."""
-    missing = {"seats_slashed", "void_steps", "messages_delivered", "deposits_burned", "sent_aggregates"}
+    missing = {"seats_slashed", "void_steps", "transfers_delivered", "deposits_burned", "sent_aggregates"}
     for seed in islice((seed for seed in count() if draw_validity_behaviour(str(seed)) == "false_yes"), 12):
         result = run_seed(seed, SimulationOptions(validity="always", epochs="always"))
         assert result.violations == ()

@@ -13,8 +13,8 @@ from sequencer.protocol.codec import convert
 from sequencer.protocol.crypto.hashing import Tag, hash_tagged
 from sequencer.protocol.crypto.signatures import SCHEME, Ed25519Signer
 from sequencer.protocol.items.bundle import AccessSet, Bundle, Condition, Leg, Operation
-from sequencer.protocol.items.cross_rollup import CrossRollupMessage
 from sequencer.protocol.items.item import CheckedItem, SignedBundle, check_item
+from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import Address, Digest, Signature, StateValue
 from sequencer.protocol.results.executed import ExecutedBlock
@@ -102,12 +102,12 @@ def transfer(to: Address, amount: int, asset: str = "USD") -> Operation:
     return Operation("transfer", (asset, to, amount))
 
 
-def get_message_id(bundle: Bundle, operation: int = 0) -> Digest:
-    """Return the id of the message from a `send` in the first leg. Its arguments must be constants."""
+def get_transfer_id(bundle: Bundle, operation: int = 0) -> Digest:
+    """Return the id of the transfer from a `send` in the first leg. Its arguments must be constants."""
     leg = bundle.legs[0]
     destination, asset, to, amount = leg.operations[operation].arguments
     value = (leg.rollup, destination, asset, leg.signer, to, amount, bundle.id, 0, operation)
-    return convert(value, CrossRollupMessage, "message").id
+    return convert(value, Transfer, "transfer").id
 
 
 def set_key(key: str, value: int | bytes = 1) -> Operation:

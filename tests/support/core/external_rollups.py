@@ -26,7 +26,6 @@ from sequencer.protocol.items.attestation import (
     make_executor_certificate,
 )
 from sequencer.protocol.items.bundle import AccessMode, AccessSet, Bundle, Leg, Operation, OutputReference
-from sequencer.protocol.items.cross_rollup import MessageDelivery
 from sequencer.protocol.items.item import CheckedItem, SignedBundle, check_item
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Address, Digest
@@ -36,7 +35,6 @@ from tests.support.core.execution import (
     BOB,
     GENESIS,
     EngineHarness,
-    get_message_id,
     make_leg,
     sign_token,
     transfer,
@@ -89,7 +87,7 @@ EMPTY_ASSUMPTION = compute_assumption((), ())
 DECIDE_WITHIN = 10
 """The default deadline of a bundle on an external rollup, in heights."""
 
-Item = Bundle | Attestation | MessageDelivery
+Item = Bundle | Attestation
 
 
 def certify(attestation: Attestation) -> ExecutorCertificate:
@@ -114,7 +112,7 @@ def write_leg(
 
 @dataclass
 class ExternalHarness(EngineHarness):
-    """Executes bundles, attestations and deliveries without the stateless checks."""
+    """Executes bundles and attestations without the stateless checks."""
 
     genesis: Genesis = EXTERNAL_GENESIS
     runs: frozenset[int] = frozenset()
@@ -145,8 +143,6 @@ class ExternalHarness(EngineHarness):
         if isinstance(item, Bundle):
             signed = SignedBundle(item, tuple(sign_token(signer, item.signing_bytes) for signer in item.signers))
             return signed.item_bytes, signed
-        if isinstance(item, MessageDelivery):
-            return item.item_bytes, item
         certificate = certify(item)
         return certificate.item_bytes, certificate
 
@@ -225,15 +221,7 @@ class NodePair:
         entry = self.executor.engine.get_local_entry(DELTA)
         assert entry is not None
         height = self.executor.engine.height
-        return RootAttestation(
-            DELTA, height, entry.resolved_height, entry.state_root, entry.receipt_root, entry.outbox_root
-        )
-
-    def prove(self, source: int, bundle: Bundle) -> MessageDelivery:
-        """Return the delivery of the bundle's message, as built by the executor."""
-        delivery = self.executor.engine.outboxes.prove_message(source, get_message_id(bundle))
-        assert delivery is not None
-        return delivery
+        return RootAttestation(DELTA, height, entry.resolved_height, entry.state_root, entry.receipt_root)
 
 
 def make_blocker(pair: NodePair) -> Bundle:

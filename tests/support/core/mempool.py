@@ -18,7 +18,7 @@ from tests.support.core.committee import PARAMETERS, at, make_payer, name_digest
 
 NETWORK_ID = name_digest("chain")
 ALICE, BOB = make_payer(0), make_payer(1)
-FEE = PARAMETERS.fee_base + PARAMETERS.fee_per_operation
+FEE = PARAMETERS.fee_base
 FOREVER = 2**63
 
 

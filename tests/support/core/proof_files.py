@@ -6,21 +6,17 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 from sequencer.execution.engine.commitments import compute_exec_root, compute_outcome_root
-from sequencer.execution.proofs import build_inclusion_proof, build_list_proof, build_message_proof, build_receipt
+from sequencer.execution.proofs import build_inclusion_proof, build_list_proof, build_receipt
 from sequencer.protocol.chain.genesis import Genesis
-from sequencer.protocol.crypto.merkle import compute_root
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.items.attestation import Verdict, VerdictAttestation
 from sequencer.protocol.items.bundle import AtLeast
-from sequencer.protocol.items.cross_rollup import CrossRollupMessage, MessageDelivery
-from sequencer.protocol.items.leaves import MerklePath
 from sequencer.protocol.items.outcome import OutcomeLeaf, Reason, Rejection, Status
 from sequencer.protocol.light import VerifiedFile, verify_file
 from sequencer.protocol.primitives import Digest
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.protocol.results.proofs import encode_certificate_file
 from tests.support.core.execution import (
-    ALICE,
     ALPHA,
     BOB,
     CAROL,
@@ -36,9 +32,6 @@ from tests.support.core.external_rollups import DELTA, EXTERNAL_GENESIS, sign_at
 
 LEG = make_leg(ALPHA, transfer(BOB, 5))
 FAILING_LEG = make_leg(GAMMA, set_key("kv/m"), conditions=(AtLeast("kv/absent", 1),))
-MESSAGES = tuple(
-    CrossRollupMessage(ALPHA, GAMMA, "USD", ALICE, BOB, amount, bytes(32), 0, amount) for amount in range(1, 6)
-)
 
 
 class ProofFixture:
@@ -106,18 +99,6 @@ def make_late_receipt(heights: int = 3, status: Status = Status.ABORT, reason: s
     return build_receipt(chained[0], later, sign_certificate(later[-1]), bundle.id, chained[heights])
 
 
-def make_message_proof(index: int = 2) -> bytes:
-    """Return the proof of one of five messages in alpha's outbox."""
-    leaves = tuple(message.to_bytes() for message in MESSAGES)
-    entries = tuple(
-        entry._replace(outbox_root=compute_root(leaves)) if entry.namespace == ALPHA else entry
-        for entry in PROOF_FIXTURE.block.exec_entries
-    )
-    (block,) = chain_blocks([replace(PROOF_FIXTURE.block, exec_entries=entries)])
-    delivery = MessageDelivery(MESSAGES[index], block.header.height, MerklePath.build(leaves, index))
-    return build_message_proof(block, (), sign_certificate(block.commitment), delivery)
-
-
 def make_verdict(signers: Sequence[int] = (0, 1)) -> bytes:
     """Return the file of a verdict that these executors of delta signed."""
     attestation = VerdictAttestation(DELTA, b"b" * 32, Verdict.YES, "", ((0, "amount", 5),), b"a" * 32)
@@ -136,7 +117,6 @@ PROOF_FILES: dict[str, Callable[[], bytes]] = {
     "absence in an empty block": lambda: build_list_proof(
         PROOF_FIXTURE.empty, PROOF_FIXTURE.later[1:], PROOF_FIXTURE.certificate, ALPHA
     ),
-    "message": make_message_proof,
     "verdict": make_verdict,
 }
 

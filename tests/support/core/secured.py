@@ -22,6 +22,7 @@ from sequencer.protocol.items.outcome import ItemResult
 from sequencer.protocol.primitives import Address, RollupId
 from sequencer.protocol.security.records import Progress, StepStatus, read_progress, read_segment, read_step_status
 from sequencer.protocol.security.uploads import Challenge, UploadContent, make_upload_legs
+from sequencer.testing.simulation.checkers.log import list_deliveries
 from sequencer.vm.steps import StepVM
 from tests.support.core.committee import PARAMETERS, TOKEN_SCHEME, make_genesis, make_payer
 from tests.support.core.executors import ALPHA, GAMMA, LogHarness, make_executor_signer, make_executors, sign_votes
@@ -62,6 +63,7 @@ class SecuredLog(LogHarness):
         self.validator, self.executor = ExecutionEngine(genesis), ExecutionEngine(genesis, frozenset({GAMMA}))
         super().__init__(self.validator, self.executor, genesis=genesis)
         self._sequences: Counter[Address] = Counter()
+        self._delivered: list[int] = []
 
     def bundle(self, *legs: Leg, within: int = 0) -> SignedBundle:
         """Return a bundle that the signer of all its legs pays for. By default it is an escape."""
@@ -76,7 +78,8 @@ class SecuredLog(LogHarness):
         block = self.add(*[each if isinstance(each, bytes) else each.item_bytes for each in items], step_ms=step_ms)
         assert self.validator.commitment == self.executor.commitment
         self._sequences.clear()
-        return block.results
+        self._delivered += [each.amount for each in list_deliveries(block)]
+        return block.results[: len(block.results) - len(block.appended)]
 
     def restart(self) -> None:
         """Replace both nodes by those that their snapshots restore."""
@@ -120,15 +123,11 @@ class SecuredLog(LogHarness):
         for _ in range(WINDOW_HEIGHTS):
             self.run(step_ms=WINDOW_MS // WINDOW_HEIGHTS)
 
-    def deliver(self) -> list[bytes]:
-        """Order the deliveries that a validator can make, and return them."""
-        outboxes = self.validator.outboxes
-        proven = (
-            outboxes.prove_message(source, each) for source, ids in outboxes.get_undelivered().items() for each in ids
-        )
-        items = [each.item_bytes for each in proven if each is not None]
-        assert all(not each.reason for each in self.run(*items))
-        return items
+    def deliver(self) -> list[int]:
+        """Execute an empty block, and return the amounts that were delivered since the last call."""
+        self.run()
+        amounts, self._delivered = self._delivered, []
+        return amounts
 
     def get_gold(self, signer: Signer, rollup: RollupId = ALPHA) -> int:
         return int(self.executor.get_state_value(rollup, make_balance_key("gold", signer.public_key)) or 0)

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from scripts.benchmarks.secured_rollup import SecuredEvm, SecuredRollup
-from sequencer.protocol.items.cross_rollup import CrossRollupMessage
 from sequencer.protocol.items.steps import Applied, Step, StepResult, Void
+from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.vm.evm.execution import run_to_end
 from sequencer.vm.steps import AppliedStep, make_witness, replay_step
@@ -14,7 +14,7 @@ from sequencer.vm.steps import AppliedStep, make_witness, replay_step
 
 class CheckedRollup(SecuredRollup):
     def apply(self, step: Step) -> AppliedStep:
-        before, blocks = self.state, len(self.vm.sealed)
+        before, blocks = self.state, len(self.vm.journal.sealed)
         witness, applied = make_witness(self.vm, before, step), self.vm.apply(step)
         assert self.replay(step, witness, before) == applied.result
         assert self.state.update(applied.undo).root == before.root
@@ -22,7 +22,7 @@ class CheckedRollup(SecuredRollup):
             assert isinstance(applied.result, Applied)
             assert applied.result.root == self.state.root
         else:
-            assert (applied.result, applied.undo, len(self.vm.sealed)) == (Void(step.item_id), {}, blocks)
+            assert (applied.result, applied.undo, len(self.vm.journal.sealed)) == (Void(step.item_id), {}, blocks)
         return applied
 
     def replay(self, step: Step, witness: Sequence[bytes], state: StateTree | None = None) -> StepResult | None:
@@ -33,11 +33,11 @@ class CheckedRollup(SecuredRollup):
         failure = self.apply(step).failure
         return None if failure is None else failure.reason
 
-    def get_export(self, step: Step) -> CrossRollupMessage | None:
+    def get_transfer(self, step: Step) -> Transfer | None:
         """Apply a step, which must not be void."""
         applied = self.apply(step)
         assert isinstance(applied.result, Applied), applied.failure
-        return applied.result.export
+        return applied.result.transfer
 
     def check_every_node_is_needed(self, step: Step) -> None:
         witness = make_witness(self.vm, self.state, step)

@@ -14,6 +14,7 @@ from sequencer.protocol.security.payments import Backlog, read_backlog
 from sequencer.protocol.security.uploads import ValidityProof, make_upload_legs
 from sequencer.protocol.validity.ledger import Ledger
 from sequencer.testing.simulated_proofs import SimulatedCircuits
+from sequencer.testing.simulation.checkers.log import list_deliveries
 from sequencer.vm.steps.payments import count_balances, iterate_balances
 from tests.support.core.execution import ALICE, CAROL, make_leg
 from tests.support.core.external_rollups import DELTA, EPSILON, EXTERNAL_GENESIS, ExternalHarness, Item
@@ -38,6 +39,7 @@ class ValidityLog:
 
     def __init__(self, genesis: Genesis = VALIDITY_GENESIS) -> None:
         self.genesis = genesis
+        self._delivered: list[int] = []
         self.validator = ExternalHarness(genesis)
         self.executor = ExternalHarness(genesis, runs=frozenset({DELTA, EPSILON}))
 
@@ -53,7 +55,8 @@ class ValidityLog:
         checked = [self.validator.make_item(item) for item in items]
         block, other = (node.execute_items(checked, step_ms=step_ms) for node in (self.validator, self.executor))
         assert block.commitment == other.commitment
-        return [result.reason or result.status.name for result in block.results]
+        self._delivered += [each.amount for each in list_deliveries(block)]
+        return [result.reason or result.status.name for result in block.results[: len(items)]]
 
     def escape(self, *legs: Leg) -> None:
         """Commit each leg as a step, and close the segments."""
@@ -96,11 +99,7 @@ class ValidityLog:
         return result
 
     def deliver(self) -> list[int]:
-        """Order the deliveries of all released exports, and return their amounts."""
-        outboxes = self.validator.engine.outboxes
-        proven = (
-            outboxes.prove_message(source, each) for source, ids in outboxes.get_undelivered().items() for each in ids
-        )
-        deliveries = [each for each in proven if each is not None]
-        assert set(self.run(*deliveries)) <= {"COMMIT"}
-        return [each.message.amount for each in deliveries]
+        """Execute an empty block, and return the amounts that were delivered since the last call."""
+        self.run()
+        amounts, self._delivered = self._delivered, []
+        return amounts

@@ -90,7 +90,7 @@ def test_A3_mempool_check_accounts_for_queued_sequences_and_fees() -> None:
     second = harness.make_bundle(LEG, sequence=1)
     check = harness.engine.check_admission
     assert check(second, 1, 1, 1_001) is None
-    rejections = [check(second, 1, 0, 0), check(second, 1, 2, 0), check(second, 1, 1, FEE_BALANCE - 1_000)]
+    rejections = [check(second, 1, 0, 0), check(second, 1, 2, 0), check(second, 1, 1, FEE_BALANCE - 999)]
     assert [rejection and rejection.reason for rejection in rejections] == [
         "SEQUENCE_GAP",
         "SEQUENCE_USED",

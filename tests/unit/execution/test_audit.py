@@ -58,7 +58,7 @@ def test_A12_false_roots_from_before_a_restart_are_disputed_and_true_ones_are_no
     pair = NodePair()
     pair.run()
     pair.run(pair.attest_roots())
-    forged = replace(pair.attest_roots(), outbox_root=ZERO_DIGEST)
+    forged = replace(pair.attest_roots(), receipt_root=ZERO_DIGEST)
     pair.executor.restart()
     pair.run(forged)
     assert_disputed(pair, forged, is_frozen=False)
@@ -68,7 +68,7 @@ def test_A12_false_verdict_is_disputed_after_many_false_roots() -> None:
     pair = NodePair()
     pair.run()
     for _ in range(MAX_REPEATED_DISPUTES):
-        pair.run(replace(pair.attest_roots(), outbox_root=ZERO_DIGEST))
+        pair.run(replace(pair.attest_roots(), receipt_root=ZERO_DIGEST))
     bundle = pair.executor.bundle(make_leg(DELTA, burn(10**18)), make_leg(ALPHA, mint(10**18)))
     pair.run(bundle, yes_verdict(bundle))
     assert pair.executor.engine.disputes[MAX_REPEATED_DISPUTES].certificate == certify(yes_verdict(bundle))

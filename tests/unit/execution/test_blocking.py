@@ -82,7 +82,7 @@ def test_A7_builder_derives_the_keys_of_a_leg_that_uses_an_external_output() -> 
     assert bundle.legs[1].access == declare(read=[make_balance_key("USD", BOB)], write=written)
     chain.execute(bundle)
     chain.run(yes_verdict(bundle, outputs=((0, "amount", 500),)))
-    assert chain.get_reasons() == ["COMMIT"]
+    assert chain.get_reasons() == ["COMMIT", "COMMIT"]
 
 
 def test_A25_chain_of_pending_bundles_does_not_extend_the_wait() -> None:

@@ -22,7 +22,6 @@ from sequencer.protocol.items.bundle import Operation
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.light.trust import TrustedEpoch
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE
-from sequencer.vm.registry import BUILTIN_VMS
 from tests.support.core.execution import (
     ALICE,
     ALPHA,
@@ -32,7 +31,6 @@ from tests.support.core.execution import (
     CAROL,
     FEE_BALANCE,
     VALIDATORS,
-    get_message_id,
     make_child,
     make_leg,
     sign_certificate,
@@ -81,10 +79,10 @@ class Network:
     def continue_as(self, draft: Genesis | None = None) -> ExternalHarness:
         """Return a node of the continuation that executes both external rollups."""
         export = self.verify()
-        state = encode_states(derive_states(export, lambda _: BUILTIN_VMS))
+        state = encode_states(derive_states(export))
         genesis = continue_genesis(draft or self.genesis, export, state)
         genesis.verify()
-        assert verify_continuation(genesis, export, lambda _: BUILTIN_VMS) == state
+        assert verify_continuation(genesis, export) == state
         chain = ExternalHarness()
         chain.genesis, chain.engine = genesis, ExecutionEngine(genesis, frozenset(ROLLUPS), inherited_state=state)
         return chain
@@ -114,7 +112,7 @@ def test_U3_bundle_of_the_predecessor_cannot_run_in_the_continuation() -> None:
     assert chain.execute(bundle).results[0].reason == "WRONG_CHAIN"
 
 
-def test_U3_undecided_bundle_is_refunded_and_every_message_reaches_its_recipient() -> None:
+def test_U3_undecided_bundle_gets_its_deposit_back_and_every_transfer_reaches_its_recipient() -> None:
     network = Network()
     chain, key = network.chain, make_balance_key("USD", CAROL)
     sends = [
@@ -123,16 +121,12 @@ def test_U3_undecided_bundle_is_refunded_and_every_message_reaches_its_recipient
     ]
     blocking = chain.bundle(make_leg(DELTA, transfer(BOB, 1), signer=CAROL, access=declare(write=[key])), payer=CAROL)
     network.run(*sends, blocking, chain.bundle(write_leg(EPSILON, "waits")))
-    delivery = chain.engine.outboxes.prove_message(ALPHA, get_message_id(sends[0]))
-    assert delivery is not None
-    network.run(delivery)
     assert len(chain.engine.pending) == 3
     assert chain.engine.get_fee_balance(CAROL) < FEE_BALANCE
 
     continued = network.continue_as()
-    assert continued.engine.get_fee_balance(CAROL) == FEE_BALANCE
+    assert continued.engine.get_fee_balance(CAROL) == FEE_BALANCE - chain.genesis.parameters.fee_base
     assert [continued.get_balance(each, CAROL) for each in (ALPHA, BETA, DELTA)] == [BALANCE, BALANCE + 11, BALANCE + 7]
-    assert not any(key.startswith("outbox/") for key, _ in continued.engine.get_state(ALPHA).get_entries())
     for rollup in (ALPHA, BETA, DELTA):
         held = sum_assets(continued.engine.get_state(rollup).get_entries())
         assert continued.engine.get_system_value(f"reserve/{rollup}/USD") == held["USD"]
@@ -252,7 +246,7 @@ def change_rollup(genesis: Genesis, **changes: object) -> Genesis:
 def test_U3_genesis_that_does_not_follow_from_the_export_is_refused(change: Callable[[Genesis], Genesis]) -> None:
     network = Network()
     with pytest.raises(VerificationError):
-        verify_continuation(change(network.continue_as().genesis), network.verify(), lambda _: BUILTIN_VMS)
+        verify_continuation(change(network.continue_as().genesis), network.verify())
 
 
 def test_U5_continuation_with_an_l1_needs_new_l1_keys() -> None:

@@ -202,7 +202,7 @@ def test_A44_mined_items_run_last_in_their_order_and_an_invalid_one_is_skipped(h
     ordinary, first, second = (encode_plain(harness.make(nonce=nonce)) for nonce in range(3))
     control = controls.MineItems((first, b"junk", second), controls.Trigger.MANUAL)
     block = harness.run(harness.encode_control(control), ordinary)
-    assert (block.mined, [len(each.transactions) for each in block.evm_blocks]) == ((first, second), [3, 0])
+    assert (block.appended, [len(each.transactions) for each in block.evm_blocks]) == ((first, second), [3, 0])
     assert matches_commitment(block)
 
 

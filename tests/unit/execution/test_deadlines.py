@@ -38,7 +38,7 @@ def test_A17_embedded_bundle_pays_nothing_for_waiting() -> None:
     chain.run(external, chain.bundle(write_leg(GAMMA, "k")))
     chain.run()
     chain.run(yes_verdict(external))
-    assert chain.blocks[-1].decisions[1].fee == BASE + 1
+    assert chain.blocks[-1].decisions[1].fee == BASE
 
 
 def test_A21_decided_bundle_leaves_the_deadline_index() -> None:
@@ -46,7 +46,7 @@ def test_A21_decided_bundle_leaves_the_deadline_index() -> None:
     bundle = chain.bundle(write_leg(DELTA, "m"), within=200)
     chain.run(bundle)
     chain.run(yes_verdict(bundle))
-    assert dict(chain.engine._coordinator._table._due) == {}
+    assert dict(chain.engine._table._due) == {}
 
 
 def test_A16_decided_bundle_leaves_the_index_of_its_undecided_deps() -> None:
@@ -56,7 +56,7 @@ def test_A16_decided_bundle_leaves_the_index_of_its_undecided_deps() -> None:
     chain.run(slow, failing, bundle)
     chain.run(no_verdict(failing))
     assert chain.get_reasons()[1:] == [f"DEP:{failing.id.hex()}"]
-    assert dict(chain.engine._coordinator._table._dependents) == {}
+    assert dict(chain.engine._table._dependents) == {}
 
 
 @pytest.mark.parametrize(
@@ -176,7 +176,7 @@ def test_A8_cost_of_an_immediate_abort_is_independent_of_the_backlog(aborting_ro
         late = chain.bundle(make_leg(DELTA, Operation("set", ("kv/z", 1))), make_leg(aborting_rollup, rejected))
         chain.engine.begin(make_child(chain.engine.header), [chain.make_item(late)])
         calls.append(count_all_calls(partial(chain.engine.step, 1)))
-        assert chain.engine.finish().results[0].status is Status.ABORT
+        assert chain.engine.complete().results[0].status is Status.ABORT
         assert (len(chain.engine.pending), chain.engine.get_waits(late.id)) == (waiting, ())
     assert calls[0] == calls[1]
 
@@ -233,7 +233,7 @@ def test_dry_run_with_pending_bundles_changes_nothing_before_or_during_a_block()
             assert in_between == at_rest
         while not each.engine.step(1):
             pass
-        each.blocks.append(each.engine.finish())
+        each.blocks.append(each.engine.complete())
     assert chain.blocks == same.blocks
     assert chain.engine.take_snapshot() == same.engine.take_snapshot()
     assert [check.unevaluated_rollups for check in at_rest] == [(), (DELTA,)]

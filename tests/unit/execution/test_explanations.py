@@ -124,7 +124,7 @@ def test_dry_run_during_a_block_uses_the_last_finished_block() -> None:
     chain.engine.step(1)
     during = [chain.engine.dry_run(probe) for _ in range(2)]
     chain.engine.step(1)
-    chain.engine.finish()
+    chain.engine.complete()
     other.execute_items(items)
     assert during == [before, before]
     assert chain.engine.take_snapshot() == other.engine.take_snapshot()

@@ -137,7 +137,7 @@ def test_A11_compacted_history_preserves_resolved_heights() -> None:
     resolved = [engine.read_state(height, DELTA, "kv/a").resolved_height for height in range(4)]
     assert resolved == [0, 0, 0, 0]
     assert [engine.read_state(height, ALPHA, "kv/a").resolved_height for height in range(4)] == [0, 1, 1, 1]
-    assert [len(version.pending) for version in engine._history.iterate_back(3)] == [21, 2, 1, 0]
+    assert [len(version.pending) for version in engine._history.iterate_back(3)] == [21, 0, 0, 0]
 
 
 def test_A9_embedded_legs_run_at_most_twice_when_their_rollups_become_ready_in_turn(
@@ -157,9 +157,9 @@ def test_A9_embedded_legs_run_at_most_twice_when_their_rollups_become_ready_in_t
         runs.extend(participant.rollup for participant in found if bundle.id == waiting.id)
         return run(runner, item, bundle, found)
 
-    run = BundleRunner._run
+    run = BundleRunner.run_on
     chain.run(*blockers, waiting)
-    monkeypatch.setattr(BundleRunner, "_run", count)
+    monkeypatch.setattr(BundleRunner, "run_on", count)
     chain.run(*[yes_verdict(blocker, DELTA) for blocker in blockers])
     assert chain.get_reasons()[-1] == "COMMIT"
     assert Counter(runs) == {**dict.fromkeys(embedded[:-1], 2), embedded[-1]: 1}

@@ -77,7 +77,7 @@ def test_A17_references_and_conditions_cost_more_than_their_bytes() -> None:
     chain, check = make_chain(), Operation("require_at_least", (OutputReference(0, "amount"),) * 8)
     checks = make_leg(ALPHA, *[check] * 4, conditions=(AtLeast("kv/a", 0),) * 4)
     bundle = chain.bundle(make_leg(ALPHA, transfer(BOB, 1)), checks)
-    assert chain.run(bundle).results[0].fee == 1_000 + bundle.size + 5 + 4 * 250
+    assert chain.run(bundle).results[0].fee == 1_000 + bundle.size + 4 * 250
 
 
 def test_A28_paying_the_whole_fee_balance_to_oneself_creates_no_state() -> None:
@@ -96,7 +96,6 @@ def test_A28_legs_on_an_external_rollup_need_no_state_deposit() -> None:
 @pytest.mark.parametrize(
     "leg",
     [
-        SEND,
         make_leg(GAMMA, set_key("kv/".ljust(128, "k"), bytes(1_024))),
         make_leg(ALPHA, conditions=(NonceIs(ALICE, 0),)),
     ],
@@ -142,5 +141,4 @@ def test_A28_pending_bundles_cannot_share_the_last_free_bytes() -> None:
 
 def test_A28_prepaid_sizes_cover_the_longest_keys() -> None:
     assert measure_entry(f"sequence/{ALICE.hex()}/15", 1) == NONCE_KEY_BYTES
-    keys = f"inbox/{ALICE.hex()}", f"balance/{'a' * 16}/{ALICE.hex()}"
-    assert sum(measure_entry(key, 1) for key in keys) == DELIVERY_BYTES
+    assert measure_entry(f"balance/{'a' * 16}/{ALICE.hex()}", 1) == DELIVERY_BYTES

@@ -5,13 +5,8 @@ from __future__ import annotations
 import pytest
 
 from sequencer.protocol.codec import U64_MAX
-from sequencer.protocol.crypto.hashing import ZERO_DIGEST
-from sequencer.protocol.crypto.merkle import compute_root
-from sequencer.protocol.items.attestation import RootAttestation
 from sequencer.protocol.items.bundle import Bundle, Operation
-from sequencer.protocol.items.cross_rollup import CrossRollupMessage, MessageDelivery
-from sequencer.protocol.items.leaves import MerklePath
-from tests.support.core.execution import ACCOUNTS, ALICE, ALPHA, BALANCE, BETA, BOB, make_leg
+from tests.support.core.execution import ACCOUNTS, ALPHA, BALANCE, BETA, BOB, make_leg
 from tests.support.core.external_rollups import DELTA, EPSILON, burn, declare, mint, no_verdict, yes_verdict
 from tests.support.core.reference import ComparedHarness
 
@@ -50,17 +45,13 @@ def test_A24_honest_bundle_may_burn_more_than_the_reserve_if_it_first_mints_it()
     assert (chain.get_reasons(), get_reserves(chain, ALPHA)) == (["COMMIT"], [HELD - 1])
 
 
-def test_A24_forged_messages_export_at_most_the_reserve_even_while_they_wait() -> None:
+def test_A24_falsely_approved_sends_take_at_most_the_reserve_even_while_they_wait() -> None:
     chain = ComparedHarness()
-    sends = chain.bundle(make_leg(DELTA, *[Operation("send", (EPSILON, "USD", BOB, 1))] * 4))
-    blocker = chain.bundle(make_leg(EPSILON, access=declare(write=[f"balance/USD/{BOB.hex()}"])))
-    chain.run(sends, yes_verdict(sends), blocker)
-    forged = [("USD", U64_MAX), ("invented", 1), ("USD", HELD), ("USD", 1)]
-    messages = [CrossRollupMessage(DELTA, EPSILON, asset, ALICE, BOB, n, sends.id, 0, 0) for asset, n in forged]
-    leaves = tuple(message.to_bytes() for message in messages)
-    chain.run(RootAttestation(DELTA, 1, 1, ZERO_DIGEST, ZERO_DIGEST, compute_root(leaves)))
-    block = chain.run(*(MessageDelivery(each, 1, MerklePath.build(leaves, i)) for i, each in enumerate(messages)))
-    assert [result.reason for result in block.results] == ["RESERVE", "RESERVE", "", "RESERVE"]
+    chain.run(blocker := chain.bundle(make_leg(EPSILON, access=declare(write=[f"balance/USD/{BOB.hex()}"]))))
+    for asset, amount in (("USD", U64_MAX), ("invented", 1), ("USD", HELD), ("USD", 1)):
+        send = chain.bundle(make_leg(DELTA, Operation("send", (EPSILON, asset, BOB, amount))))
+        chain.run(send, yes_verdict(send))
+        assert chain.get_reasons() == ["COMMIT" if amount == HELD else "RESERVE:delta"]
     assert (get_reserves(chain, DELTA, EPSILON), chain.get(0, "in_transit/USD")) == ([0, HELD], HELD)
     chain.run(no_verdict(blocker, EPSILON))
     assert (get_reserves(chain, DELTA, EPSILON), chain.get(0, "in_transit/USD")) == ([0, 2 * HELD], None)

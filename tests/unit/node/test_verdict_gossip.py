@@ -33,7 +33,7 @@ EXTERNAL_GENESIS = replace(GENESIS, rollups=(Rollup(3, "external", "transfer", R
 NETWORK_ID = EXTERNAL_GENESIS.network_id
 YES = VerdictAttestation(3, b"b" * 32, Verdict.YES, "", ((0, "amount_out", 7),), b"a" * 32)
 NO = VerdictAttestation(3, b"c" * 32, Verdict.NO, "FALSE@legs[1].conditions[0]", (), b"a" * 32)
-ATTESTATIONS = (YES, NO, RootAttestation(3, 9, 8, b"s" * 32, b"r" * 32, b"o" * 32), HeartbeatAttestation(3, 12))
+ATTESTATIONS = (YES, NO, RootAttestation(3, 9, 8, b"s" * 32, b"r" * 32), HeartbeatAttestation(3, 12))
 
 
 def sign(attestation: Attestation) -> ExecutorVote:

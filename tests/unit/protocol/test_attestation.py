@@ -28,7 +28,7 @@ from tests.support.errors import raises
 YES = VerdictAttestation(DELTA, bytes(32), Verdict.YES, "", ((0, "amount", 5), (1, "out", 0)), b"a" * 32)
 NO = VerdictAttestation(DELTA, bytes(32), Verdict.NO, "TOO_LOW@legs[15].conditions[63]", (), b"a" * 32)
 HEARTBEAT = HeartbeatAttestation(DELTA, 7)
-ROOT = RootAttestation(DELTA, 7, 6, b"s" * 32, b"r" * 32, b"o" * 32)
+ROOT = RootAttestation(DELTA, 7, 6, b"s" * 32, b"r" * 32)
 ATTESTATIONS = (YES, NO, HEARTBEAT, ROOT)
 
 

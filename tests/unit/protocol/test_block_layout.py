@@ -19,7 +19,7 @@ def test_H8_plaintexts_and_inbox_entries_both_shift_the_batched_items() -> None:
     leaves = tuple(encode((ItemKind.INBOX if "inbox" in name else ItemKind.BUNDLE, bytes(32))) for name in names)
     executed = make_executed(ChainBuilder().grow()[0], *results)
     layout = BlockLayout.find(
-        replace(executed, namespaces=(NamespaceList(0, leaves),), plaintexts=(b"",), mined=(b"",)), 3
+        replace(executed, namespaces=(NamespaceList(0, leaves),), plaintexts=(b"",), appended=(b"",)), 3
     )
     batched = layout.select_batched(names)
     assert batched == ["stale inbox", "inbox", "encrypted"]

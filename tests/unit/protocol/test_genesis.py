@@ -173,7 +173,7 @@ def test_genesis_header_depends_on_the_network_id() -> None:
 
 
 def test_pace_rank_delay_and_fees_may_be_zero() -> None:
-    replace(Parameters(), pace_ms=0, rank_delay_ms=0, fee_base=0, fee_per_rollup_height=0, fee_per_operation=0).verify()
+    replace(Parameters(), pace_ms=0, rank_delay_ms=0, fee_base=0).verify()
 
 
 def test_pace_that_would_time_out_every_view_is_rejected() -> None:

@@ -18,10 +18,9 @@ from sequencer.protocol.items.attestation import (
     VerdictAttestation,
 )
 from sequencer.protocol.items.bundle import Argument, Bundle, Leg, NonceIs, Operation, OutputReference
-from sequencer.protocol.items.cross_rollup import CrossRollupMessage, MessageDelivery
 from sequencer.protocol.items.item import CheckedItem, SignedBundle, compute_item_id
-from sequencer.protocol.items.leaves import MerklePath
 from sequencer.protocol.items.outcome import Reason, Rejection
+from sequencer.protocol.items.transfer import Transfer
 from tests.support.core.execution import ALICE, ALPHA, BETA, BOB, make_leg
 from tests.support.core.external_rollups import (
     DELTA,
@@ -37,9 +36,8 @@ from tests.support.errors import raises
 
 VERDICT = VerdictAttestation(DELTA, b"b" * 32, Verdict.YES, "", (), b"a" * 32)
 HEARTBEAT = HeartbeatAttestation(DELTA, 7)
-ROOT = RootAttestation(DELTA, 7, 6, b"s" * 32, b"r" * 32, b"o" * 32)
-MESSAGE = CrossRollupMessage(ALPHA, DELTA, "USD", ALICE, ALICE, 5, b"b" * 32, 0, 1)
-DELIVERY = MessageDelivery(MESSAGE, 7, MerklePath(0, 2, (b"p" * 32,)))
+ROOT = RootAttestation(DELTA, 7, 6, b"s" * 32, b"r" * 32)
+TRANSFER = Transfer(ALPHA, DELTA, "USD", ALICE, ALICE, 5, b"b" * 32, 0, 1)
 CERTIFICATE = sign_attestation(ROOT)
 OUT, VALUE = OutputReference(0, "out"), OutputReference(1, "value")
 
@@ -89,10 +87,6 @@ def test_A9_certificate_with_invalid_signers_signatures_or_rollup_is_rejected(
         (encode((3, (ROOT.to_fields(), b"\x03"), CERTIFICATE.signatures)), "item.body.attestation"),
         (encode((4, (ROOT.to_fields(),), CERTIFICATE.signatures)), "item.body"),
         (encode((2, b"body", ())), "item.body"),
-        (encode((5, (MESSAGE, 7, (0, 1, ())), (bytes(64),))), "item.signatures"),
-        (MessageDelivery(replace(MESSAGE, amount=0), 7, DELIVERY.path).item_bytes, "item.body.message.amount"),
-        (MessageDelivery(replace(MESSAGE, asset=""), 7, DELIVERY.path).item_bytes, "item.body.message.asset"),
-        (MessageDelivery(replace(MESSAGE, source=DELTA), 7, DELIVERY.path).item_bytes, "item.body.message.destination"),
     ],
 )
 def test_malformed_item_is_rejected_at_the_invalid_field(item: bytes, path: str) -> None:
@@ -125,17 +119,14 @@ def test_A6_counter_that_cannot_be_incremented_is_rejected(sequence: int, nonce:
         convert(Bundle(bytes(32), ALICE, 0, sequence, 0, 9, 0, (), (leg,)), Bundle, "bundle")
 
 
-@pytest.mark.parametrize("name", ["source", "destination"])
-def test_A19_delivery_from_or_to_an_unknown_rollup_is_rejected(name: str) -> None:
-    changed = replace(MESSAGE, source=9) if name == "source" else replace(MESSAGE, destination=9)
-    delivery = MessageDelivery(changed, 7, DELIVERY.path)
-    assert get_rejection(check(delivery.item_bytes)) == (Reason.UNKNOWN_ROLLUP, f"item.body.message.{name}")
+def test_A19_delivery_in_a_batch_is_rejected() -> None:
+    assert get_rejection(check(TRANSFER.item_bytes)) == (Reason.UNKNOWN_KIND, "item.kind")
 
 
-def test_message_id_covers_every_field() -> None:
-    other = CrossRollupMessage(BETA, EPSILON, "ETH", BOB, BOB, 6, b"c" * 32, 1, 2)
-    changed = [replace(MESSAGE, **{field.name: getattr(other, field.name)}) for field in fields(MESSAGE)]
-    assert len({message.id for message in (MESSAGE, *changed)}) == 1 + len(changed) == 10
+def test_transfer_id_covers_every_field() -> None:
+    other = Transfer(BETA, EPSILON, "ETH", BOB, BOB, 6, b"c" * 32, 1, 2)
+    changed = [replace(TRANSFER, **{field.name: getattr(other, field.name)}) for field in fields(TRANSFER)]
+    assert len({each.id for each in (TRANSFER, *changed)}) == 1 + len(changed) == 10
 
 
 def test_certificates_with_different_signers_have_different_item_ids() -> None:
@@ -217,15 +208,6 @@ def test_A9_certificate_with_any_corrupted_byte_is_rejected(
     for offset in range(len(item)):
         corrupted = item[:offset] + bytes([item[offset] ^ 0x01]) + item[offset + 1 :]
         assert isinstance(check(corrupted), Rejection), offset
-
-
-def test_A4_corrupted_delivery_never_raises() -> None:
-    """It may pass the stateless checks, because its Merkle path is verified only during execution."""
-    item = DELIVERY.item_bytes
-    for bit in (0x01, 0x80):
-        for offset in range(len(item)):
-            corrupted = item[:offset] + bytes([item[offset] ^ bit]) + item[offset + 1 :]
-            assert isinstance(check(corrupted), MessageDelivery | Rejection), offset
 
 
 def test_counting_references_retains_no_memory_per_reference() -> None:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from sequencer.ordering.lanes.spam import ItemClass
 from sequencer.protocol.items.bundle import Operation
-from sequencer.protocol.items.cross_rollup import MessageDelivery
 from sequencer.protocol.items.encrypted_bundle import MAX_ENCRYPTED_PER_BLOCK
 from sequencer.protocol.items.item import check_item
 from sequencer.replica.pipeline import classify_items
@@ -15,24 +14,20 @@ from tests.support.core.execution import (
     BETA,
     BOB,
     GENESIS,
-    EngineHarness,
     make_leg,
     transfer,
     verify_token,
 )
+from tests.support.core.external_rollups import DELTA, ExternalHarness, yes_verdict
 
 
 def test_L9_items_are_classified_as_admitted_relayed_duplicate_or_rejected() -> None:
-    harness = EngineHarness()
-    harness.execute(harness.make_bundle(make_leg(ALPHA, Operation("send", (BETA, "USD", BOB, 5)))))
-    ((message_id,),) = harness.engine.outboxes.get_undelivered().values()
-    good = harness.engine.outboxes.prove_message(ALPHA, message_id)
-    assert good is not None
-    bad = MessageDelivery(good.message, 99, good.path)
-    bundle = harness.check(harness.make_bundle(make_leg(ALPHA, transfer(BOB, 1), signer=ALICE)))
-    items = [bad.item_bytes, good.item_bytes, good.item_bytes, bundle[0], bundle[0], b"junk"]
-    checked = [(item, check_item(item, GENESIS.item_rules, verify_token)) for item in items]
-    block = harness.execute_items(checked)
+    harness = ExternalHarness()
+    harness.run(waiting := harness.bundle(make_leg(DELTA)))
+    bundle = harness.bundle(make_leg(ALPHA, Operation("send", (BETA, "USD", BOB, 5))))
+    junk = b"junk", check_item(b"junk", GENESIS.item_rules, verify_token)
+    items = [harness.make_item(yes_verdict(waiting))] * 2 + [harness.make_item(bundle)] * 2
+    block = harness.execute_items([junk, *items, junk])
     classes = [item_class for _, item_class in classify_items([(0, 4), (2, 2)], block)]
     assert classes == [
         ItemClass.REJECTED,

@@ -81,7 +81,7 @@ def test_L7_snapshot_interval_follows_state_size_and_bytes(
     first = replace(first, state=(*first.state, *((f"kv/{key}", 1) for key in range(entries))))
     engine = ExecutionEngine(replace(GENESIS, rollups=(first, *others)))
     engine.begin(make_child(engine.header), [])
-    engine.finish()
+    engine.complete()
     (block,) = ChainBuilder().grow(payload=bytes(50_000))
     executed = make_executed(block, ItemResult(0, bytes(32), Status.COMMIT, "", 0))
     schedule = SnapshotSchedule(engine, 1_000, limits if entries == 0 else replace(limits, max_bytes=2**40))

@@ -48,7 +48,7 @@ async def make_chain() -> tuple[InMemoryBackend, bytes]:
     await node.submit_items([waiting.item_bytes, make_transfer(GENESIS, 1).item_bytes])
     for height in range(1, 2 + WITHIN):
         if height == 3:
-            root = RootAttestation(DELTA, 2, 0, bytes(32), bytes(32), bytes(32))
+            root = RootAttestation(DELTA, 2, 0, bytes(32), bytes(32))
             signature = EXECUTOR.sign(compute_attestation_signing_bytes(GENESIS.network_id, root))
             certificate = make_executor_certificate([ExecutorVote(root, 0, signature)])
             node.pending = [(certificate.item_bytes, certificate)]

@@ -16,7 +16,7 @@ from sequencer.sdk.client import Client
 from sequencer.sdk.transport import Params
 from tests.support.core.execution import ALICE, ALPHA, BOB, GENESIS, EngineHarness, sign_certificate
 from tests.support.core.external_rollups import DELTA, EXTERNAL_GENESIS, sign_attestation
-from tests.support.core.proof_files import MESSAGES, PROOF_FIXTURE, make_message_proof, make_verdict, verify
+from tests.support.core.proof_files import PROOF_FIXTURE, make_verdict, verify
 
 
 @pytest.fixture(autouse=True)
@@ -56,7 +56,6 @@ def make_cases() -> dict[str, tuple[bytes, dict[str, Any]]]:
         "inclusion": (PROOF_FIXTURE.inclusion(6), {"kind": "inclusion", "id": bundle_id}),
         "list": (PROOF_FIXTURE.list(0), {"kind": "list", "rollup": "system", "height": 1}),
         "absence": (PROOF_FIXTURE.list(2), {"kind": "list", "rollup": "beta", "height": 1}),
-        "message": (make_message_proof(2), {"kind": "message", "rollup": "alpha", "id": MESSAGES[2].id}),
         "verdict": (make_verdict(), {"kind": "verdict", "rollup": "delta", "id": b"b" * 32}),
     }
 
@@ -94,7 +93,7 @@ async def test_proof_of_another_kind_is_rejected() -> None:
 
 
 async def test_root_attestation_is_rejected_as_a_verdict() -> None:
-    attestation = RootAttestation(DELTA, 1, 1, bytes(32), bytes(32), bytes(32))
+    attestation = RootAttestation(DELTA, 1, 1, bytes(32), bytes(32))
     proof = encode_certificate_file(sign_attestation(attestation, (0, 1)))
     assert await get_failed_check(proof, CASES["verdict"][1]) == "request.kind"
 

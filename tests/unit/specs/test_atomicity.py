@@ -45,9 +45,4 @@ def test_admission_reasons_are_listed_in_the_order_of_the_checks() -> None:
     documented = [row[1] for row in read_rows("Stateful checks", 0)]
     assert documented == [Reason(reason).value for reason in documented]
     sequence = ["SEQUENCE_USED", "SEQUENCE_GAP", "NOT_YET_VALID", "EXPIRED", "UNFUNDED"]
-    assert documented == [*sequence, "STATE_FULL", "GAS_FULL", "PENDING_FULL", "OUTBOX_FULL"]
-
-
-def test_delivery_reasons_are_listed_in_the_order_of_the_checks() -> None:
-    documented = [row[1] for row in read_rows("A19 · Messages are delivered exactly once")]
-    assert documented == [Reason.DELIVERED, Reason.NO_PROOF, Reason.DELIVERED, Reason.RESERVE, Reason.PENDING_FULL]
+    assert documented == [*sequence, "STATE_FULL", "GAS_FULL", "PENDING_FULL", "TRANSFERS_FULL"]

@@ -15,7 +15,7 @@ from sequencer.protocol.chain import batch, block, commitment, epoch_change, evi
 from sequencer.protocol.crypto.hashing import Tag
 from sequencer.protocol.host import peer_messages
 from sequencer.protocol.host.recovery import RecordKind
-from sequencer.protocol.items import attestation, bundle, cross_rollup, inbox, outcome, steps
+from sequencer.protocol.items import attestation, bundle, inbox, outcome, steps, transfer
 from sequencer.protocol.items.item import ItemKind
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.security import uploads
@@ -54,8 +54,7 @@ OBJECTS = {
         steps.Step,
         uploads.Challenge,
         uploads.AccountAssertion,
-        cross_rollup.CrossRollupMessage,
-        cross_rollup.MessageDelivery,
+        transfer.Transfer,
         evidence.SignedDigest,
         peer_messages.Hello,
         peer_messages.Have,

@@ -7,7 +7,6 @@ from typing import Any
 import pytest
 
 from sequencer.protocol.ethereum.state import Account
-from sequencer.protocol.items.cross_rollup import CrossRollupMessage
 from sequencer.testing.invariants import (
     Chain,
     Decision,
@@ -16,7 +15,6 @@ from sequencer.testing.invariants import (
     check_atomicity,
     check_conservation,
     is_partial,
-    sum_assets,
 )
 
 ALL = ("alpha", "beta", "gamma")
@@ -108,13 +106,6 @@ def test_remaining_rollups_are_checked_while_one_is_unavailable() -> None:
     assert find_violations(sample) == []
     del sample.rollups["beta"][COMMITTED]
     assert find_violations(sample) == ["atomicity"]
-
-
-def test_message_in_flight_counts_towards_the_supply() -> None:
-    message = CrossRollupMessage(3, 1, "gold", b"s" * 32, b"t" * 32, 70_000, b"i" * 32, 0, 0)
-    sample = make_sample()
-    sample.rollups["gamma"]["outbox/" + "69" * 32] = "0x" + message.to_bytes().hex()
-    assert sum_assets(sample.rollups.values()) == {"gold": 7 + 2 + 3 + 70_000}
 
 
 @pytest.mark.parametrize("block", [make_block(1, digest="0x00"), make_block(1, commitment="0x00")])

@@ -8,16 +8,16 @@ from sequencer.protocol.primitives import StateValue
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import build_tree
 from sequencer.vm.builtin.amm import compute_amount_out
-from sequencer.vm.builtin.context import LegContext, LegOrigin, Revert, Value
+from sequencer.vm.builtin.context import LegContext, Revert, Value
 from sequencer.vm.registry import BUILTIN_VMS
-from tests.support.core.execution import ALICE, ALPHA, BOB
+from tests.support.core.execution import ALICE, BOB
 
 USD_ALICE, USD_BOB = f"balance/USD/{ALICE.hex()}", f"balance/USD/{BOB.hex()}"
 U64 = 2**64 - 1
 
 
 def make_context(*entries: tuple[str, StateValue]) -> LegContext:
-    return LegContext(Journal(build_tree(entries)), ALICE, None, LegOrigin(ALPHA, bytes(32), 0, {}))
+    return LegContext(Journal(build_tree(entries)), ALICE, None, {})
 
 
 def run(vm: str, operation: str, context: LegContext, *arguments: Value) -> None:

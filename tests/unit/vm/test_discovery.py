@@ -113,7 +113,7 @@ def test_state_file_adds_replaces_and_removes_entries(site: Path) -> None:
     assert (state["counter/new"], state["owner"], "counter/visits" in state) == (5, b"\x01\xff", False)
 
 
-@pytest.mark.parametrize("text", ["[]", "{", '{"a b": 1}', '{"a": -1}', '{"a": "0x1"}', '{"outbox/a": "0x01"}'])
+@pytest.mark.parametrize("text", ["[]", "{", '{"a b": 1}', '{"a": -1}', '{"a": "0x1"}', '{"balance/a": "0x01"}'])
 def test_invalid_state_file_is_refused(site: Path, text: str) -> None:
     (site / "state.json").write_text(text)
     with pytest.raises(LocalError):

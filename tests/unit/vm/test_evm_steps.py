@@ -21,7 +21,6 @@ from sequencer.protocol.ethereum.base_fee import compute_next_base_fee
 from sequencer.protocol.ethereum.block import COINBASE, Header
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.transaction import Transaction
-from sequencer.protocol.items.cross_rollup import CrossRollupMessage
 from sequencer.protocol.items.secured_bundle import compute_budgeted_gas
 from sequencer.protocol.items.steps import (
     L1_DESTINATION,
@@ -32,6 +31,7 @@ from sequencer.protocol.items.steps import (
     StepResult,
     Void,
 )
+from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.items.wrapper import make_legs
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import StateValue
@@ -98,7 +98,7 @@ def test_W9_reverted_plain_transaction_gets_a_block_and_an_invalid_one_is_void()
     evm = CheckedEvm({CONTRACT: op("REVERT", 0, 0)})
     step = evm.make_call(CONTRACT)
     assert evm.get_reason(step) is None
-    assert [each.block.transactions[0].is_success for each in evm.vm.sealed] == [False]
+    assert [each.block.transactions[0].is_success for each in evm.vm.journal.sealed] == [False]
     for invalid in (step, evm.make_call(PAYEE, value=2**200), evm.make_call(PAYEE, max_fee_per_gas=1)):
         evm.check_every_node_is_needed(invalid)
         assert evm.get_reason(invalid) == "INVALID_TRANSACTION@legs[0]"
@@ -109,44 +109,44 @@ def test_W9_legs_of_a_wrapper_share_a_block_or_are_void_together(evm: CheckedEvm
     assert evm.get_reason(make_wrapper(evm, first, evm.sign(CONTRACT, gas=22_000, nonce=1))) == "HALT@legs[1]"
     assert evm.get_reason(make_wrapper(evm, first, second, valid_until=1)) == "OUTSIDE_TIMES@legs[0].conditions[0]"
     assert evm.get_reason(make_wrapper(evm, first, second)) is None
-    ((block, state, _),) = evm.vm.sealed
+    ((block, state, _),) = evm.vm.journal.sealed
     assert (len(block.transactions), dict(state.get_entries())[SLOT_KEY]) == (2, b"\2")
-    evm.vm.revert(0)
-    assert (evm.vm.sealed, evm.state.get(SLOT_KEY)) == ([], None)
+    evm.vm.journal.revert(0)
+    assert (evm.vm.journal.sealed, evm.state.get(SLOT_KEY)) == ([], None)
 
 
-def test_W9_call_of_the_withdrawals_contract_is_an_export(evm: CheckedEvm) -> None:
+def test_W9_call_of_the_withdrawals_contract_is_an_transfer(evm: CheckedEvm) -> None:
     step = evm.make_call(WITHDRAWALS_ADDRESS, encode_call("withdraw(address)", PAYEE), value=AMOUNT)
     parties = bytes(12) + SENDER, bytes(12) + PAYEE
-    expected = CrossRollupMessage(SECURED, L1_DESTINATION, "eth", *parties, MIN_WITHDRAWAL_GWEI, step.item_id, 0, 0)
-    assert evm.get_export(step) == expected
+    expected = Transfer(SECURED, L1_DESTINATION, "eth", *parties, MIN_WITHDRAWAL_GWEI, step.item_id, 0, 0)
+    assert evm.get_transfer(step) == expected
     legs = [evm.sign(WITHDRAWALS_ADDRESS, value=AMOUNT, gas=100_000, nonce=nonce) for nonce in (1, 2)]
-    assert evm.get_reason(make_wrapper(evm, *legs)) == "TOO_MANY_EXPORTS@legs[1]"
+    assert evm.get_reason(make_wrapper(evm, *legs)) == "TOO_MANY_TRANSFERS@legs[1]"
 
 
-def test_W9_withdrawal_that_is_reverted_imitated_or_without_an_l1_is_no_export() -> None:
+def test_W9_withdrawal_that_is_reverted_imitated_or_without_an_l1_is_no_transfer() -> None:
     data = encode_call("withdraw(address)", PAYEE)
     withdraw = store(int.from_bytes(data[:32]), int.from_bytes(data[32:]) << 224)
     withdraw += op("CALL", GAS, int.from_bytes(WITHDRAWALS_ADDRESS), AMOUNT, 0, len(data), 0, 0)
     topic = int.from_bytes(keccak(b"Withdrawal(address,address,uint256)"))
     imitate = store(AMOUNT) + op("LOG4", 0, 32, topic, 1, 1)[:-1] + b"\xa3"
-    for code, has_l1, is_export in (
+    for code, has_l1, is_transfer in (
         (withdraw, True, True),
         (withdraw + op("REVERT", 0, 0), True, False),
         (imitate, True, False),
         (withdraw, False, False),
     ):
         evm = CheckedEvm({CONTRACT: code}, has_l1=has_l1)
-        assert (evm.get_export(evm.make_call(CONTRACT, value=AMOUNT)) is not None) == is_export
+        assert (evm.get_transfer(evm.make_call(CONTRACT, value=AMOUNT)) is not None) == is_transfer
     evm = CheckedEvm({CONTRACT: 2 * withdraw})
-    assert evm.get_reason(evm.make_call(CONTRACT, value=2 * AMOUNT)) == "TOO_MANY_EXPORTS@legs[0]"
+    assert evm.get_reason(evm.make_call(CONTRACT, value=2 * AMOUNT)) == "TOO_MANY_TRANSFERS@legs[0]"
 
 
 def test_W14_deposit_gets_a_block_at_its_parents_time_that_a_tracer_can_replay(evm: CheckedEvm) -> None:
     evm.transact(PAYEE)
     before = evm.state
-    evm.vm.credit_message(message := CrossRollupMessage(0, SECURED, "eth", SIGNER, bytes(12) + PAYEE, 7, SIGNER, 0, 0))
-    parent, (block, state, inputs) = layout.read_head(before), evm.vm.sealed[-1]
+    evm.vm.credit(message := Transfer(0, SECURED, "eth", SIGNER, bytes(12) + PAYEE, 7, SIGNER, 0, 0))
+    parent, (block, state, inputs) = layout.read_head(before), evm.vm.journal.sealed[-1]
     assert (block.header.parent_hash, block.header.timestamp, block.transactions) == (parent.hash, parent.timestamp, ())
     vm = EvmVM(evm.genesis.rollups[0], evm.genesis.parameters, Engine(), before)
     Replay([ReplayedChain(vm, Environment.from_header(CHAIN_ID, block.header), (), inputs)])
@@ -276,7 +276,7 @@ def draw_value(random: Random, key: str, value: StateValue | None) -> StateValue
 
 def test_W9_hostile_states_give_one_result_on_executors_and_validators() -> None:
     evm, random, kinds = CheckedEvm(CONTRACTS), Random(0), Counter[type]()
-    deposit = Step(None, CrossRollupMessage(0, SECURED, "eth", SIGNER, bytes(12) + SENDER, 2**64 - 1, SIGNER, 0, 0))
+    deposit = Step(None, Transfer(0, SECURED, "eth", SIGNER, bytes(12) + SENDER, 2**64 - 1, SIGNER, 0, 0))
     calls = [evm.make_call(to, value=AMOUNT, gas=200_000, max_priority_fee_per_gas=1) for to in (CONTRACT, b"")]
     steps = [deposit, *calls, evm.make_call(WITHDRAWALS_ADDRESS, value=AMOUNT, gas=200_000)]
     addresses = SENDER, COINBASE, WITHDRAWALS_ADDRESS, *CONTRACTS
@@ -284,9 +284,9 @@ def test_W9_hostile_states_give_one_result_on_executors_and_validators() -> None
     keys = [*map(layout.make_account_key, addresses), *codes, SLOT_KEY, "h/0", "h/1", *[layout.HEAD_KEY] * 3]
     for _ in range(2_000):
         changed = random.sample(keys, random.randint(1, 3))
-        evm.vm.apply_writes({key: draw_value(random, key, evm.state.get(key)) for key in changed})
+        evm.vm.journal.apply_writes({key: draw_value(random, key, evm.state.get(key)) for key in changed})
         kinds[type(evm.apply(random.choice(steps)).result)] += 1
-        evm.vm.revert(0)
+        evm.vm.journal.revert(0)
     assert min(kinds[Applied], kinds[Void]) > 200
     evm.transact(CONTRACT)
     assert evm.state.get(SLOT_KEY) == b"\1"

@@ -67,7 +67,6 @@ MISTAKES: dict[str, Callable[[Any], object]] = {
     "long value": lambda context: context.set("a", bytes(1_025)),
     "invalid key": lambda context: context.journal.set("a b", 1),
     "bytes as a balance": lambda context: context.set("balance/USD/a", b"a"),
-    "outbox": lambda context: context.set("outbox/00", b"a"),
     "creates an asset": lambda context: vm.credit(context, "USD", BOB, 1),
     "destroys an asset": lambda context: vm.debit(context, "USD", 1),
     "calls mint": lambda context: vm.TRANSFER_OPERATIONS["mint"](context, ("USD", BOB, 1)),
@@ -133,7 +132,7 @@ class WholeVM(vm.BuiltinVM):
     def execute_leg(
         self, bundle: Bundle, index: int, earlier_outputs: Sequence[vm.Outputs | None], block: vm.BlockContext
     ) -> vm.Outputs:
-        self.apply_writes({"signer": bundle.legs[index].signer})
+        self.journal.apply_writes({"signer": bundle.legs[index].signer})
         return {"ratio": 1 // len(bundle.legs[index].operations)}
 
 

@@ -6,16 +6,15 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from typing import Any
 
 import pytest
 
 from scripts.benchmarks.secured_rollup import OTHER, SECURED, SIGNER
 from sequencer.protocol.chain.kinds import Security
-from sequencer.protocol.items.assets import make_balance_key, make_outbox_key, make_withdrawn_key
+from sequencer.protocol.items.assets import make_balance_key, make_withdrawn_key
 from sequencer.protocol.items.bundle import Bundle, Leg, Operation, OutputReference
-from sequencer.protocol.items.cross_rollup import CrossRollupMessage
 from sequencer.protocol.items.steps import L1_DESTINATION, MIN_WITHDRAWAL_GWEI, Step
+from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.primitives import StateValue
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.vm import (
@@ -62,10 +61,10 @@ def rollup() -> CheckedRollup:
 
 
 def test_W9_transfer_and_delivery_need_every_node_of_their_witnesses(rollup: CheckedRollup) -> None:
-    delivery = Step(None, CrossRollupMessage(OTHER, SECURED, "eth", SIGNER, BOB, 7, bytes(32), 0, 0))
+    delivery = Step(None, Transfer(OTHER, SECURED, "eth", SIGNER, BOB, 7, bytes(32), 0, 0))
     for step in (rollup.make_step(leg(TRANSFER, Operation("delete", ("kv/1",)))), delivery):
         rollup.check_every_node_is_needed(step)
-        assert rollup.get_export(step) is None
+        assert rollup.get_transfer(step) is None
     assert [rollup.state.get(key) for key in (BALANCE, make_balance_key("eth", BOB), "kv/1")] == [95, 12, None]
 
 
@@ -78,21 +77,21 @@ def test_W9_failed_leg_makes_the_step_void_with_its_own_reason(rollup: CheckedRo
 @pytest.mark.parametrize(
     ("operation", "destination", "to"), [(SEND, OTHER, BOB), (WITHDRAW, L1_DESTINATION, bytes(12) + PAYEE)]
 )
-def test_W9_export_leaves_only_a_debit(
+def test_W9_transfer_leaves_only_a_debit(
     rollup: CheckedRollup, operation: Operation, destination: int, to: bytes
 ) -> None:
-    rollup.vm.apply_writes({BALANCE: 95 + UNIT})
+    rollup.vm.journal.apply_writes({BALANCE: 95 + UNIT})
     operation = replace(operation, arguments=(*operation.arguments[:-1], UNIT))
     step = rollup.make_step(leg(TRANSFER, rollup=OTHER), leg(Operation("read", ("kv/1",)), operation))
-    expected = CrossRollupMessage(SECURED, destination, "eth", SIGNER, to, UNIT, step.item_id, 1, 1)
-    assert rollup.get_export(step) == expected
-    assert rollup.vm.flush() == {BALANCE: 95}
+    expected = Transfer(SECURED, destination, "eth", SIGNER, to, UNIT, step.item_id, 1, 1)
+    assert rollup.get_transfer(step) == expected
+    assert rollup.vm.journal.flush() == {BALANCE: 95}
 
 
 @pytest.mark.parametrize("operations", [(SEND, SEND), (SEND, WITHDRAW), (WITHDRAW, WITHDRAW)])
-def test_W9_second_export_makes_the_step_void(rollup: CheckedRollup, operations: Sequence[Operation]) -> None:
-    assert rollup.get_reason(rollup.make_step(leg(*operations))) == "TOO_MANY_EXPORTS@legs[0]"
-    assert rollup.get_reason(rollup.make_step(*map(leg, operations))) == "TOO_MANY_EXPORTS@legs[1]"
+def test_W9_second_transfer_makes_the_step_void(rollup: CheckedRollup, operations: Sequence[Operation]) -> None:
+    assert rollup.get_reason(rollup.make_step(leg(*operations))) == "TOO_MANY_TRANSFERS@legs[0]"
+    assert rollup.get_reason(rollup.make_step(*map(leg, operations))) == "TOO_MANY_TRANSFERS@legs[1]"
 
 
 def test_W9_withdrawal_needs_an_l1_and_the_minimum_amount(rollup: CheckedRollup) -> None:
@@ -110,23 +109,23 @@ def test_W9_evaluation_runs_the_step_with_its_own_outputs_and_those_of_other_rol
     assert run({}).get_verdict(SECURED) is None
     assert run({1: {}}).failures[SECURED].reason == "NO_OUTPUT@legs[2].operations[1]"
     assert run({1: {"value": 98}}).failures[SECURED].reason == "INSUFFICIENT@legs[2].operations[1]"
-    assert rollup.vm.checkpoint() == 0
+    assert rollup.vm.journal.savepoint() == 0
     assert not run({1: {"value": 20, "unused": 1}}).failures
-    writes = rollup.vm.get_writes_since(0)
+    writes = rollup.vm.journal.get_writes_since(0)
     assert writes[BALANCE] == 77
-    rollup.vm.revert(0)
+    rollup.vm.journal.revert(0)
     assert rollup.state.root == before
     rollup.apply(replace(step, inputs=((1, "value", 20),)))
-    assert rollup.vm.get_writes_since(0) == writes
+    assert rollup.vm.journal.get_writes_since(0) == writes
 
 
 def test_W9_step_after_replayed_writes_is_metered_on_the_tree_that_has_them(rollup: CheckedRollup) -> None:
-    checkpoint = rollup.vm.checkpoint()
-    rollup.vm.apply_writes({f"kv/{number}": bytes(1_024) for number in range(1, 22_000)})
+    savepoint = rollup.vm.journal.savepoint()
+    rollup.vm.journal.apply_writes({f"kv/{number}": bytes(1_024) for number in range(1, 22_000)})
     step = rollup.make_step(*[leg(*(Operation("read", (f"kv/{i + j}",)) for j in range(64))) for i in (100, 200)])
-    rollup.vm.apply_writes({f"kv/{number}": 1 for number in range(100, 264)})
+    rollup.vm.journal.apply_writes({f"kv/{number}": 1 for number in range(100, 264)})
     assert rollup.get_reason(step) == "WITNESS_LIMIT@legs[0]"
-    rollup.vm.revert(checkpoint)
+    rollup.vm.journal.revert(savepoint)
     assert rollup.get_reason(step) is None
 
 
@@ -149,7 +148,7 @@ def test_W9_plug_in_that_swallows_the_witness_limit_is_void_all_the_same() -> No
                 context.get(key)
 
     rollup = make_plugin(read_all)
-    rollup.vm.apply_writes({key: bytes(1_024) for key in STATE if key != BALANCE})
+    rollup.vm.journal.apply_writes({key: bytes(1_024) for key in STATE if key != BALANCE})
     step = rollup.make_step(leg(Operation("run", ())))
     assert rollup.replay(step, make_witness(rollup.vm, rollup.state, step)[:-1]) is None
     assert rollup.get_reason(step) == "WITNESS_LIMIT@legs[0]"
@@ -162,45 +161,34 @@ def test_W9_plug_in_withdraws_only_to_a_valid_payee(payee: str) -> None:
         context.set(f"withdrawn/{payee}", UNIT)
 
     rollup = make_plugin(withdraw)
-    rollup.vm.apply_writes({BALANCE: UNIT})
+    rollup.vm.journal.apply_writes({BALANCE: UNIT})
     expected = None if f"withdrawn/{payee}" == make_withdrawn_key(PAYEE) else "VM_ERROR@legs[0]"
     assert rollup.get_reason(rollup.make_step(leg(Operation("run", ())))) == expected
 
 
-class ForgingVM(JournalVM):
-    """Sends a message with the given fields, and fails to credit any."""
-
-    def __init__(self, fields: dict[str, Any], state: StateTree) -> None:
-        super().__init__(state)
-        self._fields = fields
+class CarelessVM(JournalVM):
+    """Accepts every leg, and fails to credit any transfer."""
 
     def execute_leg(
         self, bundle: Bundle, index: int, earlier_outputs: Sequence[Outputs | None], block: BlockContext
     ) -> Outputs:
-        message = replace(
-            CrossRollupMessage(SECURED, OTHER, "eth", SIGNER, BOB, 5, bundle.id, index, 0), **self._fields
-        )
-        self._journal.set(make_outbox_key(message.id), message.to_bytes())
         return {}
 
-    def credit_message(self, message: CrossRollupMessage) -> None:
-        self._journal.set("no key", 1 // (message.amount - 1))
+    def credit(self, transfer: Transfer) -> None:
+        self.journal.set("no key", 1 // (transfer.amount - 1))
 
 
-@pytest.mark.parametrize(
-    "fields",
-    [{}, {"source": 3}, {"destination": 3}, {"destination": 0}, {"bundle_id": bytes(32)}, {"leg": 1}, {"amount": 0}],
-    ids=str,
-)
-def test_W9_plug_in_cannot_export_a_malformed_message(fields: dict[str, Any]) -> None:
-    rollup = CheckedRollup("custom", STATE, VMDefinition(make_factory=lambda *_: partial(ForgingVM, fields)))
-    assert rollup.get_reason(rollup.make_step(leg(SEND))) == ("VM_ERROR@legs[0]" if fields else None)
+@pytest.mark.parametrize("destination", [OTHER, SECURED, 3, 0])
+def test_W9_send_that_a_plug_in_accepts_has_a_transfer_only_to_a_rollup_with_balances(destination: int) -> None:
+    rollup = CheckedRollup("custom", STATE, VMDefinition(make_factory=lambda *_: CarelessVM))
+    step = rollup.make_step(leg(Operation("send", (destination, "eth", BOB, 5))))
+    assert (rollup.get_transfer(step) is not None) == (destination == OTHER)
 
 
 @pytest.mark.parametrize("amount", [1, 2], ids=["exception", "invalid key"])
 def test_W9_delivery_that_a_plug_in_cannot_credit_is_provably_void(amount: int) -> None:
-    rollup = CheckedRollup("custom", STATE, VMDefinition(make_factory=lambda *_: partial(ForgingVM, {})))
-    message = CrossRollupMessage(OTHER, SECURED, "eth", SIGNER, BOB, amount, bytes(32), 0, 0)
+    rollup = CheckedRollup("custom", STATE, VMDefinition(make_factory=lambda *_: CarelessVM))
+    message = Transfer(OTHER, SECURED, "eth", SIGNER, BOB, amount, bytes(32), 0, 0)
     assert rollup.get_reason(Step(None, message)) == "VM_ERROR@legs[0]"
 
 

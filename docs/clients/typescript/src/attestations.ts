@@ -4,8 +4,24 @@ import { listSigners, signerBitmap } from "./certificates.js";
 import { decodeFile, toGenesis, type TrustRoot } from "./chain.js";
 import * as c from "./codec.js";
 import { hash, protocolSigningBytes, SignatureKind, verifySignature } from "./crypto.js";
+import { MAX_U64 } from "./encoding.js";
 import { ensure } from "./errors.js";
-import { crossRollupMessage } from "./state.js";
+
+const transfer = c.refine(
+  c.struct({
+    source: c.u32,
+    destination: c.u32,
+    asset: c.pattern(/^[A-Za-z0-9]{1,16}$/),
+    sender: c.publicKey,
+    to: c.publicKey,
+    amount: c.bigUint(1n, MAX_U64),
+    bundleId: c.digest,
+    leg: c.legIndex,
+    operation: c.uint(63),
+  }),
+  ({ source, destination }) => source !== destination,
+  "a transfer to another rollup",
+);
 
 const output = c.struct({ leg: c.legIndex, name: c.name, amount: c.u64 });
 const verdict = c.refine(
@@ -23,12 +39,12 @@ const verdict = c.refine(
 );
 const atHeight = { rollup: c.u32, height: c.u64 };
 const roots = c.refine(
-  c.struct({ ...atHeight, resolvedHeight: c.u64, stateRoot: c.digest, receiptRoot: c.digest, outboxRoot: c.digest }),
+  c.struct({ ...atHeight, resolvedHeight: c.u64, stateRoot: c.digest, receiptRoot: c.digest }),
   ({ height, resolvedHeight }) => resolvedHeight <= height,
   "resolved at most up to its height",
 );
 const stepResult = c.union({
-  applied: [1n, c.struct({ root: c.digest, export: c.nullable(crossRollupMessage) })],
+  applied: [1n, c.struct({ root: c.digest, transfer: c.nullable(transfer) })],
   void: [2n, c.struct({ id: c.digest })],
 });
 const attestation = c.union({

@@ -18,7 +18,6 @@ export const executionEntry = c.struct({
   resolvedHeight: c.u64,
   stateRoot: c.digest,
   receiptRoot: c.digest,
-  outboxRoot: c.digest,
 });
 
 /** A genesis alone can verify proofs of epochs 0 and 1. */

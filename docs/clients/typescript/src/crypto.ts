@@ -30,7 +30,6 @@ const TAGS = {
   BATCH_PAYLOAD: "ssq-bpay",
   EVIDENCE: "ssq-evid",
   ATTESTATION: "ssq-stmt",
-  MESSAGE: "ssq-mesg",
   CLAIM: "ssq-clam",
   RECIPIENTS: "ssq-rcpt",
   ENCRYPTION_LABEL: "ssq-labl",

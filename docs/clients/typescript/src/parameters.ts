@@ -28,8 +28,6 @@ export const parameters = c.refine(
     maxDeliveryLag: range(1, 1_024),
     snapshotIntervalHeights: range(1, 1_000_000_000),
     feeBase: c.u64,
-    feePerRollupHeight: c.u64,
-    feePerOperation: c.u64,
     feePerByte: c.u64,
     feePerWork: c.u64,
     feePerStateByte: c.u64,

@@ -8,7 +8,7 @@ import { getNamespace, SYSTEM } from "./genesis.js";
 import { openAbsence, openList, type ProvenList } from "./lists.js";
 import { openInclusion, openReceipt, type Inclusion } from "./receipts.js";
 import { openSolvency } from "./solvency.js";
-import { openMessage, verifyState, type StateQuery } from "./state.js";
+import { verifyState, type StateQuery } from "./state.js";
 
 const isSame = (proven: Hex, requested: Hex) => proven === requested.toLowerCase();
 const digits = (address: Hex) => address.slice(2).toLowerCase();
@@ -58,13 +58,6 @@ const VERIFIERS = {
     ensure(namespaces.includes(namespace), "the list is that of another rollup");
     ensure(proven.height === (query.height ?? proven.height), "the list is that of another height");
     return { leaves: [], ids: [], ...proven, namespace };
-  },
-
-  message(root: TrustRoot, proof: Uint8Array, { rollup, id }: { rollup: string; id: Hex }) {
-    const proven = openMessage(root, proof);
-    const isSource = proven.message.source === getNamespace(toGenesis(root), rollup);
-    ensure(isSource && isSame(proven.id, id), "the proof is for another message");
-    return proven;
   },
 
   verdict(root: TrustRoot, proof: Uint8Array, { rollup, id }: { rollup: string; id: Hex }) {

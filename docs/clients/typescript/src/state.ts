@@ -1,13 +1,11 @@
-/** Verifies proofs against the exec root: state keys, the directory (A50) and cross-rollup messages (A19). */
-import type { Hex } from "viem";
+/** Verifies proofs against the exec root: state keys and the directory (A50). */
 import type { Commitment } from "./certificates.js";
 import { chain, execRootOf, openFile, toGenesis, type ProvenBlock, type TrustRoot } from "./chain.js";
 import * as c from "./codec.js";
 import { hash } from "./crypto.js";
-import { MAX_U64 } from "./encoding.js";
 import { ensure } from "./errors.js";
 import { decodeDirectory, getNamespace, type Genesis } from "./genesis.js";
-import { merklePath, openTreeProof, rootFromPath, treeProof } from "./merkle.js";
+import { merklePath, openTreeProof, treeProof } from "./merkle.js";
 
 export const keyProof = c.struct({
   namespace: c.u32,
@@ -16,36 +14,9 @@ export const keyProof = c.struct({
   treeProof,
   resolvedHeight: c.u64,
   receiptRoot: c.digest,
-  outboxRoot: c.digest,
   execPath: merklePath,
 });
 const stateFile = c.struct({ format: c.literal("ssq-state-1"), chain, keyProof });
-
-export const crossRollupMessage = c.refine(
-  c.struct({
-    source: c.u32,
-    destination: c.u32,
-    asset: c.pattern(/^[A-Za-z0-9]{1,16}$/),
-    sender: c.publicKey,
-    to: c.publicKey,
-    amount: c.bigUint(1n, MAX_U64),
-    bundleId: c.digest,
-    leg: c.legIndex,
-    operation: c.uint(63),
-  }),
-  ({ source, destination }) => source !== destination,
-  "a message to another rollup",
-);
-const messageFile = c.struct({
-  format: c.literal("ssq-message-1"),
-  chain,
-  message: crossRollupMessage,
-  path: merklePath,
-  resolvedHeight: c.u64,
-  stateRoot: c.digest,
-  receiptRoot: c.digest,
-  execPath: merklePath,
-});
 
 /** The proven value of a key at a height. For an external rollup, this is the state that its executors last certified. */
 export interface ProvenState extends ProvenBlock {
@@ -54,12 +25,6 @@ export interface ProvenState extends ProvenBlock {
   /** Null if the key is absent. */
   value: c.StateValue | null;
   resolvedHeight: bigint;
-}
-
-/** A message that is in its source's outbox, and has therefore been sent irrevocably. */
-export interface ProvenMessage extends ProvenBlock {
-  id: Hex;
-  message: c.Decoded<typeof crossRollupMessage>;
 }
 
 export function verifyKeyProof(proof: c.Decoded<typeof keyProof>, { execRoot }: Commitment): void {
@@ -97,12 +62,4 @@ export function amendGenesis(genesis: Genesis, directory: Uint8Array, state: Pro
   const expected = directory.length > 0 ? hash("DIRECTORY", directory) : null;
   if (state.namespace !== 0 || state.key !== "directory" || state.value !== expected) return null;
   return expected === null ? genesis : { ...genesis, rollups: decodeDirectory(directory) };
-}
-
-export function openMessage(root: TrustRoot, proof: Uint8Array): ProvenMessage {
-  const { file, first, block } = openFile(messageFile, root, proof);
-  const data = c.serialize(crossRollupMessage, file.message);
-  const entry = { ...file, namespace: file.message.source, outboxRoot: rootFromPath(data, file.path) };
-  ensure(execRootOf(entry, file.execPath) === first.execRoot, "the message is not in the commitment");
-  return { ...block, id: hash("MESSAGE", data), message: file.message };
 }

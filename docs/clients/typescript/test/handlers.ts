@@ -20,7 +20,7 @@ import { allocateShares, encrypt, hashRecipients } from "../src/pvss.js";
 import { openInclusion, openReceipt, outcomeLeaf, type Inclusion } from "../src/receipts.js";
 import { verifyProof } from "../src/requests.js";
 import { openSolvency } from "../src/solvency.js";
-import { amendGenesis, openMessage, openState } from "../src/state.js";
+import { amendGenesis, openState } from "../src/state.js";
 import { BlockVerifier } from "../src/stream.js";
 import { openCiphertext } from "./decryption.js";
 
@@ -197,7 +197,6 @@ export const HANDLERS: Record<string, Handler> = {
 
   absence_proof: fileVerifier(openAbsence, ({ height, namespaces }) => ({ height: String(height), namespaces })),
 
-  message_proof: fileVerifier(openMessage, ({ height, id }) => ({ height: String(height), message_id: id })),
 
   effects_proof: fileVerifier(openEffects, ({ height, effects }) => ({
     height: String(height),

@@ -6,8 +6,7 @@ thing to a rollup: it seals one block, seals several empty ones, edits the lates
 
 from __future__ import annotations
 
-from collections import deque
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Protocol
 
 from sequencer.execution.atomicity.development.parts import add_part, take_parts
@@ -37,7 +36,7 @@ BAD_CONTROL = "BAD_CONTROL"
 """The abort reason of a last part, if the parts do not form a valid control."""
 
 
-class OpenBlock(Protocol):
+class EvmBlocks(Protocol):
     """The parts of an `EvmRunner` that controls use."""
 
     block: BlockContext
@@ -49,17 +48,17 @@ class OpenBlock(Protocol):
 class Controller:
     """The control of one height, and the VMs to which it applies."""
 
-    def __init__(self, genesis: Genesis, runner: OpenBlock, items: Iterable[CheckedItem]) -> None:
+    def __init__(self, genesis: Genesis, runner: EvmBlocks, items: Iterable[CheckedItem]) -> None:
         """Begin a block with these items, and suspend its `runner` if one of them needs that."""
         self._genesis, self._runner = genesis, runner
         self._block, self._system, self._vms = runner.block, runner.system, runner.vms
-        self._parents = {rollup: vm.snapshot() for rollup, vm in self._vms.items()}
+        self._parents = {rollup: vm.journal.base for rollup, vm in self._vms.items()}
         self._settings = read_settings(self._system.get)
         self._log = UndoLog(self._system)
         self._control: Control | None = None
         """The control that has committed at this height. It takes effect in `end_block`."""
-        self.unmined: deque[bytes] = deque()
-        """The items that this control names, until the caller appends them to the block."""
+        self.unmined: Sequence[bytes] = ()
+        """The items that this control names, which the caller appends to the block."""
         self._has_inbox_item = False
         """Whether the block has an INBOX item, whose deposits and forced transactions cannot be ordered again."""
         for item in items:
@@ -95,7 +94,7 @@ class Controller:
             case controls.Reset() if self._genesis.predecessor is not None:
                 return NO_SNAPSHOT
             case controls.MineItems(items):
-                self.unmined.extend(items)
+                self.unmined = items
                 self._runner.is_suspended = False
         self._control = control
         return None
@@ -196,16 +195,16 @@ class Controller:
     def _write(self, rollup: RollupId, writes: Mapping[str, StateValue | None]) -> None:
         """Write to a rollup, and update its size. No quota refuses a control."""
         vm = self._vms[rollup]
-        checkpoint = vm.checkpoint()
-        vm.apply_writes(writes)
+        savepoint = vm.journal.savepoint()
+        vm.journal.apply_writes(writes)
         counted = {key for key in writes if not layout.is_head_key(key)}
-        self._system.add(make_size_key(rollup), vm.get_growth_since(checkpoint, counted))
+        self._system.add(make_size_key(rollup), vm.journal.get_growth_since(savepoint, counted))
 
     def record_changes(self) -> None:
         """Add the values that this height has overwritten to the undo log. The VMs must have been flushed."""
         if not self._log.newest_id or isinstance(self._control, controls.RevertToSnapshot):
             return
-        states = ((rollup, self._vms[rollup].snapshot(), parent) for rollup, parent in self._parents.items())
+        states = ((rollup, self._vms[rollup].journal.base, parent) for rollup, parent in self._parents.items())
         self._log.record((rollup, *write) for rollup, new, old in states for write in iterate_changes(new, old))
         if self._log.size > self._genesis.state_quotas[SYSTEM_NAMESPACE] // 2:
             self._log.pop()

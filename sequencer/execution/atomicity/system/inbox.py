@@ -3,29 +3,26 @@
 `sequencer.protocol.items.inbox` lists the keys that other components read. In addition, the system state has:
 
     withdrawn/<hex L1 address>   the deposits of this sender that had a bad destination, in gwei
-    forced/<hex bundle id>       1 while a forced bundle is undecided, so that it owes no fee after a restore
 """
 
 from __future__ import annotations
 
-from dataclasses import replace
-
-from msgspec import structs
-
-from sequencer.execution.atomicity.outcome import BundleOutcome, ExecutionConfig
+from sequencer.execution.atomicity.open_block import OpenBlock
+from sequencer.execution.atomicity.outcome import COMMIT, BundleOutcome, ExecutionConfig
+from sequencer.execution.transfers import reserves
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.committee import Committee
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.items import inbox
-from sequencer.protocol.items.assets import SYSTEM_SIZE_KEY, make_withdrawn_key
-from sequencer.protocol.items.inbox import AcceptedCheckpoint, Deposit, Freeze
+from sequencer.protocol.items.assets import make_size_key
+from sequencer.protocol.items.inbox import AcceptedCheckpoint, Deposit, Freeze, ListedEntry
 from sequencer.protocol.items.item import CertifiedRange
 from sequencer.protocol.items.outcome import Reason, Rejection, Status
-from sequencer.protocol.parameters import Parameters
+from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.primitives import Digest, ReadState
 from sequencer.protocol.state.journal import Journal
 
-BAD_DESTINATION = BundleOutcome(Status.ABORT, "BAD_DESTINATION", pays_full_fee=False)
+BAD_DESTINATION = BundleOutcome(Status.ABORT, "BAD_DESTINATION")
 
 
 def read_inbox_position(read: ReadState) -> tuple[int, Digest]:
@@ -55,7 +52,7 @@ def admit_range(system: Journal, certified: CertifiedRange, committee: Committee
     return None
 
 
-def record_notice(system: Journal, entry: AcceptedCheckpoint | Freeze, first_epoch: int) -> None:
+def _record_notice(system: Journal, entry: AcceptedCheckpoint | Freeze, first_epoch: int) -> None:
     """Record what the contract has reported about itself (B3). Checkpoints below `first_epoch` are a predecessor's."""
     if isinstance(entry, Freeze):
         system.set(inbox.BRIDGE_FROZEN_KEY, 1)
@@ -64,25 +61,25 @@ def record_notice(system: Journal, entry: AcceptedCheckpoint | Freeze, first_epo
         system.set(inbox.ANCHORED_HEIGHT_KEY, entry.height)
 
 
-def return_deposit(system: Journal, deposit: Deposit) -> None:
-    """Let the sender of a deposit with a bad destination withdraw it (B5)."""
-    checkpoint = system.checkpoint()
-    system.add(make_withdrawn_key(deposit.sender), deposit.gwei)
-    system.add(SYSTEM_SIZE_KEY, system.get_growth_since(checkpoint))
+def apply_entry(block: OpenBlock, listed: ListedEntry) -> BundleOutcome | Transfer:
+    """Apply an entry other than a forced item, or return the transfer that a delivery must credit (B3, B5)."""
+    entry, system = listed.entry, block.system
+    if not isinstance(entry, Deposit):
+        _record_notice(system, entry, block.config.first_l1_epoch)
+    elif entry.gwei and _takes_delivery(entry, block.config):
+        system.add(reserves.make_in_transit_key(inbox.ETHER), entry.gwei)
+        return entry.to_transfer(listed.index)
+    elif entry.gwei and entry.rollup in block.evm.vms and entry.evm_address is not None:
+        system.add(reserves.make_reserve_key(entry.rollup, inbox.ETHER), entry.gwei)
+        growth = block.evm.deposit(entry.rollup, entry.evm_address, entry.gwei * inbox.WEI_PER_GWEI)
+        system.add(make_size_key(entry.rollup), growth)
+    else:
+        reserves.record_withdrawal(system, entry.sender, entry.gwei)
+        return BAD_DESTINATION
+    return COMMIT
 
 
-def make_forced_key(bundle_id: Digest) -> str:
-    """Return the key that marks a pending bundle as forced."""
-    return f"forced/{bundle_id.hex()}"
-
-
-def make_forced_config(config: ExecutionConfig) -> ExecutionConfig:
-    """Return the settings for forced items, which pay no fee and ignore the limits that others can exhaust (B8).
-
-    The limits on a range bound their cost instead.
-    """
-    fees = {name: 0 for name in Parameters.__struct_fields__ if name.startswith("fee_")}
-    limits = ("max_joint_bundles_per_rollup", "max_pending_items_per_rollup")
-    parameters = structs.replace(config.parameters, **fees, **dict.fromkeys(limits, U64_MAX))
-    quotas = dict.fromkeys(config.state_quotas, U64_MAX)
-    return replace(config, parameters=parameters, state_quotas=quotas, is_forced=True)
+def _takes_delivery(deposit: Deposit, config: ExecutionConfig) -> bool:
+    secured = config.security.rollups.get(deposit.rollup)
+    is_secured_evm = secured is not None and secured.supports.evm_state
+    return deposit.evm_address is not None if is_secured_evm else deposit.rollup in config.destinations

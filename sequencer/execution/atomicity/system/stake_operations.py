@@ -110,16 +110,16 @@ def apply_accusation(
     system: Journal, accusation: Accusation, block: BlockContext, rules: StakingRules
 ) -> Rejection | None:
     """Apply an unsigned accusation. Its growth is counted but never refused, so a full state protects no offender."""
-    checkpoint = system.checkpoint()
+    savepoint = system.savepoint()
     if rejection := slash(system, accusation, block, rules):
         return rejection
-    system.add(SYSTEM_SIZE_KEY, sum(growth for growth in system.list_growth_since(checkpoint) if growth > 0))
+    system.add(SYSTEM_SIZE_KEY, system.get_additions_since(savepoint))
     return None
 
 
 def pay_out_unbonded(system: Journal, block: BlockContext, rules: StakingRules) -> None:
     """Return the stakes whose unbonding period is over to their fee balances (K4)."""
     for account, amount, freed_bytes in release_stakes(system, block, rules):
-        checkpoint = system.checkpoint()
+        savepoint = system.savepoint()
         system.add(make_fee_balance_key(account), amount)
-        system.add(SYSTEM_SIZE_KEY, system.get_growth_since(checkpoint) - freed_bytes)
+        system.add(SYSTEM_SIZE_KEY, system.get_growth_since(savepoint) - freed_bytes)

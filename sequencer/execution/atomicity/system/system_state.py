@@ -9,13 +9,11 @@ These values are in the system state, namespace 0, which is committed and provab
     state_bytes/<namespace>          the size of the state that clients can grow (A28)
     suspended/<rollup>               the height at which a timeout suspended an external rollup
     certified/<rollup>               the height of an external rollup's latest certified roots
-
-Its sequence number is a nonce from one of the payer's 16 counters, called nonce keys.
 """
 
 from __future__ import annotations
 
-from sequencer.execution.atomicity.state_quota import Quotas, check_prepaid_room
+from sequencer.execution.atomicity.origin import Origin
 from sequencer.protocol.items.assets import BURNED_KEY, SYSTEM_SIZE_KEY, make_fee_balance_key, make_sequence_key
 from sequencer.protocol.items.bundle import Bundle, BundleHeader
 from sequencer.protocol.items.fees import NONCE_KEY_BYTES
@@ -49,58 +47,37 @@ def check_admission(
     return None
 
 
-def admit_and_charge(
-    system: Journal, bundle: Bundle, height: Height, fee: int, quotas: Quotas, is_decrypted: bool = False
-) -> Rejection | None:
-    """Check the payer and the state's size, consume the sequence number and burn the fee, or change nothing.
-
-    A decrypted bundle uses the sequence number that its encrypted bundle has already consumed (H8).
-    """
-    balance_key = make_fee_balance_key(bundle.payer)
-    balance = system.get_amount(balance_key)
-    rejection = check_admission(bundle, height, _get_expected_sequence(system, bundle, is_decrypted), balance, fee)
-    rejection = rejection or check_prepaid_room(bundle, system.get_amount, quotas)
-    if rejection is None:
-        if not is_decrypted:
-            consume_sequence(system, bundle)
-        # mutant: fee_not_burned
-        system.set(balance_key, balance - fee)
-        system.set(BURNED_KEY, system.get_amount(BURNED_KEY) + fee)
-    return rejection
-
-
-def _get_expected_sequence(system: Journal, bundle: Bundle, is_decrypted: bool) -> int:
-    return bundle.sequence if is_decrypted else system.get_amount(make_sequence_key(bundle.payer, bundle.nonce_key))
-
-
 def check_payer(
-    system: Journal, bundle: Bundle, height: Height, max_fee: int, is_decrypted: bool = False
+    system: Journal, bundle: Bundle, height: Height, fee: int, origin: Origin = Origin.BATCH
 ) -> Rejection | None:
     """Run `check_admission` with the payer's current sequence number and fee balance."""
-    sequence = _get_expected_sequence(system, bundle, is_decrypted)
-    return check_admission(bundle, height, sequence, system.get_amount(make_fee_balance_key(bundle.payer)), max_fee)
+    sequence = bundle.sequence
+    if origin is not Origin.DECRYPTED:
+        sequence = system.get_amount(make_sequence_key(bundle.payer, bundle.nonce_key))
+    return check_admission(bundle, height, sequence, system.get_amount(make_fee_balance_key(bundle.payer)), fee)
 
 
-def consume_sequence(system: Journal, bundle: Bundle) -> None:
-    """Advance the payer's sequence number. This happens at admission, so an aborted bundle cannot be replayed."""
-    system.set(make_sequence_key(bundle.payer, bundle.nonce_key), bundle.sequence + 1)
-    if bundle.sequence == 0:
-        system.add(SYSTEM_SIZE_KEY, NONCE_KEY_BYTES)
+def charge(system: Journal, bundle: Bundle, fee: int, origin: Origin = Origin.BATCH) -> None:
+    """Burn an admitted bundle's fee and use its sequence number, so that even an aborted bundle cannot be replayed."""
+    burn(system, bundle.payer, fee)
+    if origin is not Origin.DECRYPTED:
+        system.set(make_sequence_key(bundle.payer, bundle.nonce_key), bundle.sequence + 1)
+        if bundle.sequence == 0:
+            system.add(SYSTEM_SIZE_KEY, NONCE_KEY_BYTES)
 
 
-def hold_fee(system: Journal, payer: Address, amount: int) -> None:
-    """Withhold an amount from the payer's fee balance until the bundle is decided."""
+def burn(system: Journal, payer: Address, fee: int) -> None:
+    """Take a fee from the payer's fee balance."""
+    if fee:
+        # mutant: fee_not_burned
+        system.add(make_fee_balance_key(payer), -fee)
+        system.add(BURNED_KEY, fee)
+
+
+def hold(system: Journal, payer: Address, amount: int) -> None:
+    """Withhold an amount from the payer's fee balance, or release it if the amount is negative."""
     system.add(make_fee_balance_key(payer), -amount)
     system.add(HELD_KEY, amount)
-
-
-def burn_fee(system: Journal, payer: Address, fee: int, held: int) -> None:
-    """Burn a decided bundle's fee and release the amount that was `held` for it."""
-    if held:
-        system.add(HELD_KEY, -held)
-    # mutant: no_refund
-    system.add(make_fee_balance_key(payer), held - fee)
-    system.add(BURNED_KEY, fee)
 
 
 def get_suspension(system: Journal, rollup: RollupId) -> Height:

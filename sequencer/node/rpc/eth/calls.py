@@ -122,14 +122,14 @@ class CallState:
             environment = sealed._replace(timestamp=environment.timestamp)
         return vm, environment
 
-    def checkpoint(self) -> dict[EvmVM, int]:
-        """Return a checkpoint of all chains."""
-        return {vm: vm.checkpoint() for vm in (self.vm, *self._peer_vms.values())}
+    def savepoint(self) -> dict[EvmVM, int]:
+        """Return a savepoint of all chains."""
+        return {vm: vm.journal.savepoint() for vm in (self.vm, *self._peer_vms.values())}
 
-    def revert(self, checkpoint: dict[EvmVM, int]) -> None:
-        """Undo the writes since a checkpoint, also on the chains that were first called after it."""
+    def revert(self, savepoint: dict[EvmVM, int]) -> None:
+        """Undo the writes since a savepoint, also on the chains that were first called after it."""
         for vm in (self.vm, *self._peer_vms.values()):
-            vm.revert(checkpoint.get(vm, 0))
+            vm.journal.revert(savepoint.get(vm, 0))
 
     def override(
         self, accounts: api.Overrides | None, path: str = "$.overrides", block: api.BlockOverrides | None = None
@@ -161,7 +161,7 @@ class CallState:
 
     async def run(self, transaction: Transaction, tracer: Tracer | None = None) -> Execution:
         """Apply a checked transaction as if it were sent alone. If it sends a message, it only pays (A32, A35)."""
-        checkpoint = self.checkpoint()
+        savepoint = self.savepoint()
         running = self.vm.execute_transaction(transaction, self.environment, {}, tracer, self._find_chain)
         execution = await run_sliced(running)
         if self._missing is not None:
@@ -169,7 +169,7 @@ class CallState:
         mailbox, remote_logs = Mailbox(), (log for _, logs in execution.remote_logs for log in logs)
         if not mailbox.apply_logs(0, (*execution.logs, *remote_logs)) and not mailbox.open:
             return execution
-        self.revert(checkpoint)
+        self.revert(savepoint)
         self.vm.charge(transaction, execution.gas_spent)
         return execution._replace(
             error=UNTAKEN_MESSAGE, output=b"", gas_used=execution.gas_spent, logs=(), remote_logs=()
@@ -177,9 +177,9 @@ class CallState:
 
     async def try_gas(self, transaction: Transaction, gas: int) -> Execution:
         """Run a checked transaction with this gas limit, and undo it."""
-        checkpoint = self.checkpoint()
+        savepoint = self.savepoint()
         execution = await self.run(structs.replace(transaction, gas=gas))
-        self.revert(checkpoint)
+        self.revert(savepoint)
         return execution
 
 
@@ -216,8 +216,8 @@ async def open_next_block(
         vm, next_block = chain.make_vm(chain.backend.get_latest_state(chain.rollup.id)), runner.block
     else:
         vm, next_block = runner.vms[chain.rollup.id], runner.evm_block
-    tree, environment = vm.snapshot(), vm.get_environment(next_block)
-    peers: PeerStates = {key: runner.vms[peer.rollup.id].snapshot() for key, peer in chain.peers.items()}
+    tree, environment = vm.journal.base, vm.get_environment(next_block)
+    peers: PeerStates = {key: runner.vms[peer.rollup.id].journal.base for key, peer in chain.peers.items()}
     if block not in _PRESENT:
         parent = layout.read_head(tree := await chain.get_state(block))
         if parent.number + 1 != environment.number:
@@ -291,7 +291,7 @@ def set_gas(legs: Sequence[Transaction], limits: Mapping[int, int]) -> tuple[Tra
 def skip_to_nonce(vm: EvmVM, transaction: Transaction) -> None:
     """Give a transaction's nonce to its sender, as if the earlier transactions had run without any other effect."""
     account = layout.read_account(vm.state, transaction.sender)._replace(nonce=transaction.nonce)
-    vm.apply_writes({layout.make_account_key(transaction.sender): account.to_bytes()})
+    vm.journal.apply_writes({layout.make_account_key(transaction.sender): account.to_bytes()})
 
 
 def read_sender(state: layout.State, address: bytes) -> layout.Account:

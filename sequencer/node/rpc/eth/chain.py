@@ -207,7 +207,7 @@ class Chain:
     async def get_state(self, block: BlockId | None) -> StateTree:
         """Return the state after a block, or raise `RpcError` with geth's message."""
         if block == "pending" and self.open_pending is not None:
-            return (await self.open_pending()).vms[self.rollup.id].snapshot()
+            return (await self.open_pending()).vms[self.rollup.id].journal.base
         if isinstance(block, bytes):
             found = self.head if block == self.head.hash else (sealed := await self.get_block(block)) and sealed.header
             if not found:

@@ -26,7 +26,7 @@ class _ClearedState(StateTree):
     __slots__ = ("_base", "_prefixes", "_writes")
 
     def __init__(self, vm: EvmVM, addresses: list[bytes]) -> None:
-        base, writes = vm.snapshot(), dict(vm.get_writes_since(0))
+        base, writes = vm.journal.base, dict(vm.journal.get_writes_since(0))
         prefixes = set(map(layout.make_storage_prefix, addresses))
         self._base: StateTree = base
         self._prefixes: set[str] = set(prefixes)
@@ -64,11 +64,13 @@ def _override_account(vm: EvmVM, address: bytes, override: api.AccountOverride, 
         account = account._replace(nonce=min(override.nonce, MAX_NONCE))
     if override.code is not None:
         account = account._replace(code_hash=keccak(override.code))
-        vm.apply_writes(dict(layout.list_code_entries(account.code_hash, override.code)))
-    vm.apply_writes({layout.make_account_key(address): account.to_bytes()})
+        vm.journal.apply_writes(dict(layout.list_code_entries(account.code_hash, override.code)))
+    vm.journal.apply_writes({layout.make_account_key(address): account.to_bytes()})
     path += ".stateDiff" if override.state is None else ".state"
     for slot, value in (override.state or override.state_diff or {}).items():
-        vm.apply_writes({layout.make_storage_key(address, api.read_quantity(slot, path)): rlp.encode_integer(value)})
+        vm.journal.apply_writes(
+            {layout.make_storage_key(address, api.read_quantity(slot, path)): rlp.encode_integer(value)}
+        )
 
 
 def override_block(environment: Environment, overrides: api.BlockOverrides | None) -> Environment:

@@ -166,5 +166,4 @@ def _make_namespace_infos(block: ExecutedBlock, genesis: Genesis) -> Iterator[Na
             resolved_height=entry.resolved_height if entry else None,
             state_root=entry.state_root if entry else None,
             receipt_root=entry.receipt_root if entry else None,
-            outbox_root=entry.outbox_root if entry else None,
         )

@@ -86,8 +86,7 @@ def _list_legs(trace: BundleTrace) -> list[tuple[RollupId, bytes, Digest]]:
 
 def _trace_legs(trace: BundleTrace, proof: bytes | None, genesis: Genesis) -> Iterator[LegTrace]:
     roots = {
-        entry.namespace: RootsInfo(entry.resolved_height, entry.state_root, entry.receipt_root, entry.outbox_root)
-        for entry in trace.roots
+        entry.namespace: RootsInfo(entry.resolved_height, entry.state_root, entry.receipt_root) for entry in trace.roots
     }
     verdicts = {verdict.rollup: verdict for verdict in trace.decision.verdicts} if trace.decision else {}
     proven_legs = () if proof is None else Receipt.from_bytes(proof).legs

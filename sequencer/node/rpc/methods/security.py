@@ -11,7 +11,6 @@ from sequencer.execution.engine.executed_state import ExecutedState
 from sequencer.node.rpc.backend import RpcBackend
 from sequencer.node.rpc.dispatch import CallContext, handles
 from sequencer.protocol.chain.genesis import Rollup
-from sequencer.protocol.items.item import ItemKind
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import ReadState
@@ -74,9 +73,7 @@ def describe_steps(backend: RpcBackend, proof: bytes | None) -> dict[str, StepSt
     if receipt.outcome.status is not Status.COMMIT:
         return {}
     height = receipt.chain.commitments[receipt.decided_after].height
-    rollups = [
-        leg.inclusion.namespace for leg in (receipt.legs[:1] if receipt.kind == ItemKind.DELIVER else receipt.legs)
-    ]
+    rollups = [leg.inclusion.namespace for leg in receipt.legs]
     return {
         each.name: records.read_step_status(read, each.id, receipt.outcome.bundle_id, height)
         for each in genesis.rollups

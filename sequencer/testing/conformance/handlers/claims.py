@@ -8,7 +8,7 @@ from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import decode, encode
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import VerificationError
-from sequencer.protocol.items.cross_rollup import CrossRollupMessage
+from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.light import verify_solvency
 from sequencer.protocol.results.claims import AssetClaims, Claim, compute_claims_root
 from sequencer.protocol.state.state_tree import StateTree, build_tree
@@ -23,7 +23,7 @@ def _assign(given: Json) -> Json:
     for namespace, state in given["states"].items():
         entries = ((key, from_hex(text) if text.startswith("0x") else int(text)) for key, text in state.items())
         states[int(namespace)] = build_tree(entries)
-    deliveries = [decode(from_hex(message), CrossRollupMessage, "deliveries") for message in given["deliveries"]]
+    deliveries = [decode(from_hex(message), Transfer, "deliveries") for message in given["deliveries"]]
     assets, insolvency = run_to_end(assign_claims(genesis, states, deliveries))
     claims = {each.asset: _list_claims(each) for each in assets}
     return {"solvent": insolvency is None, "claims": claims, "claims_root": to_hex(compute_claims_root(assets))}

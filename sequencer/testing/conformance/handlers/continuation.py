@@ -18,7 +18,6 @@ from sequencer.protocol.light import TrustedEpoch
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, StateValue
 from sequencer.testing.conformance.handlers.execution import BLOCK_INTERVAL_MS, WORK_PER_STEP, finish_block
 from sequencer.testing.conformance.vectors import Json, from_hex
-from sequencer.vm.registry import BUILTIN_VMS
 
 
 def _verify_export(given: Json) -> Json:
@@ -29,11 +28,11 @@ def _verify_export(given: Json) -> Json:
     except (LocalError, VerificationError):
         return {"valid": False}
     if "continuation" not in given:
-        states = derive_states(export, lambda _: BUILTIN_VMS)
+        states = derive_states(export)
         rendered = {str(namespace): _render(entries.items()) for namespace, entries in states.items()}
         return {"valid": True, "state_hash": to_hex(compute_state_hash(encode_states(states))), "states": rendered}
     try:
-        verify_continuation(Genesis.from_bytes(from_hex(given["continuation"])), export, lambda _: BUILTIN_VMS)
+        verify_continuation(Genesis.from_bytes(from_hex(given["continuation"])), export)
     except VerificationError:
         return {"valid": True, "continues": False}
     return {"valid": True, "continues": True}

@@ -178,7 +178,7 @@ def _render_outcome(result: ItemResult | Decision) -> Json:
 
 
 def _render_roots(entry: ExecutionEntry) -> Json:
-    return {field: to_hex(getattr(entry, field)) for field in ("state_root", "receipt_root", "outbox_root")}
+    return {field: to_hex(getattr(entry, field)) for field in ("state_root", "receipt_root")}
 
 
 def _render_state(state: StateTree) -> Json:
@@ -204,7 +204,7 @@ _SUBJECTS = (
     "fees",
     "inbox",
     "limits",
-    "messages",
+    "transfers",
     "operations",
     "plugins",
     "security",

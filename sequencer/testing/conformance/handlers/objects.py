@@ -25,13 +25,13 @@ from sequencer.protocol.host.peer_messages import Stream, decode_message
 from sequencer.protocol.items.accusation import Offence
 from sequencer.protocol.items.attestation import Attestation
 from sequencer.protocol.items.bundle import Bundle, Leg, Operation
-from sequencer.protocol.items.cross_rollup import MessageDelivery
 from sequencer.protocol.items.evm_bundle import EvmBundle, EvmCondition, EvmConditionKind, hash_conditions
 from sequencer.protocol.items.inbox import InboxBody, InboxRange, cut_ranges
 from sequencer.protocol.items.item import CheckedItem, SignedBundle, check_item, compute_item_id, get_item_kind
-from sequencer.protocol.items.leaves import MerklePath, decode_leg_leaf
+from sequencer.protocol.items.leaves import MerklePath
 from sequencer.protocol.items.outcome import OutcomeLeaf, Rejection
 from sequencer.protocol.items.steps import Step
+from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.light.data import verify_data
 from sequencer.protocol.results.data_proof import DataProof
 from sequencer.protocol.results.proofs import ListProof
@@ -164,8 +164,6 @@ def _verify_file(verify: Callable[..., light.VerifiedFile], given: Json) -> Json
             facts["resolved_height"] = str(proven.resolved_height)
         case light.VerifiedEffects():
             facts = {"transactions": [to_hex(each.transaction_hash) for each in proven.effects]}
-        case light.VerifiedMessage():
-            facts = {"message_id": to_hex(proven.message.id)}
     return {"height": str(proven.height), **facts}
 
 
@@ -246,8 +244,6 @@ def _list_legs(checked: CheckedItem) -> list[tuple[int, bytes]]:
             return [(leg.rollup, leg.digest) for leg in bundle.legs]
         case EvmBundle(transactions, rollups):
             return [(rollup, each.hash) for rollup, each in zip(rollups, transactions, strict=True)]
-        case MessageDelivery():
-            return [(rollup, decode_leg_leaf(leaf).leg_digest) for rollup, leaf in checked.leg_leaves]
         case _:
             return []
 
@@ -256,10 +252,7 @@ _TYPES: dict[str, object] = {
     "Attestation": Attestation,
     "Offence": Offence,
     "UploadContent": UploadContent,
-    **{
-        cls.__name__: cls
-        for cls in (Bundle, MessageDelivery, Step, InboxBody, Registration, RollupRequest, ExecutorKey)
-    },
+    **{cls.__name__: cls for cls in (Bundle, Transfer, Step, InboxBody, Registration, RollupRequest, ExecutorKey)},
     **{cls.__name__: cls for cls in (Operation, Leg, BatchHeader, BlockHeader, Commitment, OutcomeLeaf, ListProof)},
 }
 _DIGESTED_TYPES = ("Leg", "Commitment", "Attestation", "BatchHeader", "BlockHeader")
@@ -273,7 +266,6 @@ _VERIFIERS: dict[str, Callable[[Json], Json]] = {
     "list_proof": partial(_verify_file, light.verify_list),
     "absence_proof": partial(_verify_file, light.verify_absence),
     "state_proof": partial(_verify_file, light.verify_state_proof),
-    "message_proof": partial(_verify_file, light.verify_message),
     "effects_proof": partial(_verify_file, light.verify_effects),
     "executor_certificate": partial(_verify_file, light.verify_certificate),
     "evidence": partial(_verify_file, light.verify_evidence),

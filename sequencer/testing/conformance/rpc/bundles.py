@@ -109,7 +109,7 @@ def _check_fee(client: Client, is_abort: bool) -> None:
     if not is_abort:
         growth += sender.read_values(height - 1).count(None) * (32 + len(KEY) + len(sender.value))
     fee = prices.fee_base + prices.fee_per_byte * (len(encode(bundle)) + 64)
-    fee += prices.fee_per_operation * 2 + prices.fee_per_state_byte * growth
+    fee += prices.fee_per_state_byte * growth
     require_equal("fee in the receipt", str(fee), receipt["fee"])
     (balance, sequence), after = sender.read_account(height - 1), sender.read_account(height)
     require_equal("fee balance and sequence number", [balance - fee, sequence + 1], list(after))

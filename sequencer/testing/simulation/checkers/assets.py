@@ -1,4 +1,4 @@
-"""Check that assets are conserved and that no rollup exports more than it holds (A20, I17)."""
+"""Check that assets are conserved and that no rollup gives up more than it holds (A20, I17)."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from collections.abc import Callable
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.items.assets import sum_assets
 from sequencer.protocol.items.bundle import Bundle, Leg
-from sequencer.protocol.items.cross_rollup import CrossRollupMessage
 from sequencer.protocol.items.item import CheckedItem
 from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.primitives import RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.simulation.allocation import GenesisAllocation
@@ -20,7 +20,7 @@ from sequencer.testing.simulation.workload import ASSETS
 
 
 class AssetChecker(LogObserver):
-    """Keeps its own ledger of committed burns, mints and messages. It never reads the product's reserves."""
+    """Keeps its own ledger of committed burns, mints and transfers. It never reads the product's reserves."""
 
     def __init__(
         self, history: RunHistory, allocation: GenesisAllocation, check: Callable[[bytes], CheckedItem]
@@ -30,16 +30,16 @@ class AssetChecker(LogObserver):
         self._held = Counter[tuple[RollupId, str]]()
         for rollup in (each for each in history.genesis.rollups if each.supports.steps or each.id in self._conserved):
             self._held.update({(rollup.id, asset): total for asset, total in sum_assets(rollup.state).items()})
-        self._in_outbox: Counter[tuple[RollupId, str]] = Counter()
+        self._undelivered: Counter[tuple[RollupId, str]] = Counter()
         """The part of `_held` that has been sent but not yet delivered."""
 
     def on_block(self, block: ExecutedBlock) -> None:
         for decision in block.decisions:
             item = self._ordered.get(decision.item_id) if decision.status is Status.COMMIT else None
-            if isinstance(item, CrossRollupMessage):
+            if isinstance(item, Transfer):
                 if not item.is_deposit:
                     self._held[item.source, item.asset] -= item.amount
-                    self._in_outbox[item.source, item.asset] -= item.amount
+                    self._undelivered[item.source, item.asset] -= item.amount
                 self._held[item.destination, item.asset] += item.amount
             elif isinstance(item, Bundle):
                 for leg in item.legs:
@@ -58,14 +58,14 @@ class AssetChecker(LogObserver):
                 case "mint", (str(asset), _, int(amount)):
                     self._held[leg.rollup, asset] += amount
                 case "send", (_, str(asset), _, int(amount)):
-                    self._in_outbox[leg.rollup, asset] += amount
+                    self._undelivered[leg.rollup, asset] += amount
 
     def check_balances(self, engine: ExecutionEngine) -> None:
         """Compare the ledger with the balances and pools of an engine that has executed the latest block."""
         for rollup in (each for each in self._conserved if each in engine.local_rollups):
             entries = engine.get_state(rollup).get_entries()
             for asset in ASSETS:
-                total = self._held[rollup, asset] - self._in_outbox[rollup, asset]
+                total = self._held[rollup, asset] - self._undelivered[rollup, asset]
                 if (actual := sum(int(value) for key, value in entries if _holds(key, asset))) != total:
                     name = engine.genesis.get_rollup(rollup).name
                     detail = f"the supply of {asset} on {name} should be {total}, but is {actual}"

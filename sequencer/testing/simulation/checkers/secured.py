@@ -7,17 +7,17 @@ from collections.abc import Callable, Container, Mapping, Sequence
 
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.codec import decode
-from sequencer.protocol.items.assets import OUTBOX_PREFIX, make_withdrawn_key
-from sequencer.protocol.items.cross_rollup import CrossRollupMessage
+from sequencer.protocol.items.assets import TRANSFER_PREFIX, make_withdrawn_key
 from sequencer.protocol.items.item import CheckedItem
 from sequencer.protocol.items.steps import L1_DESTINATION
+from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, RollupId, StateValue
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.simulation.checkers.history import RunHistory, list_differences
 from sequencer.testing.simulation.checkers.log import LogObserver
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.runtime.node import SimulatedNode
-from sequencer_spec.types import cross_rollup as specified
+from sequencer_spec.types import transfer as specified
 
 
 class SecuredChecker(LogObserver):
@@ -33,16 +33,16 @@ class SecuredChecker(LogObserver):
         super().__init__(history, check)
         self._reference, self._rollups = reference, rollups
         self._delivered: list[Digest] = []
-        """The ids of the rollups' messages that have been delivered."""
+        """The ids of the rollups' transfers that have been delivered."""
         self._time_ms = self._checked_height = 0
         self.counts: Counter[str] = Counter()
 
     def on_block(self, block: ExecutedBlock) -> None:
         self._time_ms = block.header.time_ms
         for decision in block.decisions:
-            message = self._ordered.get(decision.item_id)
-            if isinstance(message, CrossRollupMessage) and message.source in self._rollups:
-                self._delivered.append(message.id)
+            transfer = self._ordered.get(decision.item_id)
+            if isinstance(transfer, Transfer) and transfer.source in self._rollups:
+                self._delivered.append(transfer.id)
 
     def on_executed(self, node: SimulatedNode, block: ExecutedBlock) -> None:
         super().on_executed(node, block)
@@ -60,17 +60,17 @@ class SecuredChecker(LogObserver):
         self,
         engine: ExecutionEngine,
         system: Mapping[str, StateValue],
-        exports: Sequence[specified.CrossRollupMessage],
+        transfers: Sequence[specified.Transfer],
         payee: bytes,
     ) -> None:
-        """Check that exactly the true `exports` of the final steps have left. All withdrawals go to `payee`."""
-        keys = (key for key in system if key.startswith(OUTBOX_PREFIX))
-        waiting = [decode(bytes(system[key]), CrossRollupMessage, key) for key in keys]
-        waiting += [each.message for each in engine.pending if each.message is not None]
+        """Check that exactly the true `transfers` of the final steps have left. All withdrawals go to `payee`."""
+        keys = (key for key in system if key.startswith(TRANSFER_PREFIX) and isinstance(system[key], bytes))
+        waiting = [decode(bytes(system[key]), Transfer, key) for key in keys]
+        waiting += [each.transfer for each in engine.pending if each.transfer is not None]
         released = [*self._delivered, *(each.id for each in waiting if each.source in self._rollups)]
-        if sorted(released) != sorted(each.id for each in exports if each.destination != L1_DESTINATION):
-            self._report("I28", "the released messages are not those of the true results that are final")
-        withdrawn = sum(each.amount for each in exports if each.destination == L1_DESTINATION)
+        if sorted(released) != sorted(each.id for each in transfers if each.destination != L1_DESTINATION):
+            self._report("I28", "the released transfers are not those of the true results that are final")
+        withdrawn = sum(each.amount for each in transfers if each.destination == L1_DESTINATION)
         if system.get(make_withdrawn_key(payee), 0) != withdrawn:
             self._report("I28", f"the withdrawals are not the {withdrawn} gwei of the true results that are final")
 

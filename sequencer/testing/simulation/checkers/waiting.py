@@ -9,9 +9,9 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from sequencer.protocol.items.bundle import Bundle
-from sequencer.protocol.items.cross_rollup import CrossRollupMessage
 from sequencer.protocol.items.item import CheckedItem
 from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.primitives import Digest, Height, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.simulation.checkers.history import RunHistory
@@ -53,7 +53,7 @@ class WaitChecker(LogObserver):
             elif item_id in self._deadlines and self._deadlines[item_id] <= self._height:
                 self._report(item_id, "outlived its deadline")
 
-    def _add(self, item: Bundle | CrossRollupMessage) -> None:
+    def _add(self, item: Bundle | Transfer) -> None:
         causes, secured = set[Digest](), self._reference.secured.keys()
         if isinstance(item, Bundle):
             access, deps = read_access(translate(item, spec_bundle.Bundle), self._reference.rollups), item.deps

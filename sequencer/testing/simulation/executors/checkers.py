@@ -115,8 +115,8 @@ class ExecutorChecker(Observer):
         bundle = self._bundles.get(decision.item_id)
         if decision.status is Status.ABORT:
             yield f"aborted_{decision.reason.split(':')[0].lower()}"
-        elif decision.item_id in self._reference.messages.delivered:
-            yield "messages_delivered"
+        elif any(each.item_id == decision.item_id and each.transfer for each in self._reference.decided):
+            yield "transfers_delivered"
         elif bundle is not None and not bundle.is_encrypted:
             features = {
                 "joint": bundle.decide_within and len(bundle.rollups) > 1,

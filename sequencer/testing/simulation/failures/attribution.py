@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
-from sequencer.protocol.items.cross_rollup import MessageDelivery
 from sequencer.protocol.items.evm_bundle import EvmBundle
 from sequencer.protocol.items.item import CheckedItem, SignedBundle
 from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.primitives import Digest, Height, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.simulation.checkers.history import Difference
@@ -16,10 +16,8 @@ from sequencer.testing.simulation.checkers.history import Difference
 def index_items(items: Iterable[CheckedItem]) -> Iterator[tuple[Digest, CheckedItem]]:
     """Yield the items that can write to a rollup, with their ids."""
     for item in items:
-        if isinstance(item, SignedBundle | EvmBundle):
+        if isinstance(item, SignedBundle | EvmBundle | Transfer):
             yield item.id, item
-        elif isinstance(item, MessageDelivery):
-            yield item.message.id, item
 
 
 def find_suspect(
@@ -57,5 +55,5 @@ def _list_values(item: CheckedItem, rollup: RollupId) -> Iterator[object]:
                 yield from (leg.signer, *leg.entries, *(value for each in leg.operations for value in each.arguments))
     elif isinstance(item, EvmBundle):  # Its calls can reach rollups on which it has no leg.
         yield from (value for each in item.transactions for value in (each.sender, each.raw))
-    elif isinstance(item, MessageDelivery) and item.message.destination == rollup:
-        yield from (item.message.asset, item.message.to)
+    elif isinstance(item, Transfer) and item.destination == rollup:
+        yield from (item.asset, item.to)

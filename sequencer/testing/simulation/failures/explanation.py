@@ -19,6 +19,7 @@ from sequencer.protocol.results.block_layout import list_block_items
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.reports.model import Finding, Message, NodeHistory, Report, Span, Value
 from sequencer.testing.simulation.checkers.history import Violation, format_value
+from sequencer.testing.simulation.checkers.log import list_deliveries
 from sequencer.testing.simulation.executors.behaviours import Executor
 from sequencer.testing.simulation.failures.attribution import find_suspect, index_items
 from sequencer.testing.simulation.failures.transcript import ConsensusMessage, Transcript, get_view
@@ -55,7 +56,8 @@ class _Explanation:
     def __init__(self, simulation: Simulation, transcript: Transcript) -> None:
         self._simulation, self._transcript, self._history = simulation, transcript, simulation.history
         self._differences = transcript.differences or simulation.executors.checker.differences
-        self._items = dict(index_items((*simulation.checked.values(), *simulation.plaintexts)))
+        deliveries = (each for _, _, block in transcript.blocks.values() for each in list_deliveries(block))
+        self._items = dict(index_items((*simulation.checked.values(), *simulation.plaintexts, *deliveries)))
         self._rollups = {each.id: each.name for each in simulation.reference.network.rollups}
         self._nodes = [NodeHistory(f"val{node.index}", self._describe_role(node.index)) for node in simulation.nodes]
         for node in simulation.executors.nodes:

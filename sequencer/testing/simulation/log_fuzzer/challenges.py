@@ -6,9 +6,9 @@ import random
 from dataclasses import replace
 
 from sequencer.protocol.items.attestation import Assertion
-from sequencer.protocol.items.cross_rollup import CrossRollupMessage
 from sequencer.protocol.items.inbox import ETHER
 from sequencer.protocol.items.steps import Applied, Step
+from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId
 from sequencer.protocol.security.uploads import Challenge
 from sequencer.protocol.state.state_tree import build_tree
@@ -47,9 +47,7 @@ def draw_invalid_challenge(reference: ReferenceInterpreter, assertion: Assertion
     index = rng.randrange(1 + (find_lie(reference, assertion) or len(assertion.results) - 1))
     match rng.randrange(4):
         case 0:
-            deposit = CrossRollupMessage(
-                SYSTEM_NAMESPACE, assertion.rollup, ETHER, bytes(32), bytes(32), 1, bytes(32), 0, 0
-            )
+            deposit = Transfer(SYSTEM_NAMESPACE, assertion.rollup, ETHER, bytes(32), bytes(32), 1, bytes(32), 0, 0)
             return make_challenge(reference, assertion, index, Step(None, deposit))
         case 1:
             results = (*assertion.results[:index], Applied(rng.randbytes(32)), *assertion.results[index + 1 :])

@@ -73,12 +73,13 @@ class NodeChecker:
             self.compare(node)
 
     def _compare_block(self, block: ExecutedBlock, results: tuple[ItemResult, ...]) -> None:
-        for actual, expected in zip(block.results, results, strict=True):
+        for actual, expected in zip(block.results, results, strict=False):
             require(
                 actual == expected,
                 find_violated_rule(actual, expected),
                 f"{describe(actual)}, should be {describe(expected)}",
             )
+        require(len(block.results) == len(results), "A19", "the block has a wrong number of deliveries")
         expected_decisions = list(self._generator.reference.decisions)
         decided = [(d.item_id, d.ordered_height, d.ordered_index, d.status, d.reason, d.fee) for d in block.decisions]
         for one, other in zip(decided, expected_decisions, strict=False):
@@ -163,8 +164,6 @@ def find_violated_rule(actual: ItemResult, expected: ItemResult) -> str:
         "CONTENDED": "A26",
         "DEPOSIT_UNFUNDED": "A26",
         "SEQUENCE": "A6",
-        "DELIVERED": "A19",
-        "NO_PROOF": "A19",
         "RESERVE": "A24",
         "UNBONDED": "W5",
         "UPLOAD_": "W8",

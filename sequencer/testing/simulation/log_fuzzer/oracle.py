@@ -13,7 +13,8 @@ from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer_spec.execution.entry import LogEntry
 from sequencer_spec.execution.legs import get_inputs, get_outputs, run_legs, select_outputs
-from sequencer_spec.execution.vm import Exports, State, write_all
+from sequencer_spec.execution.transfers import compute_credit
+from sequencer_spec.execution.vm import Outputs, State, write_all
 from sequencer_spec.types.attestation import compute_assumption
 from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.outcome import Status
@@ -41,49 +42,50 @@ class VerdictOracle:
                 yield from self._speculate(entry, entry.bundle)
 
     def _apply(self, entry: LogEntry) -> None:
-        """Apply an item that is certain to commit: a message delivery or a resolved bundle."""
+        """Apply an item that is certain to commit: a delivery or a resolved bundle."""
         writes = entry.writes
-        if writes is None and entry.message is not None:
-            writes = self._reference.messages.compute_writes(entry.message, self._states[entry.message.destination])
+        if writes is None and entry.transfer is not None:
+            destination = entry.transfer.destination
+            writes = {destination: compute_credit(entry.transfer, self._states[destination])}
         for rollup, written in (writes or {}).items():
             write_all(self._states[rollup], written)
         self._record(entry, Status.COMMIT, {})
 
     def _speculate(self, entry: LogEntry, bundle: Bundle) -> Iterator[VerdictAttestation]:
-        exports, rejections, post_states = self._run(entry, bundle)
+        outputs, rejections, post_states = self._run(entry, bundle)
         status = self._predict_status(entry, bundle, rejections, post_states)
         for rollup in bundle.rollups:
             links = [self._get_link(parent, rollup) for parent in entry.parents[rollup]]
             inputs = get_inputs(bundle, rollup)
-            is_known = all(leg in exports for leg, _ in inputs)
+            is_known = all(leg in outputs for leg, _ in inputs)
             if rollup in self._reference.rollups.external and entry.is_undecided and is_known:
                 reason = rejections.get(rollup, "")
                 verdict = Verdict.NO if reason else Verdict.YES
-                outputs = () if reason else get_outputs(bundle, rollup, exports)
-                assumption = compute_assumption(links, select_outputs(inputs, exports))
-                yield VerdictAttestation(rollup, entry.item_id, verdict, reason, outputs, assumption)
-        self._record(entry, status, exports)
+                certified = () if reason else get_outputs(bundle, rollup, outputs)
+                assumption = compute_assumption(links, select_outputs(inputs, outputs))
+                yield VerdictAttestation(rollup, entry.item_id, verdict, reason, certified, assumption)
+        self._record(entry, status, outputs)
         if status is Status.COMMIT:
             self._states.update(post_states)
 
     def _run(
         self, entry: LogEntry, bundle: Bundle
-    ) -> tuple[dict[int, Exports], dict[RollupId, str], dict[RollupId, State]]:
-        exports: dict[int, Exports] = {}
+    ) -> tuple[dict[int, Outputs], dict[RollupId, str], dict[RollupId, State]]:
+        outputs: dict[int, Outputs] = {}
         rejections: dict[RollupId, str] = {}
         post_states: dict[RollupId, State] = {}
         for _ in bundle.rollups:  # Each round carries outputs at least one rollup further.
             for rollup in bundle.rollups:
-                foreign = {i: x for i, x in exports.items() if bundle.legs[i].rollup != rollup}
+                foreign = {i: x for i, x in outputs.items() if bundle.legs[i].rollup != rollup}
                 rollups = self._reference.rollups
                 run = run_legs(bundle, rollup, self._states[rollup], foreign, rollups, entry.block)
-                exports.update(run.exports)
+                outputs.update(run.outputs)
                 post_states[rollup] = run.state
                 if run.rejection:
                     rejections[rollup] = run.rejection
                 elif not run.is_complete:
                     post_states.pop(rollup)
-        return exports, rejections, post_states
+        return outputs, rejections, post_states
 
     def _predict_status(
         self, entry: LogEntry, bundle: Bundle, rejections: dict[RollupId, str], post_states: dict[RollupId, State]
@@ -97,11 +99,11 @@ class VerdictOracle:
         can_commit = not rejections and len(post_states) == len(bundle.rollups) and entry.failed_dep is None
         return Status.COMMIT if can_commit and Status.ABORT not in waits else Status.ABORT
 
-    def _record(self, entry: LogEntry, status: Status, exports: dict[int, Exports]) -> None:
+    def _record(self, entry: LogEntry, status: Status, outputs: dict[int, Outputs]) -> None:
         self._statuses[entry.item_id] = status
         for rollup in entry.rollups:
             links = [self._get_link(parent, rollup) for parent in entry.parents[rollup]]
-            known = entry.exports if entry.exports and not entry.is_undecided else exports
+            known = entry.outputs if entry.outputs and not entry.is_undecided else outputs
             wanted = get_inputs(entry.bundle, rollup) if entry.bundle and status is Status.COMMIT else []
             self._links[entry.item_id, rollup] = (
                 entry.item_id,

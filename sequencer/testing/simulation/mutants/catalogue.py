@@ -281,7 +281,7 @@ _LIVENESS = (
 _EXECUTION = (
     Mutant("partial_revert", "A8", Edit("$A > $MARK", "$A > $MARK + 1"), killed_by=("A8", "A11", "A20")),
     Mutant("replay_accepted", "A6", NEVER, seed=1),
-    Mutant("fee_not_burned", "A17", Edit("$BALANCE - $_", "$BALANCE")),
+    Mutant("fee_not_burned", "A17", DROP),
     Mutant("deps_ignored", "A16", Edit("$_", "Status.COMMIT")),
     Mutant("access_undeclared", "A7", Edit("$_.access_modes", "None")),
     Mutant("commitment_without_time", "E2", Edit("$_.time_ms", "0")),
@@ -336,7 +336,7 @@ _ATOMICITY = (
     Mutant(
         "timeout_depends_on_node",
         "A8",
-        Edit("$FIND($HEIGHT)", "$FIND($HEIGHT - len(self.runner._vms) % 2)"),
+        Edit("$FIND($HEIGHT)", "$FIND($HEIGHT - len(block.vms) % 2)"),
         killed_by=("A8", "E2"),
     ),
     Mutant("timeout_late", "A21", Edit("$FIND($HEIGHT)", "$FIND($HEIGHT - 1)"), killed_by=("A8",)),
@@ -345,8 +345,7 @@ _ATOMICITY = (
     Mutant("abort_skips_a_rollup", "A8", Edit("$_", "list($MATCH)[1:]"), killed_by=("A8", "A11", "A20")),
     Mutant("prediction_as_outcome", "A8", Edit("$_ == 0 and $A", "$A"), killed_by=("A8", "A9", "A11")),
     Mutant("unknown_dependency_accepted", "A16", Edit("$A or $B", "$A or $B or Status.PENDING")),
-    Mutant("no_refund", "A17", Edit("$HELD - $FEE", "-$FEE if not $HELD else 0")),
-    Mutant("timeout_charges_full_fee", "A17", NEVER, killed_by=("A8", "A13"), seed=6),
+    Mutant("no_refund", "A17", DROP),
     Mutant("inputs_unbound", "A15", Edit("($LINKS, $_)", "($LINKS, ())"), seed=8, killed_by=("A9",)),
     Mutant("write_overtakes_read", "A11", NEVER, killed_by=("A3", "A8", "A9", "A11")),
     Mutant("embedded_bundle_times_out", "A8", NEVER, seed=5),
@@ -358,9 +357,14 @@ _ATOMICITY = (
     Mutant("no_wait_ignored", "A26", NEVER),
     Mutant("pending_limits_ignored", "A3", ALWAYS),
     Mutant("partner_share_ignored", "A3", Edit("$_ >= $_ * $_", "False")),
-    Mutant("message_delivered_twice", "A19", Edit("$A is not None", "$A == 0"), seed=1),
+    Mutant(
+        "transfer_delivered_twice",
+        "A19",
+        Edit("$_.pop()", "system.savepoint() % 2 and $MATCH"),
+        killed_by=("A8", "A19"),
+    ),
     Mutant("unreferenced_outputs_accepted", "A9", NEVER, seed=15),
-    Mutant("diverged_rollup_not_frozen", "A12", DROP, killed_by=("A11", "A12"), seed=22),
+    Mutant("diverged_rollup_not_frozen", "A12", Edit("None", "self.vm"), killed_by=("A11", "A12"), seed=6),
 )
 
 _WITH_EXECUTORS = SimulationOptions(external="always")
@@ -374,14 +378,7 @@ _RESERVES = (
     ),
     Mutant("bundle_reserve_unchecked", "A24", NEVER, killed_by=("I17",), seed=7, options=_WITH_EXECUTORS),
     # The relay's own check would keep an overdraft out of the log, so both are removed.
-    Mutant(
-        "delivery_reserve_unchecked",
-        "A24",
-        (NEVER, Edit("$_ > $_", "False")),
-        killed_by=("I17",),
-        options=_WITH_EXECUTORS,
-        seed=11,
-    ),
+    Mutant("send_reserve_unchecked", "A24", Edit("$_", "()"), killed_by=("I17", "A8"), options=_WITH_EXECUTORS, seed=3),
 )
 
 _WITH_EPOCHS = SimulationOptions(epochs="always")
@@ -493,8 +490,8 @@ _SECURITY = (
     Mutant("secured_output_accepted", "W3", NEVER),
     Mutant("steps_overtake", "W2", Edit("$_ if $_ else $ACCESS", "$ACCESS"), killed_by=("A3", "A8", "A9", "A26")),
     Mutant("bond_unchecked", "W5", NEVER, seed=1),
-    Mutant("secured_outbox_root_recorded", "W7", ALWAYS, killed_by=("W6",)),
-    Mutant("export_reserve_unchecked", "W7", NEVER, killed_by=("W6",), seed=7),
+    Mutant("false_transfer_repeats_id", "W7", ALWAYS, killed_by=("W6",), seed=13),
+    Mutant("final_reserve_unchecked", "W7", NEVER, killed_by=("W6",), seed=8),
     Mutant("false_yes_unpunished", "W7", DROP, killed_by=("W6",), seed=1),
     Mutant(
         "void_slashed_at_assertion",

@@ -9,9 +9,9 @@ from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.rollup_state import StateOffer
 from sequencer.protocol.host.effects import PublishExecutorVotes, StoreExecution
 from sequencer.protocol.items.attestation import Assertion, Attestation, ExecutorVote, Verdict, VerdictAttestation
-from sequencer.protocol.items.cross_rollup import CrossRollupMessage
 from sequencer.protocol.items.inbox import ETHER
 from sequencer.protocol.items.steps import L1_DESTINATION, MIN_WITHDRAWAL_GWEI, Applied, StepResult, Void
+from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.primitives import Height
 from sequencer.testing.byzantine.faulty_executor import falsify
 from sequencer.testing.simulation.executors.behaviours import DeadExecutor, Executor, LyingExecutor
@@ -54,8 +54,8 @@ class NoForger(YesForger):
     verdict = Verdict.YES
 
 
-class ExportForger(_DishonestSeat):
-    """Asserts an export that no step has made."""
+class TransferForger(_DishonestSeat):
+    """Asserts a transfer that no step has made."""
 
     def forge(self, attestation: Attestation) -> Attestation:
         if not isinstance(attestation, Assertion) or self._scheduler.now_us < get_first_lie_us(self.config.genesis):
@@ -73,17 +73,17 @@ class ExportForger(_DishonestSeat):
             transfer = genesis.rollups[0].id, ASSETS[0], bytes.fromhex(thief), bytes.fromhex(thief), 1_000
         else:
             transfer = L1_DESTINATION, ETHER, bytes(32), PAYEE.rjust(32, b"\0"), MIN_WITHDRAWAL_GWEI
-        return Applied(assertion.get_root(index + 1), CrossRollupMessage(assertion.rollup, *transfer, *origin))
+        return Applied(assertion.get_root(index + 1), Transfer(assertion.rollup, *transfer, *origin))
 
 
-class RootForger(ExportForger):
+class RootForger(TransferForger):
     """Asserts a false root."""
 
     def forge_result(self, assertion: Assertion, index: int) -> StepResult:
         return Applied(assertion.get_root(index + 1)[::-1])
 
 
-class VoidForger(ExportForger):
+class VoidForger(TransferForger):
     """Asserts that a step is void, which would slash the signers of its YES."""
 
     def forge_result(self, assertion: Assertion, index: int) -> StepResult:
@@ -92,7 +92,7 @@ class VoidForger(ExportForger):
         return Void(steps[index].step.item_id if len(steps) == len(assertion.results) else assertion.start_root)
 
 
-class RepeatingForger(ExportForger):
+class RepeatingForger(TransferForger):
     """Goes on asserting after its first lie, which a correct replica would wait to see dropped."""
 
     def _on_store_execution(self, effect: StoreExecution) -> None:
@@ -112,11 +112,11 @@ SEAT_BEHAVIOURS: dict[str, type[Executor]] = {
     "leaving_seats": LeavingSeat,
     "false_yes": YesForger,
     "false_no": NoForger,
-    "forged_exports": ExportForger,
+    "forged_transfers": TransferForger,
     "false_roots": RootForger,
     "false_voids": VoidForger,
     "self_challenge": RepeatingForger,
-    "unbonding_thieves": ExportForger,
+    "unbonding_thieves": TransferForger,
 }
 """Each seed draws one entry. `OptimisticClients` sends the bundles that belong to some of them."""
 

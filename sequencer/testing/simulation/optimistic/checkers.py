@@ -83,14 +83,14 @@ class FinalityChecker(SecuredChecker):
         applied = [each.result for each in executed[:count] if isinstance(each.result, Applied)]
         if count and progress.final_root != (applied[-1].root if applied else compute_state_root(executed[0].before)):
             self._report("I28", f"the final root is not that of the true state after {count} steps")
-        exports = [each.export for each in applied if each.export is not None]
-        self._check_released(engine, system, exports, PAYEE)
+        transfers = [each.transfer for each in applied if each.transfer is not None]
+        self._check_released(engine, system, transfers, PAYEE)
         owed = self._sum_true_balances()
         for each in executed[count:]:
-            if isinstance(each.result, Applied) and (export := each.result.export) is not None:
-                owed[export.asset] += export.amount
+            if isinstance(each.result, Applied) and (transfer := each.result.transfer) is not None:
+                owed[transfer.asset] += transfer.amount
         if any(amount > int(system.get(f"reserve/{OPTIMISTIC_ROLLUP}/{asset}", 0)) for asset, amount in owed.items()):
-            self._report("I28", "the reserves do not cover the true balances and exports")
+            self._report("I28", "the reserves do not cover the true balances and transfers")
         for account in self._honest:
             if read_stake(system.get, account).is_slashed:
                 self._report("I29", f"the honest account {account.hex()[:8]} was slashed")
@@ -120,14 +120,14 @@ class FinalityChecker(SecuredChecker):
         reference = self._reference
         secured, executed = self._secured, reference.executed[OPTIMISTIC_ROLLUP]
         final = [result for each in secured.assertions[: secured.final] for result in each.assertion.results]
-        exports = [each.export for each in final if isinstance(each, Applied) and each.export is not None]
+        transfers = [each.transfer for each in final if isinstance(each, Applied) and each.transfer is not None]
         stakes = [reference.staking.stakes[account] for account in secured.rollup.seat_accounts]
         counts = Counter(
             seeds=1,
             unwatched=int(not self.is_watched),
             steps=len(executed),
             void_steps=sum(isinstance(each.result, Void) for each in executed),
-            deliveries=sum(each.step.message is not None for each in executed),
+            deliveries=sum(each.step.transfer is not None for each in executed),
             final_segments=secured.final,
             final_steps=len(final),
             seeds_with_final_segments=int(secured.final > 0),
@@ -135,7 +135,7 @@ class FinalityChecker(SecuredChecker):
             frauds_proven=secured.frauds,
             deposits_burned=reference.uploads.forfeited // reference.parameters.upload_deposit,
             seats_slashed=sum(each.is_slashed for each in stakes),
-            messages_delivered=len(self._delivered),
-            withdrawals=sum(each.destination == L1_DESTINATION for each in exports),
+            transfers_delivered=len(self._delivered),
+            withdrawals=sum(each.destination == L1_DESTINATION for each in transfers),
         )
         return dict(counts + self.counts + Counter([f"vm_{secured.rollup.vm}"]))

@@ -37,14 +37,14 @@ class ValidityChecker(SecuredChecker):
         self.executors = [node for node in executors if node.identity.rollup in SEAT_COUNTS]
 
     def _check_state(self, engine: ExecutionEngine, system: dict[str, StateValue]) -> None:
-        exports = []
+        transfers = []
         for rollup in SEAT_COUNTS:
             final = [each.result for each in self._reference.executed[rollup]][
                 : read_validity(system.get, rollup).proven_steps
             ]
-            exports += [each.export for each in final if isinstance(each, Applied) and each.export is not None]
+            transfers += [each.transfer for each in final if isinstance(each, Applied) and each.transfer is not None]
             self._check_voids(system, rollup, [each.item_id for each in final if isinstance(each, Void)])
-        self._check_released(engine, system, exports, PAYEE)
+        self._check_released(engine, system, transfers, PAYEE)
         for node in self.executors:
             if not node.forges and read_stake(system.get, node.identity.signer.public_key).is_slashed:
                 self._report("I29", f"the honest executor {node.index} was slashed")
@@ -67,7 +67,7 @@ class ValidityChecker(SecuredChecker):
 
     def count(self) -> dict[str, int]:
         """Return how often each feature was exercised."""
-        reference, counts = self._reference, Counter(seeds=1, messages_delivered=len(self._delivered))
+        reference, counts = self._reference, Counter(seeds=1, transfers_delivered=len(self._delivered))
         for rollup in reference.proven.values():
             counts.update(steps=len(rollup.payments), final_steps=rollup.proven_steps, void_steps=len(rollup.voids))
             counts.update(

@@ -19,11 +19,11 @@ from sequencer_spec.execution.legs import find_writes
 from sequencer_spec.execution.quotas import measure_change
 from sequencer_spec.execution.state import ChainState
 from sequencer_spec.execution.vm import State
-from sequencer_spec.types.cross_rollup import CrossRollupMessage
 from sequencer_spec.types.inbox import FORCED_ONLY_ADDRESS
 from sequencer_spec.types.item import EvmBundle
 from sequencer_spec.types.outcome import ItemResult, Status
 from sequencer_spec.types.primitives import RollupId
+from sequencer_spec.types.transfer import Transfer
 
 IDLE_SECONDS = 2
 
@@ -159,12 +159,12 @@ def include_leg(evm: EvmRollup, leg: Transaction, execution: Execution) -> None:
         evm.call_group[chain_id].included.append(Receipt(raw, True, 0, logs))
 
 
-def apply_evm_deposit(state: ChainState, message: CrossRollupMessage) -> None:
+def apply_evm_deposit(state: ChainState, transfer: Transfer) -> None:
     """Credit a deposit without running code (B5)."""
-    before, evm = copy_states(state), state.evms[message.destination]
-    add_balance(evm, message.to[12:], message.amount * GWEI)
+    before, evm = copy_states(state), state.evms[transfer.destination]
+    add_balance(evm, transfer.to[12:], transfer.amount * GWEI)
     evm.has_deposits = True
-    state.reserves.held[message.destination, message.asset] += message.amount
+    state.reserves.held[transfer.destination, transfer.asset] += transfer.amount
     record_growth(state, before)
 
 

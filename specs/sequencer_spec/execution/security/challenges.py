@@ -51,7 +51,7 @@ def check_assertion(state: ChainState, assertion: Assertion) -> str:
     """Require that the assertion continues the asserted segments of an optimistic rollup (W10)."""
     if assertion.rollup not in state.secured:
         return "STALE"
-    return state.secured[assertion.rollup].check_assertion(assertion, state.messages.in_flight[assertion.rollup])
+    return state.secured[assertion.rollup].check_assertion(assertion)
 
 
 def apply_account_assertion(state: ChainState, account: Address, assertion: Assertion) -> str:

@@ -17,7 +17,7 @@ from sequencer_spec.execution.claims import GWEI
 from sequencer_spec.execution.evm.rollup import EvmRollup, add_balance, get_gas_parameters, list_head_entries
 from sequencer_spec.execution.evm.transactions import CodeResult, RunCode, can_send, run_transaction
 from sequencer_spec.execution.evm.wrappers import check_wrapped_sender
-from sequencer_spec.execution.security.steps import StepRun, list_logged_exports, make_applied, make_void
+from sequencer_spec.execution.security.steps import StepRun, list_logged_transfers, make_applied, make_void
 from sequencer_spec.execution.security.witness import LoadError, PartialTree
 from sequencer_spec.types.genesis import Genesis, Rollup
 from sequencer_spec.types.primitives import Digest, RollupId
@@ -50,8 +50,8 @@ def run_evm_step(tree: PartialTree, step: Step, rollup: RollupId, genesis: Genes
     """Run a step and update the tree, or raise `InvalidError` if the tree's witness is invalid (W9)."""
     evm = _PartialRollup(genesis.get_rollup(rollup), genesis, tree)
     try:
-        if step.message is not None:
-            _run_deposit(evm, step.message.to[12:], step.message.amount)
+        if step.transfer is not None:
+            _run_deposit(evm, step.transfer.to[12:], step.transfer.amount)
             return make_applied(step, rollup, tree.root, (), evm.state)
         assert step.bundle is not None
         (leg,) = list_transactions(step.bundle, genesis)
@@ -63,10 +63,10 @@ def run_evm_step(tree: PartialTree, step: Step, rollup: RollupId, genesis: Genes
     if receipt is None:
         return make_void(step, rollup, "INVALID_TRANSACTION")
     try:
-        exports = list(list_logged_exports(step.bundle, 0, receipt.logs if genesis.l1 else ()))
+        transfers = list(list_logged_transfers(step.bundle, 0, receipt.logs if genesis.l1 else ()))
     except InvalidError:
         return make_void(step, rollup, "VM_ERROR")
-    return make_applied(step, rollup, tree.root, exports, evm.state)
+    return make_applied(step, rollup, tree.root, transfers, evm.state)
 
 
 def _run_deposit(evm: _PartialRollup, address: bytes, gwei: int) -> None:

@@ -14,17 +14,17 @@ from sequencer_spec.execution.state import ChainState, ExecutedStep
 from sequencer_spec.execution.vm import State
 from sequencer_spec.state_tree import compute_state_root
 from sequencer_spec.types.attestation import Assertion
-from sequencer_spec.types.cross_rollup import CrossRollupMessage
 from sequencer_spec.types.outcome import Status
 from sequencer_spec.types.primitives import RollupId
 from sequencer_spec.types.steps import Step
+from sequencer_spec.types.transfer import Transfer
 
 
 def make_step(entry: LogEntry, rollup: RollupId) -> Step:
     """Return the step that an item becomes on a rollup (W2)."""
     if entry.bundle is None:
-        return Step(None, entry.message)
-    inputs = select_outputs(get_inputs(entry.bundle, rollup), entry.exports)
+        return Step(None, entry.transfer)
+    inputs = select_outputs(get_inputs(entry.bundle, rollup), entry.outputs)
     return Step(entry.bundle, None, entry.block.height, entry.block.time_ms, inputs)
 
 
@@ -51,27 +51,27 @@ def run_whole_step(state: ChainState, rollup: RollupId, before: State, step: Ste
     """Run a step on a whole state (W9)."""
     if rollup not in state.external_evms:
         return steps.run_step(PartialTree.from_state(before), step, rollup, state.rollups, rollup in state.proven)
-    if step.message is not None:
-        return run_deposit_step(state, rollup, before, step, step.message)
+    if step.transfer is not None:
+        return run_deposit_step(state, rollup, before, step, step.transfer)
     assert step.bundle is not None
     after, receipts = run_external_wrapper(state, step.bundle, rollup, before, step.time_ms)
     if isinstance(receipts, str):
         return steps.make_void(step, rollup, receipts)
     if not receipts:
         return steps.make_void(step, rollup, "INVALID_TRANSACTION")
-    exports: list[CrossRollupMessage] = []
+    transfers: list[Transfer] = []
     for index, receipt in zip(steps.list_legs(step, rollup), receipts, strict=True):
         try:
-            exports += steps.list_logged_exports(step.bundle, index, receipt.logs if state.genesis.l1 else ())
+            transfers += steps.list_logged_transfers(step.bundle, index, receipt.logs if state.genesis.l1 else ())
         except InvalidError:
             return steps.make_void(step, rollup, "VM_ERROR")
-        if len(exports) > 1:
-            return steps.make_void(step, rollup, f"TOO_MANY_EXPORTS@legs[{index}]")
-    return steps.make_applied(step, rollup, compute_state_root(after), exports, find_writes(before, after))
+        if len(transfers) > 1:
+            return steps.make_void(step, rollup, f"TOO_MANY_TRANSFERS@legs[{index}]")
+    return steps.make_applied(step, rollup, compute_state_root(after), transfers, find_writes(before, after))
 
 
 def run_deposit_step(
-    state: ChainState, rollup: RollupId, before: State, step: Step, deposit: CrossRollupMessage
+    state: ChainState, rollup: RollupId, before: State, step: Step, deposit: Transfer
 ) -> steps.StepRun:
     """Credit ether on an EVM rollup, and seal a block with its parent's timestamp (W14)."""
     evm = load_external_evm(state, rollup, before)

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from sequencer_spec.encoding import encode
+from sequencer_spec.execution.transfers import count_sends
 from sequencer_spec.execution.vm import BlockPosition, State
 from sequencer_spec.hashing import ZERO_DIGEST, Tag, hash_tagged
 from sequencer_spec.types.attestation import Assertion
@@ -52,7 +53,7 @@ class AdmittedAssertion(NamedTuple):
 
 def has_effect(result: StepResult) -> bool:
     """Return whether a result matters beyond the state root."""
-    return isinstance(result, Void) or result.export is not None
+    return isinstance(result, Void) or result.transfer is not None
 
 
 def compute_chain(digests: Sequence[Digest], chain: Digest = ZERO_DIGEST) -> Digest:
@@ -74,6 +75,8 @@ class SecuredRollup:
         self.final_root = genesis_root
         self.voids: list[tuple[Digest, Height]] = []
         """The item id and the segment's last height of each final void step."""
+        self.senders: dict[int, Digest] = {}
+        """The bundle id of each step that has a `send` and is not final."""
         self.liable: dict[Address, Height] = {}
 
     @property
@@ -82,7 +85,7 @@ class SecuredRollup:
 
     @property
     def effects(self) -> dict[int, StepResult]:
-        """The asserted results that are void or have an export and are not final, by step."""
+        """The asserted results that are void or have a transfer and are not final, by step."""
         return {
             step: result
             for each in self.assertions[self.final :]
@@ -108,6 +111,7 @@ class SecuredRollup:
                 f"voids/{key}/{count % VOID_SLOTS}": item_id + height.to_bytes(8),
             }
         state |= {f"effect/{key}/{step}": encode(result) for step, result in effects.items()}
+        state |= {f"sender/{key}/{step}": bundle_id for step, bundle_id in self.senders.items()}
         return state | {f"liable/{key}/{account.hex()}": height for account, height in self.liable.items()}
 
     def _count_steps(self, segments: int) -> int:
@@ -123,6 +127,8 @@ class SecuredRollup:
             self.segments.append(Segment(self._count_steps(self.closed), block))
         segment = self.segments[-1]
         segment.last_height, segment.chain = block.height, compute_chain([step.digest], segment.chain)
+        if step.bundle and any(source == self.rollup.id for source, _ in count_sends(step.bundle)):
+            self.senders[segment.first_step + len(segment.signers)] = step.bundle.id
         segment.signers.append(signers)
         self.closed += len(segment.signers) == MAX_SEGMENT_STEPS
 
@@ -140,7 +146,7 @@ class SecuredRollup:
         oldest = min((each.opened.height for each in self.segments[self.final :]), default=height)
         return [account for account, last in self.liable.items() if last >= oldest]
 
-    def check_assertion(self, assertion: Assertion, in_flight: int) -> str:
+    def check_assertion(self, assertion: Assertion) -> str:
         """Return why an assertion is inadmissible, or an empty string (W10)."""
         is_next = (
             self.rollup.security is Security.OPTIMISTIC and assertion.segment == len(self.assertions) < self.closed
@@ -149,7 +155,7 @@ class SecuredRollup:
             return "STALE"
         if len(assertion.results) != len(self.segments[assertion.segment].signers):
             return "STALE"
-        count = len(self.effects) + in_flight + sum(map(has_effect, assertion.results))
+        count = len(self.effects) + sum(map(has_effect, assertion.results))
         return "PENDING_FULL" if count > MAX_OPEN_EFFECTS else ""
 
     def admit_assertion(self, assertion: Assertion, accounts: Sequence[Address], block: BlockPosition) -> None:

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 from sequencer_spec.encoding import encode
 from sequencer_spec.execution.fees import FeeAccounts
+from sequencer_spec.execution.queue import Queue
 from sequencer_spec.execution.vm import State
 from sequencer_spec.types.primitives import MAX_VALUE_BYTES, Address, Height, RollupId
 
@@ -25,24 +26,6 @@ class Upload:
     @property
     def is_complete(self) -> bool:
         return len(self.data) == self.size
-
-
-@dataclass
-class Queue:
-    """A queue whose positions count from its first element ever."""
-
-    name: str
-    values: list[bytes] = field(default_factory=list)
-    head: int = 0
-
-    @property
-    def entries(self) -> State:
-        state: State = {f"{self.name}/head": self.head, f"{self.name}/tail": self.head + len(self.values)}
-        return state | {f"{self.name}/{position}": value for position, value in enumerate(self.values, self.head)}
-
-    def pop(self) -> bytes:
-        self.head += 1
-        return self.values.pop(0)
 
 
 class Uploads:

@@ -15,9 +15,9 @@ from sequencer_spec.hashing import ZERO_DIGEST
 from sequencer_spec.poseidon import from_bytes, hash_elements, to_bytes
 from sequencer_spec.types.attestation import Assertion
 from sequencer_spec.types.bundle import OutputReference
-from sequencer_spec.types.cross_rollup import CrossRollupMessage
 from sequencer_spec.types.genesis import Rollup
 from sequencer_spec.types.steps import Applied, Step, StepResult, Void
+from sequencer_spec.types.transfer import Transfer
 from sequencer_spec.types.uploads import ProvenSegments
 from sequencer_spec.validity import (
     AMOUNT_LIMIT,
@@ -43,7 +43,7 @@ class Payment(NamedTuple):
     amount: int
     step_chain: Digest
     item_id: bytes
-    export: CrossRollupMessage | None
+    transfer: Transfer | None
 
 
 class ProvenState(NamedTuple):
@@ -79,7 +79,7 @@ class ValidityRollup(SecuredRollup):
     @property
     def effects(self) -> dict[int, StepResult]:
         unproven = enumerate(self.payments[self.proven_steps :], self.proven_steps)
-        return {step: Applied(ZERO_DIGEST, each.export) for step, each in unproven if each.export}
+        return {step: Applied(ZERO_DIGEST, each.transfer) for step, each in unproven if each.transfer}
 
     @property
     def entries(self) -> State:
@@ -113,7 +113,7 @@ class ValidityRollup(SecuredRollup):
         payment = (UNFUNDED, NOBODY, 1) if isinstance(result, Void) else (keys[0], keys[1], amount)
         chain = extend_step_chain(self.step_chain, len(self.payments), *payment)
         self.payments.append(
-            Payment(*payment, chain, step.item_id, None if isinstance(result, Void) else result.export)
+            Payment(*payment, chain, step.item_id, None if isinstance(result, Void) else result.transfer)
         )
 
     @property
@@ -151,7 +151,7 @@ class ValidityRollup(SecuredRollup):
             results = tuple(
                 Void(self.payments[step].item_id)
                 if step in proven.void_steps
-                else Applied(proven.root, self.payments[step].export)
+                else Applied(proven.root, self.payments[step].transfer)
                 for step in steps
             )
             assertion = Assertion(self.rollup.id, block.height, number, proven.root, results)
@@ -161,8 +161,8 @@ class ValidityRollup(SecuredRollup):
 def _read_payment(step: Step, rollup: int) -> tuple[str, str, int]:
     """Return the state keys of the payer and the recipient, which may be empty, and the amount."""
     if step.bundle is None:
-        assert step.message is not None
-        return "", f"balance/{step.message.asset}/{step.message.to.hex()}", step.message.amount
+        assert step.transfer is not None
+        return "", f"balance/{step.transfer.asset}/{step.transfer.to.hex()}", step.transfer.amount
     leg = step.bundle.legs[list_legs(step, rollup)[0]]
     name, (*arguments, amount) = leg.operations[0].name, leg.operations[0].arguments
     if isinstance(amount, OutputReference):

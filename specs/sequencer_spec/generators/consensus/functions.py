@@ -138,10 +138,10 @@ def _list_throttling() -> Iterator[Case]:
         ("Spam outside the window does not throttle a lane", [items(1, "EXPIRED", height=h) for h in (4, 69)]),
         (
             "Redundancy within the allowance does not throttle a lane",
-            [effective, items(1, "DUPLICATE", 2), items(1, "DELIVERED", 5)],
+            [effective, items(1, "DUPLICATE", 2), items(1, "STALE", 4)],
         ),
         ("Redundancy beyond the allowance throttles a lane", [effective, items(3, "STALE", 2)]),
-        ("A delivery without a proof is not exempt and throttles a lane", [effective, items(1, "NO_PROOF", 5)]),
+        ("A forged certificate is not exempt and throttles a lane", [effective, items(1, "BAD_SIGNATURE", 2)]),
         (
             "Displacement of encrypted bundles within the allowance does not throttle a lane",
             [

@@ -10,7 +10,7 @@ from sequencer_spec.continuation.exports import ExecutorState, Export, compute_s
 from sequencer_spec.continuation.inheritance import derive_states, name_predecessor, verify_genesis
 from sequencer_spec.continuation.states import States, encode_states, hash_states
 from sequencer_spec.encoding import InvalidError, decode, encode
-from sequencer_spec.execution.vm import OUTBOX, State
+from sequencer_spec.execution.vm import State
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
 from sequencer_spec.generators.continuation.states import render_states
@@ -19,10 +19,10 @@ from sequencer_spec.generators.samples import ALICE, ALPHA, BETA, BOB, CAROL, EX
 from sequencer_spec.signatures import SignatureKind, encode_signers, sign
 from sequencer_spec.snapshots import PendingRecord, Snapshot, list_in_tree_order, split_chunks
 from sequencer_spec.types.bundle import AccessMode, Bundle, Operation
-from sequencer_spec.types.cross_rollup import CrossRollupMessage
 from sequencer_spec.types.epoch_change import EpochChange, L1Certificate
 from sequencer_spec.types.genesis import Genesis, RollupKind
 from sequencer_spec.types.outcome import Status
+from sequencer_spec.types.transfer import Transfer
 
 DESCRIPTION = """
     Verify the encoded `exports` against the predecessor's encoded `genesis` (U2). `trust` is null or {epoch, digest}.
@@ -163,59 +163,66 @@ def _list_executor_states() -> Iterator[Case]:
         yield _make_case(f"{subject} cannot establish an external state", "U2.5", n, *exports, refused=refused)
 
 
-def _make_record(item: Bundle | CrossRollupMessage, index: int, status: Status = Status.PENDING) -> PendingRecord:
-    bundle, message = (item, None) if isinstance(item, Bundle) else (None, item)
+def _make_record(item: Bundle | Transfer, index: int, status: Status = Status.PENDING) -> PendingRecord:
+    bundle, transfer = (item, None) if isinstance(item, Bundle) else (None, item)
     rollups = item.rollups if isinstance(item, Bundle) else {item.source, item.destination} - {0}
     participants = tuple((rollup, 21, (), None, None, ()) for rollup in sorted(rollups))
-    return PendingRecord(bundle, message, 1, index, 0, 21, status, participants)
+    return PendingRecord(
+        bundle,
+        transfer,
+        1,
+        index,
+        0,
+        21,
+        status,
+        False,
+        1_500,
+        700 * (status is Status.PENDING and bundle is not None),
+        participants,
+    )
 
 
 def _list_inheritance() -> Iterator[Case]:
     n = _make_mixed_network(1)
 
-    def case(name: str, added: States, *pending: PendingRecord, external: State | None = None) -> Case:
+    def case(name: str, added: States, *pending: PendingRecord) -> Case:
         export = _export(n, snapshot=_certify_with(n, added, *pending))
-        return _make_case(name, "U3.1", n, _sign_state(export, "a", external or {}))
+        return _make_case(name, "U3.1", n, _sign_state(export, "a", {}))
 
-    def send(amount: int, source: int = ALPHA, destination: int = BETA) -> CrossRollupMessage:
-        return CrossRollupMessage(source, destination, "usd", ALICE, CAROL, amount, fill(amount), 0, 0)
-
-    def list_outbox(*messages: CrossRollupMessage) -> State:
-        return {OUTBOX + message.id.hex(): encode(message) for message in messages}
+    def send(amount: int, source: int = ALPHA, destination: int = BETA) -> Transfer:
+        return Transfer(source, destination, "usd", ALICE, CAROL, amount, fill(amount), 0, 0)
 
     system: State = {"inbox_count": 4, "inbox_hash": fill(4), "ether_deposited": 9, "bridge_frozen": 1}
     system |= {f"exit/{ALICE.hex()}": b"\xa1" * 20, f"withdrawn/{'a1' * 20}": 9, "anchored_epochs": 2}
-    system |= {"anchored_height": 7, f"inbox/{fill(1).hex()}": 1, f"suspended/{EXTERNAL}": 1, "gas/0/debt": 5}
+    system |= {
+        "anchored_height": 7,
+        f"transfer/{BETA}/head": 1,
+        f"transfer/{BETA}/tail": 1,
+        f"suspended/{EXTERNAL}": 1,
+        "gas/0/debt": 5,
+    }
     yield case("Balances, stakes and the inbox are inherited, but nothing that names a height", {0: system})
 
     write = Operation("set", ("kv/a", b"text"))
     legs = make_leg(ALPHA, write), make_leg(EXTERNAL, write, access=(("kv/a", AccessMode.WRITE),))
     bundles = [samples.make_bundle(*legs, payer=each, decide_within=20) for each in (ALICE, BOB, CAROL)]
     records = _make_record(bundles[0], 0), _make_record(bundles[1], 1), _make_record(bundles[2], 2, Status.ABORT)
-    forced: States = {0: {f"forced/{bundles[1].id.hex()}": 1}}
-    yield case("An undecided bundle is refunded, but not a forced or an aborted one", forced, *records)
+    records = records[0], replace(records[1], is_forced=True, fee=0, deposit=0), records[2]
+    yield case("An undecided bundle gets back its deposit, but not its fee", {}, *records)
 
     export = _export(n, snapshot=(snapshot := _certify_with(n, {}, *records)))
     export = _sign_state(replace(export, snapshot=encode(replace(snapshot, pending=(records[:2],)))), "a", {})
     yield _make_case("An export that omits a pending item is invalid", "U2.4", n, export, refused="pending")
 
     admitted, deposit = send(7, destination=EXTERNAL), send(9, 0, EXTERNAL)
-    added: States = {0: {f"inbox/{admitted.id.hex()}": 1, f"reserve/{ALPHA}/usd": 93}, ALPHA: list_outbox(admitted)}
+    added: States = {0: {f"reserve/{ALPHA}/usd": 93}}
     deliveries = _make_record(admitted, 0), _make_record(deposit, 1)
     yield case("An undecided delivery or deposit is credited once", added, *deliveries)
 
-    yield case(
-        "The messages in an outbox reach their recipients", {ALPHA: list_outbox(send(5), send(6, ALPHA, EXTERNAL))}
-    )
-
-    outbox = list_outbox(send(1), send(2, EXTERNAL, samples.DATA), send(11, EXTERNAL), send(10, EXTERNAL, ALPHA))
-    outbox |= {OUTBOX + "00": b"?", OUTBOX + "01": 5}
-    reserve: States = {0: {f"reserve/{EXTERNAL}/usd": 10}}
-    yield case("Messages that only dishonest executors can have added are dropped", reserve, external=outbox)
-
-    outbox = list_outbox(send(8, EXTERNAL), send(9, EXTERNAL), send(7, EXTERNAL))
-    name = "Messages draw on a reserve in order of rollup and id"
-    yield case(name, reserve | {ALPHA: list_outbox(send(6, ALPHA, EXTERNAL))}, external=outbox)
+    queues: State = {f"reserve/{ALPHA}/usd": 89, "in_transit/usd": 11}
+    for each in (send(5), send(6, ALPHA, EXTERNAL)):
+        queues |= {f"transfer/{each.destination}/0": encode(each), f"transfer/{each.destination}/tail": 1}
+    yield case("Queued transfers reach their recipients", {0: queues})
 
 
 def _list_geneses() -> Iterator[Case]:

@@ -37,7 +37,7 @@ _FORMAT = "All handlers execution_* except execution_genesis compute the same fu
 _GENESIS = """
     The state at height 0. Input: `genesis` is an encoded genesis.
     Output: `valid` says whether a node may start from it. If so, `system` is the system state, with amounts as decimal
-    strings. `roots` has the `state_root`, `receipt_root` and `outbox_root` of each namespace under the exec root, by
+    strings. `roots` has the `state_root` and `receipt_root` of each namespace under the exec root, by
     name. `commitment` has the five roots, `next_validators_hash` and the `digest` of the commitment of height 0.
     The node has the plug-ins that `execution_plugins` describes.
     """
@@ -49,7 +49,7 @@ HANDLERS = [
         ("conditions", "The conditions of legs.", operations.CONDITIONS),
         ("failure_order", "The revert code of a bundle that fails in several ways.", operations.FAILURES),
         ("admission", "Admission checks and replay protection.", admission.ADMISSION),
-        ("limits", "The limits on pending items and on messages in flight.", admission.LIMITS),
+        ("limits", "The limits on pending items and on transfers in flight.", admission.LIMITS),
         ("embedded", "Outcomes, deps and data entries on embedded rollups.", outcomes.EMBEDDED),
         ("external", "Outcomes of bundles that wait for external rollups.", outcomes.EXTERNAL),
         ("certificates", "Executor certificates and their assumptions.", outcomes.CERTIFICATES),
@@ -58,7 +58,7 @@ HANDLERS = [
         ("fees", "Fees, state growth and system items.", accounting.FEES),
         ("staking", "Stakes, registrations, elections, slashing and unbonding.", staking.STAKING),
         ("claims", "Exit addresses, withdrawals and the claims of closing blocks.", claims.CLAIMS),
-        ("messages", "Cross-rollup messages and reserves.", accounting.MESSAGES),
+        ("transfers", "Transfers and reserves.", accounting.TRANSFERS),
         ("inbox", "Ranges of the L1 inbox, deposits and forced items.", inbox.INBOX),
         ("directory", "The registration of rollups and the keys of executors.", directory.DIRECTORY),
         ("epochs", "Closing blocks, and what carries over to the next epoch.", epochs.EPOCHS),

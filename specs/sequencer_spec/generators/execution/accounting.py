@@ -1,4 +1,4 @@
-"""Cases for fees, state growth, system items, messages and reserves."""
+"""Cases for fees, state growth, system items, transfers and reserves."""
 
 from __future__ import annotations
 
@@ -16,10 +16,11 @@ from sequencer_spec.generators.execution.network import (
 )
 from sequencer_spec.generators.execution.scenario import READ, Scenario, Suite, fail, leg, op, put, ref
 from sequencer_spec.types.bundle import AtLeast, HeightWindow, Leg, NonceIs
+from sequencer_spec.types.transfer import Transfer
 
-FEES, MESSAGES = Suite(), Suite(has_executors=True)
-PRIMES = {"fee_base": 1009, "fee_per_byte": 3, "fee_per_operation": 7, "fee_per_work": 251, "fee_per_state_byte": 11}
-STATE_FEES = FLAT_FEES | {"fee_per_state_byte": 1, "fee_per_key_height": 0, "fee_per_rollup_height": 0}
+FEES, TRANSFERS = Suite(), Suite(has_executors=True)
+PRIMES = {"fee_base": 1009, "fee_per_byte": 3, "fee_per_work": 251, "fee_per_state_byte": 11}
+STATE_FEES = FLAT_FEES | {"fee_per_state_byte": 1, "fee_per_key_height": 0}
 """Prices at which a payer's first bundle costs 1,108, and the entry `kv/a` costs 36 more."""
 
 
@@ -29,7 +30,7 @@ def pay(to: bytes, amount: int, signer: bytes = ALICE) -> Leg:
 
 
 def send(source: int = ALPHA, destination: int = BETA, amount: int = 5) -> Leg:
-    """Return a leg that sends a message to Bob."""
+    """Return a leg that sends a transfer to Bob."""
     return leg(source, op("send", destination, "usd", BOB, amount))
 
 
@@ -38,7 +39,7 @@ def move(source: int, destination: int, amount: int) -> tuple[Leg, Leg]:
     return leg(source, op("burn", "usd", amount)), leg(destination, op("mint", "usd", BOB, amount))
 
 
-@FEES.case("the fee counts bytes, signers, operations, work and prepaid bytes", "A17.2 A28.1", **PRIMES)
+@FEES.case("the fee counts bytes, signers, work and prepaid bytes", "A17.1 A28.1", **PRIMES)
 def _(s: Scenario) -> None:
     s.bundle(leg(ALPHA, *[op("read", "kv/n")] * 3, access={"kv/n": READ, "kv/o": READ}), leg(BETA, signer=BOB))
     s.bundle(
@@ -46,12 +47,14 @@ def _(s: Scenario) -> None:
     )
 
 
-@FEES.case("an abort pays for operations that did not run, but not for growth", "A17.2", **PRIMES)
+@FEES.case("an abort pays for operations that did not run, but not for growth", "A17.1", **PRIMES)
 def _(s: Scenario) -> None:
     s.bundle(put(BETA), fail(ALPHA), put(ALPHA), expect="NO:*")
 
 
-@FEES.case("a pending bundle pays for each rollup and height", "A17.3 A17.4 A28.3", has_executors=True, **PRIMES)
+@FEES.case(
+    "a pending bundle pays its fee at once and gets its deposit back", "A17.2 A17.3 A28.3", has_executors=True, **PRIMES
+)
 def _(s: Scenario) -> None:
     bundle = s.bundle(leg(ALPHA, NonceIs(ALICE, 0), op("set", "kv/a", b"bytes")), put(DELTA, value=b"free"))
     s.advance(2, restart=True)
@@ -85,7 +88,7 @@ def _(s: Scenario) -> None:
     s.bundle(put(GAMMA))
 
 
-@FEES.case("a nonce key and a send need room for their prepaid bytes", "A3.3 A28.1", room=108 + 222)
+@FEES.case("a nonce key and a send need room for their prepaid bytes", "A3.3 A28.1", room=108 + 120)
 def _(s: Scenario) -> None:
     s.bundle(send(), expect="STATE_FULL")
     s.bundle(leg(ALPHA))
@@ -130,14 +133,13 @@ def _(s: Scenario) -> None:
     s.yes(bundle)
 
 
-@FEES.case("a delivery grows a full state", "A28.4", room=108 + 223, rollup_room=0, has_executors=True)
+@FEES.case("deliveries exceed the room of their destination, which then refuses sends", "A28.4 A3.3", rollup_room=1)
 def _(s: Scenario) -> None:
-    s.yes(s.bundle(send(DELTA)))
-    s.bundle(pay(CAROL, 1))
-    s.bundle(leg(ALPHA), nonce_key=1)
+    s.bundle(send())
     s.advance()
-    s.roots(1)
-    s.deliver(DELTA, 1)
+    s.bundle(send(), expect="STATE_FULL")
+    s.bundle(send(BETA, ALPHA, 6))
+    s.expected_credits = {1: [5], 2: [6]}
 
 
 @FEES.case("pay moves fee balance and has no leg leaf", "A27.4 A27.6")
@@ -198,138 +200,134 @@ def _(s: Scenario) -> None:
         s.bundle(each, expect="MALFORMED")
 
 
-@MESSAGES.case(
-    "a delivery removes the message and credits the recipient", "A19.2 A19.4 A19.6 A19.8 A19.9 A24.6 A28.4 A2.2"
-)
+@TRANSFERS.case("a transfer is credited in the block of its bundle", "A19.1 A19.3 A19.5 A24.4 A24.5 A28.4 A2.2")
 def _(s: Scenario) -> None:
     s.bundle(send())
     s.advance(restart=True)
-    s.deliver(ALPHA, 1)
+    s.expected_credits = {1: [5]}
 
 
-@MESSAGES.case("an aborted bundle sends nothing", "A11.2 A19.9")
+@TRANSFERS.case("a transfer of an external rollup is credited in the block of its verdict", "A19.1 A19.7 A24.1")
+def _(s: Scenario) -> None:
+    bundle = s.bundle(send(DELTA))
+    s.advance(restart=True)
+    s.yes(bundle)
+    s.expected_credits = {2: [5]}
+
+
+@TRANSFERS.case("deliveries are in order of destination, and then of their sends", "A19.1 A19.3")
+def _(s: Scenario) -> None:
+    s.bundle(send(ALPHA, DELTA, 1), send(BETA, DELTA, 2), send(ALPHA, DELTA, 3), send(ALPHA, BETA, 4))
+    s.expected_credits = {1: [4, 1, 2, 3]}
+
+
+@TRANSFERS.case("an aborted bundle sends nothing, and its sends are no longer in flight", "A11.2 A11.4 A19.7")
 def _(s: Scenario) -> None:
     s.bundle(send(), fail(BETA), expect="NO:*")
-
-
-@MESSAGES.case("the sends of a pending bundle are in flight but not in the outbox", "A19.9 A11.4")
-def _(s: Scenario) -> None:
     bundle = s.bundle(fail(DELTA), send(), expect="NO:*")
     s.advance()
     s.no(bundle)
+    s.expected_credits = {}
 
 
-@MESSAGES.case("a message is delivered once, and DELIVERED precedes NO_PROOF", "A19.1 A19.2")
+@TRANSFERS.case("a delivery in a batch is invalid, even if its transfer is queued", "A19.3")
 def _(s: Scenario) -> None:
-    s.bundle(send(), send())
-    s.advance()
-    s.repeat(s.deliver(ALPHA, 1), expect="DELIVERED")
-    s.advance()
-    s.deliver(ALPHA, 1, height=9, expect="DELIVERED")
+    transfer = Transfer(ALPHA, BETA, "usd", ALICE, BOB, 5, s.bundle(send()), 0, 0)
+    s.add(transfer.item_bytes, "delivery", expect="UNKNOWN_KIND")
+    s.expected_credits = {1: [5]}
 
 
-@MESSAGES.case("messages are provable under an old root and under later ones", "A19.1 A19.6")
+@TRANSFERS.case("a delivery waits for a bundle on the same balance and satisfies a dep", "A19.5 A24.4 A24.5 A16.1")
 def _(s: Scenario) -> None:
-    s.bundle(send(), send(amount=6), send(amount=7))
-    s.advance()
-    s.deliver(ALPHA, 1, 2)
-    s.advance()
-    s.deliver(ALPHA, 2, 1)
-    s.deliver(ALPHA, 1, 0)
-
-
-@MESSAGES.case("a changed message or a height without a recorded root has no proof", "A19.1 A19.6")
-def _(s: Scenario) -> None:
-    s.bundle(send())
-    s.advance(2)
-    s.deliver(ALPHA, 1, changes={"amount": 10**9}, expect="NO_PROOF")
-    s.deliver(ALPHA, 2, expect="NO_PROOF")
-    s.deliver(ALPHA, 1, height=257, expect="NO_PROOF")
-
-
-@MESSAGES.case("a root is overwritten by the root of 256 heights later", "A19.6")
-def _(s: Scenario) -> None:
-    s.bundle(send())
-    s.advance(256)
-    s.bundle(send())
-    s.advance()
-    s.deliver(ALPHA, 1, expect="NO_PROOF")
-    s.deliver(ALPHA, 257)
-
-
-@MESSAGES.case("a delivery waits for a bundle on the same balance and satisfies a dep", "A19.3 A24.5 A24.6 A16.1")
-def _(s: Scenario) -> None:
-    s.bundle(send())
+    transfer = Transfer(ALPHA, BETA, "usd", ALICE, BOB, 5, s.bundle(send()), 0, 0)
     holder = s.bundle(leg(BETA, op("transfer", "usd", BOB, 1)), put(DELTA))
     s.advance()
-    s.bundle(put(GAMMA), deps=[s.deliver(ALPHA, 1, at=3)], at=3)
+    s.bundle(put(GAMMA), deps=[transfer.id], at=3)
     s.advance(restart=True)
     s.yes(holder)
+    s.expected_credits = {3: [5]}
 
 
-@MESSAGES.case("a delivery is an ancestor in the assumptions of its external destination", "A19.3 A9.5")
+@TRANSFERS.case("a delivery is an ancestor in the assumptions of its external destination", "A19.5 A9.5")
 def _(s: Scenario) -> None:
     s.bundle(send(destination=DELTA))
     holder = s.bundle(leg(DELTA, op("transfer", "usd", BOB, 1)))
     s.advance()
-    s.deliver(ALPHA, 1, at=3)
     s.yes(s.bundle(leg(DELTA, AtLeast(balance(BOB), 6)), at=3))
     s.advance()
     s.yes(holder)
+    s.expected_credits = {3: [5]}
 
 
-@MESSAGES.case("a message of an external rollup is deliverable once its root is certified", "A19.7 A19.1")
-def _(s: Scenario) -> None:
-    s.yes(s.bundle(send(DELTA)))
-    s.advance()
-    s.deliver(DELTA, 1, expect="NO_PROOF")
-    s.roots(1)
-    s.deliver(DELTA, 1)
-
-
-@MESSAGES.case("a forged message needs a send in flight, which is checked before the reserve", "A19.1")
-def _(s: Scenario) -> None:
-    s.advance()
-    s.forge_message(1001, expect="DELIVERED")
-
-
-@MESSAGES.case("a forged message cannot exceed the reserve of its source", "A24.4 A24.5 A19.1")
-def _(s: Scenario) -> None:
-    s.yes(s.bundle(send(DELTA)))
-    s.advance()
-    s.forge_message(1001, expect="RESERVE")
-    s.advance()
-    s.forge_message(1000)
-
-
-@MESSAGES.case(
-    "a waiting delivery needs a pending slot, which is checked after the reserve",
-    "A19.1",
+@TRANSFERS.case(
+    "a destination at its pending limit delays no other, and is served in the block of a timeout",
+    "A19.3 A19.4 A19.7 A28.4 S2.1",
     max_pending_items_per_rollup=1,
     max_joint_bundles_per_rollup=1,
+    epoch_ms=3_000,
 )
 def _(s: Scenario) -> None:
-    s.yes(s.bundle(send(DELTA)))
-    s.bundle(leg(BETA, AtLeast(balance(BOB), 0)), put(EPSILON), expect="PENDING")
-    s.advance()
-    s.forge_message(1001, expect="RESERVE")
-    s.advance()
-    s.forge_message(1, expect="PENDING_FULL")
+    s.bundle(leg(BETA, AtLeast(balance(BOB), 0)), put(EPSILON), within=6, expect="TIMEOUT:*", at=7)
+    s.bundle(send(), leg(ALPHA, op("send", BETA, "usd", CAROL, 6)), send(ALPHA, DELTA, 7))
+    s.advance(2, restart=True)
+    s.advance(4)
+    s.expected_credits = {1: [7], 7: [5, 6]}
 
 
-@MESSAGES.case("a burn and a mint move a whole reserve when they commit", "A24.1 A24.3")
+@TRANSFERS.case("a block delivers 1,024 transfers to one destination", "A19.4")
+def _(s: Scenario) -> None:
+    for source in (ALPHA, BETA):
+        s.bundle(*[leg(source, *[op("send", DELTA, "usd", BOB, 1)] * 64)] * 8)
+    s.bundle(send(ALPHA, DELTA, 2), send(ALPHA, EPSILON, 3))
+    s.advance(restart=True)
+    s.expected_credits = {1: [1] * 1_024 + [3], 2: [2]}
+
+
+@TRANSFERS.case("a false YES cannot send more than the reserve", "A24.1 A24.2")
+def _(s: Scenario) -> None:
+    s.yes(s.bundle(send(DELTA, BETA, 1000), send(DELTA, ALPHA, 1), expect="RESERVE:delta"), is_false=True)
+    s.expected_credits = {}
+
+
+@TRANSFERS.case("a false YES on malformed sends queues only the valid one", "A19.2", is_negative=True)
+def _(s: Scenario) -> None:
+    sends = [op("send", each, "usd", BOB, 1) for each in (0, GAMMA, DELTA, 99, 2**64 - 1, "beta")]
+    sends += [op("send", BETA, asset, BOB, 1) for asset in ("u-d", "a" * 17, b"usd", 1)]
+    sends += [op("send", BETA, "usd", BOB, amount) for amount in (0, "1", ref(0, "absent"))]
+    sends += [op("send"), op("send", BETA, "usd", BOB), op("send", BETA, "usd", BOB, 1, 1)]
+    bundle = s.bundle(leg(DELTA), leg(DELTA, *sends, op("send", BETA, "usd", b"short", 1)), send(DELTA))
+    s.advance(restart=True)
+    s.yes(bundle, is_false=True)
+    s.expected_credits = {2: [5]}
+
+
+@TRANSFERS.case("a destination cannot be a reference", "A19.8")
+def _(s: Scenario) -> None:
+    legs = leg(ALPHA, op("read", "kv/n")), leg(ALPHA, op("send", ref(0, "value"), "usd", BOB, 1))
+    s.bundle(*legs, expect="BAD_REFERENCE")
+
+
+@TRANSFERS.case("a verdict carries the output that a send uses as its amount", "A19.1 A24.1")
+def _(s: Scenario) -> None:
+    for source in (DELTA, ALPHA):
+        legs = leg(DELTA, op("read", "kv/n")), leg(source, op("send", BETA, "usd", BOB, ref(0, "value")))
+        s.yes(s.bundle(*legs), outputs=[(0, "value", 7)])
+    s.expected_credits = {1: [7, 7]}
+
+
+@TRANSFERS.case("a burn and a mint move a whole reserve when they commit", "A24.1 A24.3")
 def _(s: Scenario) -> None:
     bundle = s.bundle(*move(DELTA, ALPHA, 1000))
     s.advance()
     s.yes(bundle)
 
 
-@MESSAGES.case("a false YES cannot burn more than the reserve", "A24.2 A17.2")
+@TRANSFERS.case("a false YES cannot burn more than the reserve", "A24.2 A17.1")
 def _(s: Scenario) -> None:
     s.yes(s.bundle(*move(DELTA, ALPHA, 1001), expect="RESERVE:delta"), is_false=True)
 
 
-@MESSAGES.case("a false output cannot burn more than the reserve", "A24.1 A24.2")
+@TRANSFERS.case("a false output cannot burn more than the reserve", "A24.1 A24.2")
 def _(s: Scenario) -> None:
     value = ref(0, "value")
     legs = (
@@ -340,14 +338,14 @@ def _(s: Scenario) -> None:
     s.yes(s.bundle(*legs, expect="RESERVE:delta"), outputs=[(0, "value", 1001)], is_false=True)
 
 
-@MESSAGES.case("RESERVE names the lowest overdrawn rollup", "A24.2 A41.1")
+@TRANSFERS.case("RESERVE names the lowest overdrawn rollup", "A24.2 A41.1")
 def _(s: Scenario) -> None:
     bundle = s.bundle(*move(EPSILON, ALPHA, 5000), *move(DELTA, ALPHA, 5000), expect="RESERVE:delta")
     s.yes(bundle, is_false=True)
     s.yes(bundle, EPSILON, is_false=True)
 
 
-@MESSAGES.case("DEP precedes RESERVE", "A8.8 A41.1")
+@TRANSFERS.case("DEP precedes RESERVE", "A8.8 A41.1")
 def _(s: Scenario) -> None:
     dep = s.bundle(fail(EPSILON), expect="NO:*")
     s.yes(s.bundle(*move(DELTA, ALPHA, 1001), deps=[dep], expect="DEP:*"), is_false=True)

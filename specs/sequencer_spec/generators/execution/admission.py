@@ -23,9 +23,10 @@ ADMISSION, LIMITS = Suite(), Suite(has_executors=True)
 
 
 def sends(rollup: int, count: int) -> list[Leg]:
-    """Return legs with `count` operations named `send`. Admission counts them without reading their arguments."""
+    """Return legs with `count` operations named `send`. Admission reads only their destination."""
     return [
-        leg(rollup, *[op("send")] * min(64, count - start), access={"kv/a": WRITE}) for start in range(0, count, 64)
+        leg(rollup, *[op("send", BETA)] * min(64, count - start), access={"kv/a": WRITE})
+        for start in range(0, count, 64)
     ]
 
 
@@ -234,13 +235,26 @@ def _(s: Scenario) -> None:
     s.bundle(leg(FEED, entries=[b"small"]), leg(EPSILON), expect="PENDING")
 
 
-@LIMITS.case("768 messages may be in flight for waiting bundles and 1,024 for others", "A3.3 A19.9")
+@LIMITS.case("768 transfers may be in flight for waiting bundles and 1,024 for others", "A3.3 A19.7")
 def _(s: Scenario) -> None:
     s.hold(expect="PENDING")
     s.bundle(*sends(ALPHA, 768), expect="PENDING")
-    s.bundle(*sends(ALPHA, 1), expect="OUTBOX_FULL")
-    s.bundle(*[replace(each, access=()) for each in sends(ALPHA, 257)], expect="OUTBOX_FULL")
+    s.bundle(*sends(ALPHA, 1), expect="TRANSFERS_FULL")
+    s.bundle(*[replace(each, access=()) for each in sends(ALPHA, 257)], expect="TRANSFERS_FULL")
     s.bundle(*[replace(each, access=()) for each in sends(ALPHA, 256)], expect="NO:alpha:BAD_ARGUMENT*")
+
+
+@LIMITS.case(
+    "the limit on transfers binds neither other pairs of rollups nor forced bundles", "A19.7 B8.3", has_l1=True
+)
+def _(s: Scenario) -> None:
+    s.bundle(*sends(DELTA, 768), expect="PENDING")
+    s.bundle(*sends(DELTA, 1), expect="TRANSFERS_FULL")
+    s.bundle(leg(DELTA, op("send", ALPHA, "usd", BOB, 5)), expect="PENDING")
+    s.bundle(*sends(EPSILON, 1), expect="PENDING")
+    with s.inbox_range():
+        s.bundle(*sends(DELTA, 1), expect="PENDING")
+    s.advance(restart=True)
 
 
 @LIMITS.case("STATE_FULL precedes PENDING_FULL", "A3.3", room=108, **limits(1))
@@ -249,13 +263,13 @@ def _(s: Scenario) -> None:
     s.bundle(put(DELTA), nonce_key=1, expect="STATE_FULL")
 
 
-@LIMITS.case("PENDING_FULL precedes OUTBOX_FULL", "A3.3", **limits(1))
+@LIMITS.case("PENDING_FULL precedes TRANSFERS_FULL", "A3.3", **limits(1))
 def _(s: Scenario) -> None:
     s.bundle(put(DELTA), expect="PENDING")
     s.bundle(*sends(DELTA, 769), expect="PENDING_FULL")
 
 
-@LIMITS.case("a bundle that aborts as CONTENDED skips the pending and outbox limits", "A3.4", **limits(1))
+@LIMITS.case("a bundle that aborts as CONTENDED skips the limits on pending items and transfers", "A3.4", **limits(1))
 def _(s: Scenario) -> None:
     s.hold(expect="PENDING")
     s.bundle(*sends(ALPHA, 769), no_wait=True, expect="CONTENDED")

@@ -82,13 +82,13 @@ def _(s: Scenario) -> None:
     s.advance(2)
 
 
-@CLAIMS.case("a message counts once before, while and after its delivery waits", "S2.1 S3.1", has_executors=True)
+@CLAIMS.case("a transfer counts once while and after its delivery waits", "S2.1 S3.1", has_executors=True)
 def _(s: Scenario) -> None:
     s.bundle(leg(ALPHA, op("send", BETA, "usd", BOB, 5)))
     blocker = s.bundle(leg(BETA, op("transfer", "usd", BOB, 1)), put(DELTA), within=20)
     s.advance(2)
     s.advance()
-    s.deliver(ALPHA, 1, at=7)
+    s.expected_credits = {7: [5]}
     s.advance(2, restart=True)
     s.advance()
     s.yes(blocker)

@@ -116,8 +116,17 @@ def _(s: Scenario) -> None:
     s.yes(blocker)
     s.bundle(send)
     s.advance()
-    s.deliver(ALPHA, 4)
+    s.expected_credits = {4: [5]}
+
+
+@DIRECTORY.case("a false YES sends nothing to a rollup that started after the bundle", "A19.2", is_negative=True)
+def _(s: Scenario) -> None:
+    register(s, "new", "transfer", state_quota=1_000)
+    s.advance(2)
+    bundle = s.bundle(leg(DELTA, op("send", NEW, "usd", BOB, 5)))
     s.advance()
+    s.yes(bundle, is_false=True)
+    s.expected_credits = {}
 
 
 @DIRECTORY.case("Ethereum rollups get a derived chain id and the standard state", "A51.3 A53.1")

@@ -29,13 +29,12 @@ def _(s: Scenario) -> None:
     s.advance(6)
 
 
-@EXECUTOR.case("an executor keeps its rollup's outbox and applies deliveries", "A19.4 A19.7")
+@EXECUTOR.case("an executor applies sends and deliveries", "A19.1 A19.5")
 def _(s: Scenario) -> None:
     s.yes(s.bundle(leg(DELTA, op("send", ALPHA, "usd", BOB, 5)), leg(ALPHA, op("send", DELTA, "usd", BOB, 6))))
     s.advance()
     s.roots(1)
-    s.deliver(DELTA, 1)
-    s.deliver(ALPHA, 1)
+    s.expected_credits = {1: [5, 6]}
 
 
 @EXECUTOR.case(

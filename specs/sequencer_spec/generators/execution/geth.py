@@ -66,6 +66,4 @@ def _(s: Scenario) -> None:
     s.no(s.bundle(fail(DELTA), put(EPSILON), expect="NO:delta:*"))
     s.roots(2)
     s.advance()
-    s.deliver(DELTA, 2)
-    s.advance()
-    s.deliver(ALPHA, 2)
+    s.expected_credits = {2: [5, 6]}

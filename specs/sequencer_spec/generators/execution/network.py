@@ -17,7 +17,7 @@ from sequencer_spec.types.primitives import StateValue
 ALICE, BOB, CAROL = get_key("alice"), get_key("bob"), get_key("carol")
 ACCOUNTS = {ALICE: "alice", BOB: "bob", CAROL: "carol", get_key("delta-a"): "delta-a"}
 ALPHA, BETA, GAMMA, FEED, DELTA, EPSILON, ZETA = range(1, 8)
-FLAT_FEES: dict[str, Any] = {"fee_per_byte": 0, "fee_per_operation": 0, "fee_per_work": 0, "fee_per_state_byte": 0}
+FLAT_FEES: dict[str, Any] = {"fee_per_byte": 0, "fee_per_work": 0, "fee_per_state_byte": 0}
 """Prices at which every embedded bundle costs the base fee of 1,000."""
 
 

@@ -26,9 +26,9 @@ for name, rules, outcome, *legs in (
         leg(ALPHA, op("set", "kv/n", 0), op("set", "kv/text", b"")),
     ),
     ("delete accepts an absent key", VM, "COMMIT", leg(ALPHA, op("delete", "kv/n"), op("delete", "kv/absent"))),
-    ("add exports the sum", VM, "COMMIT", leg(ALPHA, op("add", "kv/n", U64_MAX - 7))),
+    ("add outputs the sum", VM, "COMMIT", leg(ALPHA, op("add", "kv/n", U64_MAX - 7))),
     ("add beyond 2^64 - 1 overflows", VM, "OVERFLOW", leg(ALPHA, op("add", "kv/n", U64_MAX - 6))),
-    ("read exports 0 for an absent key outside kv/", VM, "COMMIT", leg(GAMMA, op("read", "other"))),
+    ("read outputs 0 for an absent key outside kv/", VM, "COMMIT", leg(GAMMA, op("read", "other"))),
     ("read of bytes reverts", VM, "NOT_AN_AMOUNT", leg(ALPHA, op("read", "kv/text"))),
     ("the bare key kv/ is not writable", f"{VM} rpc#operations.1", "BAD_KEY", leg(GAMMA, op("set", "kv/", 1))),
     ("the bare key kv/ cannot be deleted", "rpc#operations.1", "BAD_KEY", leg(GAMMA, op("delete", "kv/"))),
@@ -66,7 +66,7 @@ for name, rules, outcome, *legs in (
     ("a non-ASCII asset is invalid", VM, "BAD_ARGUMENT", leg(ALPHA, op("transfer", "usé", BOB, 1))),
     ("key_value has no transfer", VM, "UNKNOWN_OPERATION", leg(GAMMA, op("transfer", "usd", BOB, 1))),
     ("transfer has no swap", VM, "UNKNOWN_OPERATION", leg(ALPHA, op("swap", "usd", "eth", 100, 0))),
-    ("read_balance exports the balance", VM, "COMMIT", leg(ALPHA, op("read_balance", "usd", BOB))),
+    ("read_balance outputs the balance", VM, "COMMIT", leg(ALPHA, op("read_balance", "usd", BOB))),
     (
         "a mint beyond 2^64 - 1 overflows",
         VM,
@@ -84,8 +84,7 @@ for name, rules, outcome, *legs in (
     ),
     ("a send to the source is invalid", VM, "BAD_DESTINATION", leg(ALPHA, op("send", ALPHA, "usd", BOB, 1))),
     ("a send to a VM without balances is invalid", VM, "BAD_DESTINATION", leg(ALPHA, op("send", GAMMA, "usd", BOB, 1))),
-    ("the 17th send of a leg reverts", "A19.10", "TOO_MANY_MESSAGES@legs[0].operations[16]", leg(ALPHA, *[SEND] * 17)),
-    ("a leg cannot read the outbox", "A19.11", "ACCESS", leg(ALPHA, op("read", "outbox/00"))),
+    ("a leg may have many sends", "A19.1", "COMMIT", leg(ALPHA, *[SEND] * 17)),
     ("a data rollup has no operations", "A22", "UNKNOWN_OPERATION", put(FEED)),
     (
         "a leg may touch the keys that it declares",
@@ -167,7 +166,6 @@ for name, rules, outcome, *legs in (
     ("a wrong nonce aborts the bundle", CONDITION, "WRONG_NONCE", leg(ALPHA, NonceIs(ALICE, 1))),
     ("a leg cannot use another account's nonce", "A6.2", "NOT_SIGNER", leg(ALPHA, NonceIs(BOB, 0))),
     ("NonceIs needs write access", "A7.1", "ACCESS", leg(ALPHA, NonceIs(ALICE, 0), access={NONCE: READ})),
-    ("a condition cannot read the outbox", "A19.11", "ACCESS", leg(ALPHA, Equals("outbox/00", None))),
 ):
     add(CONDITIONS, name, rules, outcome, *legs)
 
@@ -195,7 +193,6 @@ for first, second, where, *legs in (
         leg(ALPHA, op("transfer", "usd", ALICE, 1001), access={OWN: READ}),
     ),
     ("INSUFFICIENT", "ACCESS", "the credit", leg(ALPHA, op("transfer", "usd", BOB, 1001), access={OWN: WRITE})),
-    ("INSUFFICIENT", "TOO_MANY_MESSAGES", "send", leg(ALPHA, *[SEND] * 16, op("send", BETA, "usd", BOB, 1000))),
     ("ACCESS", "NO_POOL", "swap", leg(BETA, op("swap", "usd", "btc", 1, 0), access={"pool/btc-usd/usd": READ})),
     ("NO_POOL", "SLIPPAGE", "swap", leg(BETA, op("swap", "usd", "btc", 1, 5))),
     ("SLIPPAGE", "ACCESS", "the debit of swap", leg(BETA, op("swap", "usd", "eth", 100, 999), access=POOL)),

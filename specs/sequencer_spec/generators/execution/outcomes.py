@@ -15,12 +15,12 @@ def _(s: Scenario) -> None:
     s.advance()
 
 
-@EMBEDDED.case("a bundle commits on all its rollups", "A8.1 A11.1 A11.5 A2.2 A17.2")
+@EMBEDDED.case("a bundle commits on all its rollups", "A8.1 A11.1 A11.5 A2.2 A17.1")
 def _(s: Scenario) -> None:
     s.bundle(put(GAMMA), leg(ALPHA, op("transfer", "usd", ALICE, 5), signer=BOB), put(BETA), put(GAMMA, "kv/b"))
 
 
-@EMBEDDED.case("a NO on the last rollup undoes every write", "A8.2 A11.2 A17.2")
+@EMBEDDED.case("a NO on the last rollup undoes every write", "A8.2 A11.2 A17.1")
 def _(s: Scenario) -> None:
     s.bundle(leg(ALPHA, op("transfer", "usd", BOB, 5)), put(BETA), put(GAMMA), fail(GAMMA), expect="NO:gamma:*")
 
@@ -119,7 +119,7 @@ def _(s: Scenario) -> None:
     s.yes(waiting)
 
 
-@EXTERNAL.case("a joint bundle has no effect until a YES is certified", "A8.1 A9.7 A11.4 A11.5 A17.3 A17.4")
+@EXTERNAL.case("a joint bundle has no effect until a YES is certified", "A8.1 A9.7 A11.4 A11.5 A17.2 A17.3")
 def _(s: Scenario) -> None:
     bundle = s.hold(at=3)
     s.advance(2)
@@ -136,7 +136,7 @@ def _(s: Scenario) -> None:
     s.yes(second)
 
 
-@EXTERNAL.case("a certified NO aborts the embedded leg", "A8.2 A11.2 A17.2")
+@EXTERNAL.case("a certified NO aborts the embedded leg", "A8.2 A11.2 A17.1")
 def _(s: Scenario) -> None:
     bundle = s.bundle(fail(DELTA), put(ALPHA), expect=f"NO:delta:{DIFFER}")
     s.advance()
@@ -393,7 +393,7 @@ def _(s: Scenario) -> None:
     s.advance(restart=True)
 
 
-@CERTIFICATES.case("roots must be newer than the last ones and older than their block", "A11.7 A19.8")
+@CERTIFICATES.case("roots must be newer than the last ones and older than their block", "A11.7")
 def _(s: Scenario) -> None:
     s.advance(2)
     s.roots(2, height=3, expect="STALE")

@@ -33,7 +33,7 @@ def _run(s: Scenario, *operations: Operation, expect: str = "COMMIT") -> None:
 def _(s: Scenario) -> None:
     s.yes(s.bundle(leg(ALPHA, op("send", DELTA, "usd", BOB, 5)), put(DELTA)))
     s.advance()
-    s.deliver(ALPHA, 1)
+    s.expected_credits = {1: [5]}
 
 
 @PLUGINS.case("an unexpected error or an invalid write fails its operation, and later ones do not run", "A40.3")
@@ -43,7 +43,6 @@ def _(s: Scenario) -> None:
         op("write", "no key", 1),
         op("write", balance(BOB, "gold"), b"1"),
         op("write", "pool/a-b/a", b"1"),
-        op("write", "outbox/00", b"1"),
         op("pad", 1_025),
     ):
         _run(s, operation, op("refuse", "LATER"), expect=_IN_OPERATION)
@@ -59,10 +58,10 @@ def _(s: Scenario) -> None:
 
 @PLUGINS.case("outputs and growth are checked after all operations have succeeded", "A40.3")
 def _(s: Scenario) -> None:
-    for operation in (op("export", "a", 33), op("export", "A", 1), op("pad", 1_024, 1_024, 213)):
+    for operation in (op("output", "a", 33), op("output", "A", 1), op("pad", 1_024, 1_024, 213)):
         _run(s, operation, expect=_IN_LEG)
         _run(s, operation, op("refuse", "LATER"), expect="NO:alpha:LATER@legs[1].operations[1]")
-    _run(s, op("export", "a", 32))
+    _run(s, op("output", "a", 32))
     _run(s, op("pad", 1_024, 1_024, 212))
 
 

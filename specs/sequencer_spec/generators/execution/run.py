@@ -44,14 +44,14 @@ DESCRIPTION = """
     Output: `blocks` has one element for each listed block. "Since" below means since the previous listed block, or
     since the genesis. Fees and amounts are decimal strings, and namespaces are named as in the directory or `system`.
     - `results`: each item's `id`, `status`, `reason` and `fee` just after the item was applied (A4, A17).
-    The entries of an admitted INBOX item follow it in this list (B4).
+    The entries of an admitted INBOX item follow it in this list (B4), and the block's deliveries come last (A19).
     - `decisions`: the `height`, `id`, `status`, `reason` and `fee` of the decisions since, in their order (A8).
     - `pending`: the `id` and `deadline` of the elements under the pending root, in log order.
     - `published`: the `rollup`, `signer` and `entry` of the data entries since, by rollup id and then in order (A23).
     - `changes`: by namespace, the keys whose values differ since, with null for a deleted key. It covers the system
     state and the embedded rollups, and omits namespaces without a difference.
     - `resolved_heights`: those of all entries under the exec root, in order.
-    - `roots`: by namespace, the `state_root`, `receipt_root` and `outbox_root` under the exec root. Each appears only
+    - `roots`: by namespace, the `state_root` and `receipt_root` under the exec root. Each appears only
     if it differs since, and namespaces without a difference are omitted.
     - `commitment`: the five roots, `next_validators_hash` and the `digest` of the block's commitment.
     """
@@ -65,7 +65,7 @@ EXECUTOR_DESCRIPTION = """
     `executor`, with these fields:
     - `frozen`: whether the rollup is frozen (A12).
     - `state`: the rollup's whole state, or null if it is frozen.
-    - `entry`: the `resolved_height` and the three roots that the executor computes, or null if the rollup is frozen.
+    - `entry`: the `resolved_height` and the two roots that the executor computes, or null if the rollup is frozen.
     - `disputes`: all disputes so far, oldest first, each with the `signers` (executor indices) of the certificate and
     either its `bundle` or the `height` of its roots.
     """
@@ -106,7 +106,7 @@ class Chain:
         begin_block(self.state, BlockPosition(height, header.time_ms, header.is_closing, header.view, parent.view))
         decryption = admit_encrypted_bundles(self.state, checked)
         results = apply_items(self.state, checked, decryption, get_shares(decryption))
-        end_block(self.state)
+        results += end_block(self.state)
         self.commitment = compute_commitment(self.state, self.header, self.commitment.digest)
         if self.executor is not None:
             admitted = [self.state.items[result.index][1] for result in results if result.status is Status.COMMIT]
@@ -210,7 +210,7 @@ def _render_outcome(result: ItemResult | Decision) -> Json:
 
 
 def _render_roots(entry: ExecutionEntry) -> Json:
-    return {field: to_hex(getattr(entry, field)) for field in ("state_root", "receipt_root", "outbox_root")}
+    return {field: to_hex(getattr(entry, field)) for field in ("state_root", "receipt_root")}
 
 
 def _render_state(state: State) -> Json:

@@ -1,6 +1,6 @@
 """Build the input of an execution case item by item.
 
-A scenario runs the specification as it goes, because certificates and deliveries depend on the state. Each item states
+A scenario runs the specification as it goes, because certificates depend on the state. Each item states
 the outcome that its author expects, so generation fails if a case does not show what its name says.
 """
 
@@ -13,7 +13,7 @@ from fnmatch import fnmatchcase
 from itertools import groupby
 from typing import Any
 
-from sequencer_spec.encoding import decode, encode
+from sequencer_spec.encoding import encode
 from sequencer_spec.execution.access import read_access
 from sequencer_spec.execution.block import apply_item, begin_block, end_block
 from sequencer_spec.execution.entry import LogEntry
@@ -22,7 +22,6 @@ from sequencer_spec.execution.evm.transactions import CodeResult
 from sequencer_spec.execution.executor import make_root_attestation
 from sequencer_spec.execution.genesis import make_genesis_state
 from sequencer_spec.execution.legs import get_inputs, select_outputs
-from sequencer_spec.execution.messages import get_outbox
 from sequencer_spec.execution.state import Environment
 from sequencer_spec.execution.vm import BlockPosition
 from sequencer_spec.generators.case import Case, Json, to_hex
@@ -32,8 +31,6 @@ from sequencer_spec.generators.execution.network import (
     ACCOUNTS,
     ALICE,
     ALPHA,
-    BETA,
-    BOB,
     DELTA,
     NAMES,
     ZETA,
@@ -44,7 +41,6 @@ from sequencer_spec.generators.inbox import certify, force
 from sequencer_spec.generators.plugins import PLUGIN_VMS
 from sequencer_spec.generators.samples import get_seed
 from sequencer_spec.item_checks import check_forced_item, check_item
-from sequencer_spec.merkle import MerklePath, compute_root
 from sequencer_spec.signatures import sign
 from sequencer_spec.types.attestation import (
     Attestation,
@@ -58,7 +54,6 @@ from sequencer_spec.types.attestation import (
     compute_attestation_signing_bytes,
 )
 from sequencer_spec.types.bundle import AccessMode, Argument, Bundle, Condition, Leg, Operation, OutputReference
-from sequencer_spec.types.cross_rollup import CrossRollupMessage, MessageDelivery
 from sequencer_spec.types.genesis import Genesis
 from sequencer_spec.types.inbox import DEPOSIT, InboxBody, ListedEntry
 from sequencer_spec.types.item import CheckedItem, SignedBundle
@@ -123,6 +118,8 @@ class Scenario:
         )
         self.own_roots: dict[tuple[RollupId, Height], RootAttestation] = {}
         """The roots that the executors of each geth rollup compute."""
+        self.expected_credits: dict[Height, list[int]] | None = None
+        """If set, the amounts of all deliveries that commit, by height."""
         self._view = 0
         """The view of the parent of the next block."""
         self._begin_block(1)
@@ -131,7 +128,7 @@ class Scenario:
         self._expected: list[tuple[ItemResult, str, Height | None]] = []
         self._outcomes: dict[Digest, tuple[str, Height]] = {}
         self._false_verdicts: set[tuple[Digest, RollupId]] = set()
-        self._outboxes: dict[tuple[RollupId, Height], tuple[bytes, ...]] = {}
+        self._credits: dict[Height, list[int]] = {}
         self._range: list[tuple[bytes, str]] | None = None
         self._roots: dict[Height, RootAttestation] = {}
 
@@ -173,7 +170,8 @@ class Scenario:
         state, height = self.state, self.state.height
         end_block(state)
         self._outcomes |= {each.item_id: (each.reason or "COMMIT", height) for each in state.decisions}
-        self._outboxes |= {(rollup, height): get_outbox(state) for rollup, state in state.states.items()}
+        if amounts := [each.transfer.amount for each in state.decided if each.transfer and not each.is_forced]:
+            self._credits[height] = amounts
         for rollup in state.list_geth_rollups(state.base):
             self.own_roots[rollup, height] = make_root_attestation(state, rollup)
         if DELTA in state.base:
@@ -188,6 +186,7 @@ class Scenario:
                 outcome, height = self._outcomes.get(result.item_id, (outcome, None))
             is_expected = fnmatchcase(outcome, expect.replace("[", "[[]")) and at in (None, height)
             assert is_expected, f"{name}: expected {expect} at {at}, but got {outcome} at {height}"
+        assert self.expected_credits in (None, self._credits), f"{name}: the credits are {self._credits}"
         assert set(self.state.false_verdicts) == self._false_verdicts, f"{name}: other verdicts are false"
         return any(expect not in ("COMMIT", "PENDING") for _, expect, _ in self._expected)
 
@@ -335,7 +334,7 @@ class Scenario:
             else:
                 links.append((parent.item_id, Status.COMMIT, self._assume(parent, rollup, aborted, None)))
         if inputs is None:
-            inputs = select_outputs(get_inputs(entry.bundle, rollup) if entry.bundle else (), entry.exports)
+            inputs = select_outputs(get_inputs(entry.bundle, rollup) if entry.bundle else (), entry.outputs)
         return compute_assumption(links, inputs)
 
     def heartbeat(self, height: Height, expect: str = "COMMIT") -> Digest:
@@ -358,35 +357,6 @@ class Scenario:
         names = [str(index) + f" (with the key of {key})" * (key != index) for index, key in signers.items()]
         item = ExecutorCertificate(attestation, tuple(signers), signatures).item_bytes
         return self.add(item, f"{rollup.name} executors {', '.join(names)}: {text}", expect)
-
-    def deliver(
-        self,
-        source: RollupId,
-        of_height: Height,
-        index: int = 0,
-        height: Height | None = None,
-        changes: Mapping[str, Any] | None = None,
-        **options: Any,
-    ) -> Digest:
-        """Deliver a message of the outbox that the source had at a height. The item may name another `height`."""
-        outbox = self._outboxes[source, of_height]
-        message = replace(decode(outbox[index], CrossRollupMessage), **changes or {})
-        return self.add_delivery(
-            MessageDelivery(message, height or of_height, MerklePath.build(outbox, index)), **options
-        )
-
-    def forge_message(self, amount: int, expect: str = "COMMIT") -> Digest:
-        """Certify an outbox of delta with a message that nobody sent, and deliver that message."""
-        message, height = CrossRollupMessage(DELTA, BETA, "usd", ALICE, BOB, amount, bytes(32), 0, 0), max(self._roots)
-        self.roots(height, outbox_root=compute_root([encode(message)]))
-        return self.add_delivery(MessageDelivery(message, height, MerklePath(0, 1, ())), expect=expect)
-
-    def add_delivery(self, delivery: MessageDelivery, **options: Any) -> Digest:
-        """Add any delivery."""
-        message = delivery.message
-        text = f"delivery of {message.amount} {message.asset} from {NAMES[message.source]} to {ACCOUNTS[message.to]}"
-        text += f" on {NAMES.get(message.destination, message.destination)}, under the root of height {delivery.height}"
-        return self.add(delivery.item_bytes, text, **options)
 
 
 class Suite:

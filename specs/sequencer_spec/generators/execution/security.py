@@ -40,19 +40,18 @@ from sequencer_spec.generators.execution.staking import run
 from sequencer_spec.generators.execution.wrappers import REMOTE, pay
 from sequencer_spec.generators.inbox import deposit
 from sequencer_spec.generators.samples import fill, get_key
-from sequencer_spec.merkle import MerklePath
 from sequencer_spec.state_tree import compute_state_root
 from sequencer_spec.types.attestation import Assertion, HeartbeatAttestation
 from sequencer_spec.types.bundle import HeightWindow, Leg
-from sequencer_spec.types.cross_rollup import CrossRollupMessage, MessageDelivery
 from sequencer_spec.types.genesis import Genesis, Rollup, Security
 from sequencer_spec.types.primitives import Digest, RollupId
 from sequencer_spec.types.steps import Applied, StepResult, Void
+from sequencer_spec.types.transfer import Transfer
 from sequencer_spec.types.uploads import MAX_UPLOAD_BYTES, AccountAssertion, Challenge, UploadContent
 
 BOND, DEPOSIT, PAYEE, SEAT_KEY = 2_000_000, 500_000, b"\x77" * 20, get_key("delta-a")
 PAY, SEND = leg(DELTA, op("transfer", "usd", BOB, 5)), leg(DELTA, op("send", ALPHA, "usd", BOB, 5))
-THEFT = CrossRollupMessage(DELTA, BETA, "usd", ALICE, BOB, 900, fill(1), 0, 0)
+THEFT = Transfer(DELTA, BETA, "usd", ALICE, BOB, 900, fill(1), 0, 0)
 FAULTY = {BOB, CAROL}
 
 
@@ -106,11 +105,11 @@ def _lie(s: Scenario, *results: StepResult, segment: int = 0) -> Assertion:
     return _assert(s, Assertion(DELTA, 1, segment, _get_progress(s).asserted_root, results), "false")
 
 
-def _steal(s: Scenario, export: CrossRollupMessage = THEFT) -> Assertion:
-    """Make a step, and in the second block after it assert its true root with a forged export."""
-    s.yes(s.bundle(PAY))
+def _steal(s: Scenario, step: Leg = PAY) -> Assertion:
+    """Make a step, and in the second block after it assert its true root with a forged transfer."""
+    s.yes(bundle := s.bundle(step))
     s.advance(2)
-    return _lie(s, Applied(_get_truth(s).get_root(1), export))
+    return _lie(s, Applied(_get_truth(s).get_root(1), replace(THEFT, bundle_id=bundle)))
 
 
 def _make_challenge(s: Scenario, assertion: Assertion, index: int = 0, before: State | None = None) -> Challenge:
@@ -128,17 +127,6 @@ def _send_part(s: Scenario, size: int, offset: int, part: bytes, payer: bytes = 
 def _upload(s: Scenario, content: UploadContent, payer: bytes = ALICE, expect: str = "COMMIT") -> None:
     data = encode(content)
     _send_part(s, len(data), 0, data, payer, expect=expect)
-
-
-def _deliver(s: Scenario, message: CrossRollupMessage, **options: Any) -> Digest:
-    return s.add_delivery(MessageDelivery(message, 0, MerklePath(0, 0, ())), **options)
-
-
-def _get_export(assertion: Assertion, index: int = 0) -> CrossRollupMessage:
-    result = assertion.results[index]
-    assert isinstance(result, Applied)
-    assert result.export is not None
-    return result.export
 
 
 def _expect(s: Scenario, final: int = 0, frauds: int = 0, slashed: Sequence[bytes] | set[bytes] = ()) -> None:
@@ -170,7 +158,6 @@ def _(s: Scenario) -> None:
         leg(ALPHA, op("burn", "usd", 7)), leg(DELTA, op("mint", "usd", BOB, 7)), put(DELTA, value=ref(0, "amount"))
     )
     s.advance()
-    s.deliver(ALPHA, 1)
     s.yes(bundle)
     s.advance(2, restart=True)
     _assert(s, _get_truth(s))
@@ -216,9 +203,9 @@ def _(s: Scenario) -> None:
     s.yes(escape, expect="STALE")
     run(s, ALICE, "bond", BOND)
     s.advance(3)
-    _upload(s, AccountAssertion(truth := _get_truth(s)))
+    _upload(s, AccountAssertion(_get_truth(s)))
     s.advance(4)
-    _deliver(s, _get_export(truth))
+    s.expected_credits = {15: [5]}
 
 
 @SECURITY.case("each bundle takes gas for its work and its size until the budget is spent", "W4.1 W4.2", has_l1=True)
@@ -311,27 +298,15 @@ def _(s: Scenario) -> None:
 # Finality
 
 
-@SECURITY.case(
-    "an export leaves once, and only when it is final", "W7.1 W7.5 W7.7 W7.9 W11.1 W11.3 S2.1", epoch_ms=3_000
-)
+@SECURITY.case("a transfer leaves once, and only when it is final", "W7.1 W7.5 W11.1 W11.3 S2.1", epoch_ms=3_000)
 def _(s: Scenario) -> None:
     s.yes(s.bundle(SEND))
     s.advance(2, restart=True)
-    export = _get_export(_assert(s, _get_truth(s)))
-    s.advance(3, restart=True)
-    _deliver(s, export, expect="NO_PROOF")
-    s.advance(restart=True)
-    _deliver(s, replace(export, amount=6), expect="NO_PROOF")
-    s.repeat(_deliver(s, export), "DELIVERED")
-
-
-@SECURITY.case("a certified outbox root releases nothing", "W7.8")
-def _(s: Scenario) -> None:
-    s.yes(s.bundle(SEND))
-    s.advance(2)
     _assert(s, _get_truth(s))
-    s.advance(4)
-    s.forge_message(900, expect="NO_PROOF")
+    s.advance(3, restart=True)
+    s.advance(restart=True)
+    s.advance()
+    s.expected_credits = {7: [5]}
 
 
 @SECURITY.case(
@@ -350,7 +325,7 @@ def _(s: Scenario) -> None:
 
 
 @SECURITY.case(
-    "the signers of a false YES are slashed only when its step is final, and it exports nothing",
+    "the signers of a false YES are slashed only when its step is final, and it sends nothing",
     "W2.3 W2.4 W5.6 W7.2",
     is_negative=True,
 )
@@ -364,37 +339,54 @@ def _(s: Scenario) -> None:
     _expect(s)
     s.advance()
     _expect(s, final=1, slashed={BOB, get_key("delta-c")})
-    assert not s.state.messages.exports
+    s.expected_credits = {}
 
 
 @SECURITY.case("an unchallenged theft succeeds, and a final step cannot be challenged", "W7.5 W8.3 W11.3")
 def _(s: Scenario) -> None:
-    false = _steal(s)
+    false = _steal(s, SEND)
     s.advance(4)
     _upload(s, _make_challenge(s, false), expect="UPLOAD_STALE")
-    _deliver(s, THEFT)
+    s.expected_credits = {7: [900]}
 
 
-@SECURITY.case("unchallenged exports that cannot be true are dropped", "W7.4", is_negative=True, has_l1=True)
+@SECURITY.case("unchallenged transfers that cannot be true are dropped", "W7.4", is_negative=True, has_l1=True)
 def _(s: Scenario) -> None:
     small, ether = replace(THEFT, amount=1), replace(THEFT, destination=0, asset="eth", amount=5)
-    exports = [replace(THEFT, amount=1_001), replace(small, source=ALPHA), small, small, replace(THEFT, amount=1_000)]
-    exports += [replace(small, destination=each) for each in (0, GAMMA, 99)]
-    exports += [replace(ether, amount=6), replace(ether, to=b"\1" * 12 + bytes(20))]
+    transfers = [replace(THEFT, amount=1_001), replace(small, source=ALPHA), small, replace(THEFT, amount=1_000)]
+    transfers += [replace(small, destination=each) for each in (0, GAMMA, 99)]
+    transfers += [replace(ether, amount=6), replace(ether, to=b"\1" * 12 + bytes(20))]
     with s.inbox_range():
         s.entry(deposit(DELTA, ALICE, 5), "deposit to alice on delta")
-    for _ in exports[1:]:
-        _escape(s, leg(DELTA))
+    transfers = [replace(each, bundle_id=_escape(s, SEND)) for each in transfers]
+    transfers.append(replace(small, bundle_id=_escape(s, PAY)))
     s.advance(2)
-    _lie(s, *(Applied(fill(2), each) for each in exports))
+    _lie(s, *(Applied(fill(2), each) for each in (small, *transfers)))
     s.advance(4)
-    assert list(s.state.messages.exports.values()) == [small]
-    _deliver(s, small)
-    _escape(s, leg(DELTA))
+    s.expected_credits = {7: [1]}
+
+
+@SECURITY.case("a YES has no outputs even if a send refers to one", "W7.5 W9.5")
+def _(s: Scenario) -> None:
+    s.yes(s.bundle(leg(DELTA, op("read", "kv/n")), leg(DELTA, op("send", ALPHA, "usd", BOB, ref(0, "value")))))
     s.advance(2)
-    _lie(s, Applied(fill(2), small), segment=1)
+    _assert(s, _get_truth(s))
     s.advance(4)
-    assert not s.state.messages.exports
+    s.expected_credits = {7: [7]}
+
+
+@SECURITY.case("a repeated false transfer is dropped, so no id has two outcomes", "W7.4 W7.5", is_negative=True)
+def _(s: Scenario) -> None:
+    result = Applied(fill(2), replace(THEFT, amount=1, bundle_id=_escape(s, SEND)))
+    _escape(s, SEND)
+    s.advance(2)
+    _lie(s, result, result)
+    _escape(s, SEND)
+    s.advance(2, restart=True)
+    _lie(s, result, segment=1)
+    s.advance(4)
+    _expect(s, final=2)
+    s.expected_credits = {7: [1]}
 
 
 def _show_window(s: Scenario) -> None:
@@ -569,10 +561,10 @@ def _show_fraud(s: Scenario, legs: Sequence[Leg], **lie: Any) -> None:
 
 _FRAUD = "W12.2 W12.3 W5.6"
 SECURITY.case("a false root is fraud", _FRAUD)(lambda s: _show_fraud(s, [PAY], root=fill(1)))
-SECURITY.case("a forged export is fraud", _FRAUD)(lambda s: _show_fraud(s, [PAY], export=THEFT))
-SECURITY.case("a hidden export is fraud", _FRAUD)(lambda s: _show_fraud(s, [SEND], export=None))
+SECURITY.case("a forged transfer is fraud", _FRAUD)(lambda s: _show_fraud(s, [PAY], transfer=THEFT))
+SECURITY.case("a hidden transfer is fraud", _FRAUD)(lambda s: _show_fraud(s, [SEND], transfer=None))
 SECURITY.case("a void mark on another item is fraud", _FRAUD)(lambda s: _show_fraud(s, [fail(DELTA)], item_id=fill(1)))
-SECURITY.case("an export of a void step is fraud", _FRAUD)(
+SECURITY.case("a transfer of a void step is fraud", _FRAUD)(
     lambda s: _show_fraud(s, [SEND, fail(DELTA)], result=Applied(fill(1), THEFT))
 )
 
@@ -599,7 +591,7 @@ def _(s: Scenario) -> None:
     s.advance(2)
     correct = _make_challenge(s, _assert(s, _get_truth(s)))
     other = _make_challenge(s, correct.assertion, 1)
-    witness, altered = tuple({*correct.witness, *other.witness}), replace(correct.step, message=THEFT, bundle=None)
+    witness, altered = tuple({*correct.witness, *other.witness}), replace(correct.step, transfer=THEFT, bundle=None)
     for challenge in (
         correct,
         replace(correct, witness=correct.witness[:-1]),
@@ -643,7 +635,7 @@ def _(s: Scenario) -> None:
     _expect(s)
     s.advance(2)
     _expect(s, frauds=1, slashed=FAULTY)
-    _deliver(s, THEFT, expect="NO_PROOF")
+    s.expected_credits = {}
 
 
 @SECURITY.case(
@@ -707,7 +699,7 @@ def _(s: Scenario) -> None:
     assert isinstance(_assert(s, _get_truth(s, rollup=REMOTE)).results[1], Void)
 
 
-@SECURITY.case("ether enters as a step and leaves as an export", "W14.2 W14.3 W7.6 W9.5", has_l1=True, **_EVM)
+@SECURITY.case("ether enters as a step and leaves as a transfer", "W14.2 W14.3 W7.6 W9.5", has_l1=True, **_EVM)
 def _(s: Scenario) -> None:
     def withdraw(nonce: int, wei: int) -> None:
         wrappers.publish(s, pay(REMOTE, nonce, to=WITHDRAWALS_ADDRESS, value=wei, data=PAYEE.rjust(32, b"\0")))

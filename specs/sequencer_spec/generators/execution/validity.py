@@ -14,10 +14,8 @@ from sequencer_spec.generators.execution.scenario import Scenario, Suite, leg, o
 from sequencer_spec.generators.execution.security import make_secured_genesis
 from sequencer_spec.generators.inbox import deposit
 from sequencer_spec.generators.samples import fill
-from sequencer_spec.merkle import MerklePath
 from sequencer_spec.poseidon import to_bytes
 from sequencer_spec.types.bundle import AtLeast, HeightWindow, Leg
-from sequencer_spec.types.cross_rollup import MessageDelivery
 from sequencer_spec.types.genesis import Genesis, Rollup, Security
 from sequencer_spec.types.primitives import RollupId
 from sequencer_spec.types.uploads import ProvenSegments, ValidityProof
@@ -86,12 +84,6 @@ def _expect(s: Scenario, proof: ValidityProof, *final: int) -> None:
     assert tuple(each.final for each in s.state.proven.values())[: len(final)] == final
 
 
-def _deliver(s: Scenario, step: int, expect: str = "COMMIT") -> None:
-    export = s.state.proven[DELTA].payments[step].export
-    assert export is not None
-    s.add_delivery(MessageDelivery(export, 0, MerklePath(0, 0, ())), expect=expect)
-
-
 @VALIDITY.case("a bundle that is not one payment is inadmissible", "Z1.1")
 def _(s: Scenario) -> None:
     transfer = PAY.operations[0]
@@ -118,7 +110,6 @@ def _(s: Scenario) -> None:
     s.yes(s.bundle(leg(ALPHA, op("burn", "usd", 7)), leg(DELTA, op("mint", "usd", CAROL, 7))))
     s.yes(s.bundle(leg(ALPHA, op("transfer", "usd", BOB, 8)), leg(DELTA, op("transfer", "usd", BOB, ref(0, "amount")))))
     s.advance()
-    s.deliver(ALPHA, 1)
     s.advance(2, restart=True)
     _expect(s, _prove(s), 1)
 
@@ -138,16 +129,14 @@ def _(s: Scenario) -> None:
     _expect(s, _prove(s), 1)
 
 
-@VALIDITY.case("a proof releases a true export, and slashes those who certified a void one", "Z3.2 Z6.2 Z6.3")
+@VALIDITY.case("a proof releases a true transfer, and slashes those who certified a void one", "Z3.2 Z6.2 Z6.3")
 def _(s: Scenario) -> None:
     s.yes(s.bundle(SEND))
     s.yes(s.bundle(OVERDRAFT), is_false=True)
     s.advance(2)
-    _deliver(s, 0, "NO_PROOF")
     _expect(s, proof := _prove(s), 1)
     s.advance(restart=True)
-    _deliver(s, 0)
-    _deliver(s, 1, "NO_PROOF")
+    s.expected_credits = {4: [7]}
     _upload(s, proof, "UPLOAD_STALE")
     assert all(s.state.staking.stakes[each].is_slashed for each in (BOB, CAROL))
 
@@ -217,7 +206,7 @@ def _(s: Scenario) -> None:
 def _(s: Scenario) -> None:
     _escape(s, SEND)
     _expect(s, _prove(s), 1, 0)
-    _deliver(s, 0)
+    s.advance()
     _escape(s, PAY, leg(EPSILON, op("transfer", "usd", BOB, 7), signer=CAROL))
     proof = _prove(s, DELTA, EPSILON, is_from_genesis=True)
     _expect(s, replace(proof, rollups=proof.rollups[:1]), 1, 0)

@@ -11,7 +11,7 @@ POOR_BOB = {ALICE: 10**9, BOB: 5000}
 """Fee balances with which Bob can pay a flat fee but no deposit."""
 
 
-@TIMEOUTS.case("a bundle without a verdict times out at its deadline", "A8.9 A13.1 A17.1 A17.4 A25.3")
+@TIMEOUTS.case("a bundle without a verdict times out at its deadline", "A8.9 A13.1 A17.1 A17.3 A25.3")
 def _(s: Scenario) -> None:
     s.hold(within=6, expect="TIMEOUT:delta", at=7)
     s.advance(5)
@@ -45,7 +45,7 @@ def _(s: Scenario) -> None:
     s.advance(6)
 
 
-@TIMEOUTS.case("at the deadline, TIMEOUT precedes the DEP of an undecided dep", "A8.9 A17.1 A17.2 A41.1")
+@TIMEOUTS.case("at the deadline, TIMEOUT precedes the DEP of an undecided dep", "A8.9 A17.1 A41.1")
 def _(s: Scenario) -> None:
     deps = [s.bundle(put(DELTA, key), expect="PENDING") for key in ("kv/a", "kv/b")][::-1]
     s.bundle(put(EPSILON), deps=deps, within=6, expect="TIMEOUT:epsilon")
@@ -265,9 +265,9 @@ def _(s: Scenario) -> None:
 
 
 @BLOCKING.case(
-    "a waiting bundle needs the maximum fee and the whole deposit",
-    "A26.2 A25.4 A17.3",
-    fee_balances={ALICE: 11_400, BOB: 11_399},
+    "a waiting bundle needs the fee and the whole deposit",
+    "A26.2 A25.4 A17.2",
+    fee_balances={ALICE: 11_000, BOB: 10_999},
     **FLAT_FEES,
 )
 def _(s: Scenario) -> None:

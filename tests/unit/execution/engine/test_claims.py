@@ -137,7 +137,7 @@ def test_S2_executor_and_validator_agree_while_a_bundle_and_a_deposit_wait() -> 
         assert chain.enter(deposit(ALPHA, 3, BOB)) == ["PENDING"]
         claims = chain.close()
         assert list_payable(claims, PAYEE) == [(BALANCE, 92)]
-        assert list_payable(claims, OTHER_PAYEE) == [(IN_TRANSIT, 3), (IN_TRANSIT, 8)]
+        assert list_payable(claims, OTHER_PAYEE) == [(ClaimKind.BALANCE, 8), (IN_TRANSIT, 3)]
         assert list_payable(claims, RECOVERY) == [(REMAINDER, 20)]
         roots.add(chain.engine.commitment.claims_root)
     assert len(roots) == 1

@@ -76,7 +76,7 @@ def test_queries_do_not_see_an_unfinished_block() -> None:
     harness.engine.begin(make_child(GENESIS.header), [harness.check(harness.make_bundle(LEG))])
     harness.engine.step(1)
     during = (harness.get_balance(ALPHA, BOB), harness.engine.get_sequence(ALICE, 0), harness.engine.height)
-    harness.engine.finish()
+    harness.engine.complete()
     assert during == (BALANCE, 0, 0)
     assert (harness.get_balance(ALPHA, BOB), harness.engine.height) == (BALANCE + 5, 1)
 
@@ -188,7 +188,7 @@ def test_state_proofs_are_available_for_retained_heights_only() -> None:
     newest = harness.engine.height
     oldest = newest - PROOF_HEIGHTS + 1
     proof = KeyProof.from_bytes(harness.engine.prove_fee_balance(oldest, ALICE))
-    assert proof.value == FEE_BALANCE - 1_001
+    assert proof.value == FEE_BALANCE - 1_000
     for height in (oldest - 1, newest + 1):
         with pytest.raises(LocalError, match=f"height {height}"):
             harness.engine.prove_state(height, ALPHA, "kv/a")
@@ -254,7 +254,7 @@ def test_dry_run_predicts_the_result_and_changes_nothing() -> None:
     before = harness.engine.take_snapshot()
     checks = [harness.engine.dry_run(bundle) for bundle in (good, bad, gap)]
     assert [check.status for check in checks] == [Status.COMMIT, Status.ABORT, Status.INADMISSIBLE]
-    assert [check.fee for check in checks] == [1_001, 1_001, 0]
+    assert [check.fee for check in checks] == [1_000, 1_000, 0]
     assert checks[1].failures[0].code == "INSUFFICIENT"
     assert checks[2].rejection is not None
     assert harness.engine.take_snapshot() == before
@@ -266,14 +266,14 @@ class CustomVM(BuiltinVM):
     def execute_leg(
         self, bundle: Bundle, index: int, earlier_outputs: Sequence[Outputs | None], block: BlockContext
     ) -> Outputs:
-        self.apply_writes({"last_bundle": bundle.id})
+        self.journal.apply_writes({"last_bundle": bundle.id})
         return {}
 
     def trace_access(self, leg: object) -> None:
         return None
 
     def end_block(self, block: BlockContext) -> None:
-        self.apply_writes({"sealed": block.height})
+        self.journal.apply_writes({"sealed": block.height})
 
 
 def test_A8_custom_vm_commits_aborts_and_restores_together_with_builtin_ones() -> None:

@@ -6,6 +6,7 @@ from typing import Any, cast
 
 import pytest
 
+from sequencer.execution.atomicity.pending_record import PendingRecord
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.engine.snapshot_verification import verify_snapshot
 from sequencer.protocol.codec import decode_untyped, encode
@@ -50,11 +51,13 @@ def test_R2_pending_bundles_are_restored() -> None:
     assert len(restored.pending) == 3
 
 
-@pytest.mark.parametrize("field", ["height", "index", "time_ms", "deadline", "status", "participants"])
+@pytest.mark.parametrize(
+    "field", ["height", "index", "time_ms", "deadline", "status", "fee", "deposit", "participants"]
+)
 def test_R2_pending_bundle_with_a_forged_field_is_rejected(field: str) -> None:
     chain = make_chain()
     elements = decode_fields(chain.engine)
-    index = ["bundle", "message", "height", "index", "time_ms", "deadline", "status", "participants"].index(field)
+    index = PendingRecord.__struct_fields__.index(field)
     entry = list(elements[PENDING][0][1])
     if field == "participants":
         rollup, horizon, ancestors, known_height, known_ms, _ = entry[index][0]
@@ -145,13 +148,12 @@ def test_R2_repeated_key_is_rejected_before_a_tree_is_built() -> None:
 def test_R2_pending_delivery_with_a_forged_amount_is_rejected() -> None:
     pair = NodePair()
     bundle, blocker = pair.bundle(DELTA, ALPHA), make_blocker(pair)
-    pair.run(bundle)
-    pair.run(blocker, pair.prove(ALPHA, bundle))
+    pair.run(bundle, blocker)
     elements = decode_fields(pair.validator.engine)
     entry = list(elements[PENDING][0][1])
-    message = list(entry[1])
-    message[5] += 1
-    entry[1] = tuple(message)
+    fields = list(entry[1])
+    fields[5] += 1
+    entry[1] = tuple(fields)
     elements[PENDING] = ((elements[PENDING][0][0], tuple(entry)),)
     with pytest.raises(StoreError, match="pending_root"):
         restore(pair.validator, elements)
@@ -160,8 +162,7 @@ def test_R2_pending_delivery_with_a_forged_amount_is_rejected() -> None:
 def test_R2_snapshot_with_a_pending_delivery_verifies() -> None:
     pair = NodePair()
     bundle, blocker = pair.bundle(DELTA, ALPHA), make_blocker(pair)
-    pair.run(bundle)
-    pair.run(blocker, pair.prove(ALPHA, bundle))
+    pair.run(bundle, blocker)
     engine = pair.validator.engine
-    assert [entry.message is None for entry in engine.pending] == [True, False]
+    assert [entry.transfer is None for entry in engine.pending] == [True, False]
     verify_snapshot(engine.take_snapshot(), engine.commitment)

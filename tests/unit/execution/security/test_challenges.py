@@ -61,16 +61,16 @@ def falsify(true: Assertion, lie: str) -> Assertion:
     sent, void, paid = true.results
     assert isinstance(sent, Applied)
     assert isinstance(void, Void)
-    assert sent.export is not None
-    theft = replace(sent.export, to=THIEF.public_key, amount=500)
+    assert sent.transfer is not None
+    theft = replace(sent.transfer, to=THIEF.public_key, amount=500)
     results: dict[str, tuple[StepResult, ...]] = {
         "root": (sent, void, Applied(FALSE_ROOT)),
-        "changed export": (replace(sent, export=theft), void, paid),
-        "hidden export": (replace(sent, export=None), void, paid),
-        "hidden void": (sent, Applied(sent.root, theft), paid),
+        "changed transfer": (replace(sent, transfer=theft), void, paid),
+        "hidden transfer": (replace(sent, transfer=None), void, paid),
+        "hidden void": (sent, Applied(sent.root, replace(theft, bundle_id=void.item_id)), paid),
         "invented void": (sent, void, Void(bytes(32))),
         "void id": (sent, Void(bytes(32)), paid),
-        "two lies": (replace(sent, export=theft), void, Applied(FALSE_ROOT)),
+        "two lies": (replace(sent, transfer=theft), void, Applied(FALSE_ROOT)),
     }
     return replace(true, results=results[lie])
 
@@ -79,7 +79,9 @@ def get_balance(log: SecuredLog) -> int:
     return log.validator.get_fee_balance(ACCUSER.public_key)
 
 
-@pytest.mark.parametrize("lie", ["root", "changed export", "hidden export", "hidden void", "invented void", "void id"])
+@pytest.mark.parametrize(
+    "lie", ["root", "changed transfer", "hidden transfer", "hidden void", "invented void", "void id"]
+)
 def test_W12_each_lie_is_proven_and_the_true_assertion_takes_its_place(lie: str) -> None:
     log, true = start()
     assert log.attest(false := falsify(true, lie)) == ""
@@ -111,7 +113,7 @@ def test_W12_theft_succeeds_if_nobody_challenges_and_a_final_step_cannot_be_chal
 def make_false_challenges() -> tuple[SecuredLog, dict[str, Challenge]]:
     """Return a log with a true assertion, and challenges of it."""
     other, true = start()
-    other.attest(false := falsify(true, "changed export"))
+    other.attest(false := falsify(true, "changed transfer"))
     valid = other.make_challenge()
     log, _ = start()
     log.attest(true)
@@ -147,7 +149,7 @@ def test_W12_challenge_from_another_network_is_stale() -> None:
 
 def test_W12_challenge_of_a_later_segment_does_not_protect_an_earlier_lie() -> None:
     log, true = start()
-    log.attest(falsify(true, "changed export"))
+    log.attest(falsify(true, "changed transfer"))
     log.run(log.bundle(send(USER, 2)))
     state, later = log.executor.get_state(GAMMA), log.make_assertion()
     log.attest(false := replace(later, results=(Applied(FALSE_ROOT),)))

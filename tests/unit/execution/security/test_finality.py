@@ -1,4 +1,4 @@
-"""Steps, bonds and the release of exports on an optimistic rollup (W2-W7, W10, W11)."""
+"""Steps, bonds and the release of transfers on an optimistic rollup (W2-W7, W10, W11)."""
 
 from __future__ import annotations
 
@@ -11,18 +11,14 @@ from sequencer.execution.atomicity.system.stake_operations import pay_out_unbond
 from sequencer.execution.security import assertions, finality, segments
 from sequencer.execution.staking.ledger import read_stake
 from sequencer.execution.staking.unbonding import get_staking_rules
-from sequencer.protocol.crypto.merkle import compute_root
 from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.items.attestation import (
-    RootAttestation,
     Verdict,
     VerdictAttestation,
     compute_assumption,
 )
 from sequencer.protocol.items.bundle import AccessMode, Leg, OutputReference
-from sequencer.protocol.items.cross_rollup import CrossRollupMessage, MessageDelivery
 from sequencer.protocol.items.item import SignedBundle
-from sequencer.protocol.items.leaves import MerklePath
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.items.steps import Applied, Void
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE
@@ -52,7 +48,7 @@ def certify(log: SecuredLog, bundle: SignedBundle, verdict: Verdict = Verdict.YE
 
 
 @pytest.mark.parametrize("restarts", [False, True])
-def test_W7_export_leaves_once_and_only_after_its_window(restarts: bool) -> None:
+def test_W7_transfer_leaves_once_and_only_after_its_window(restarts: bool) -> None:
     log = SecuredLog()
     restart = log.restart if restarts else lambda: None
     log.run(bundle := log.bundle(send(USER, 7), within=8))
@@ -65,13 +61,13 @@ def test_W7_export_leaves_once_and_only_after_its_window(restarts: bool) -> None
     assert (log.deliver(), log.get_step_status(bundle, height)) == ([], StepStatus.PROVISIONAL)
     log.pass_window()
     restart()
-    (delivery,) = log.deliver()
+    assert log.deliver() == [7]
     assert (log.get_gold(USER), log.get_gold(USER, GAMMA)) == (FUNDS + 7, FUNDS - 7)
     assert (log.get_step_status(bundle, height), log.list_slashed()) == (StepStatus.FINAL, [])
-    assert log.run(delivery)[0].reason == "DELIVERED"
+    assert log.deliver() == []
     assert log.progress.final_root == log.executor.get_state(GAMMA).root
     kinds = {key.split("/")[0] for key, _ in log.validator.get_state(SYSTEM_NAMESPACE).get_entries()}
-    assert kinds.isdisjoint({"segment", "assertion", "effect", "signers", "outbox", "in_flight", "in_transit"})
+    assert kinds.isdisjoint({"segment", "assertion", "effect", "signers", "sender", "in_flight", "in_transit"})
 
 
 @pytest.mark.parametrize(("heights", "step_ms"), [(WINDOW_HEIGHTS - 1, 10 * WINDOW_MS), (5 * WINDOW_HEIGHTS, 1)])
@@ -86,14 +82,13 @@ def test_W11_window_needs_both_its_time_and_its_heights(heights: int, step_ms: i
     assert log.progress.final == 1
 
 
-def test_W7_certified_outbox_root_releases_nothing() -> None:
+def test_W7_unchallenged_repetition_of_a_transfer_gives_its_id_no_second_outcome() -> None:
     log = SecuredLog()
-    log.run(bundle := log.bundle(send(USER, 7)))
-    log.run()
-    message = CrossRollupMessage(GAMMA, ALPHA, "gold", USER.public_key, USER.public_key, 7, bundle.id, 0, 0)
-    assert log.attest(RootAttestation(GAMMA, 1, 1, bytes(32), bytes(32), compute_root([message.to_bytes()]))) == ""
-    delivery = MessageDelivery(message, 1, MerklePath.build((message.to_bytes(),), 0))
-    assert log.run(delivery.item_bytes)[0].reason == "NO_PROOF"
+    log.run(log.bundle(send(USER, 7)), log.bundle(send(USER, 8)))
+    assertion = log.make_assertion()
+    assert log.attest(replace(assertion, results=assertion.results[:1] * 2)) == ""
+    log.pass_window()
+    assert (log.progress.final, log.deliver()) == (1, [7])
 
 
 def test_W7_false_yes_is_void_and_slashes_its_signers_only_once_it_is_final() -> None:
@@ -124,14 +119,14 @@ def test_W7_forgotten_void_step_is_never_reported_as_final(monkeypatch: pytest.M
 
 
 @pytest.mark.parametrize("change", [{"amount": FUNDS + 1}, {"source": 9}, {"destination": 9}, {"destination": 0}])
-def test_W7_unchallenged_false_export_creates_no_assets(change: dict[str, Any]) -> None:
+def test_W7_unchallenged_false_transfer_creates_no_assets(change: dict[str, Any]) -> None:
     log = SecuredLog()
     log.run(log.bundle(send(USER, 7)))
     assertion = log.make_assertion()
     (result,) = assertion.results
     assert isinstance(result, Applied)
-    assert result.export is not None
-    log.attest(replace(assertion, results=(replace(result, export=replace(result.export, **change)),)))
+    assert result.transfer is not None
+    log.attest(replace(assertion, results=(replace(result, transfer=replace(result.transfer, **change)),)))
     log.pass_window()
     assert (log.progress.final, log.deliver()) == (1, [])
     assert log.validator.get_system_value(f"reserve/{GAMMA}/gold") == FUNDS

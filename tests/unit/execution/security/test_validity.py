@@ -70,7 +70,7 @@ def list_slashed(log: ValidityLog) -> list[int]:
 
 
 @pytest.mark.parametrize("restarts", [False, True])
-def test_Z6_recorded_proofs_release_the_honest_export_and_slash_for_the_forged_one(
+def test_Z6_recorded_proofs_release_the_honest_transfer_and_slash_for_the_forged_one(
     monkeypatch: pytest.MonkeyPatch, restarts: bool
 ) -> None:
     monkeypatch.setattr(payments, "make_domain", lambda _, rollup: make_domain(NETWORK_ID, rollup))
@@ -100,6 +100,7 @@ def test_Z6_recorded_proofs_release_the_honest_export_and_slash_for_the_forged_o
     assert log.upload(replace(proof, proof=b"\1" + proof.proof[1:-1] + b"\0" + proof.proof[-96:])) == "refused"
     assert log.upload(proof) == "accepted"
     restart()
+    log.run()
     assert log.upload(proof) == "UPLOAD_STALE"
     assert (log.deliver(), log.deliver(), list_slashed(log)) == ([70], [], [0, 1])
     assert read_step_status(log.validator.engine.get_system_value, DELTA, forged.id, height) is StepStatus.VOID
@@ -212,9 +213,9 @@ def test_Z3_executors_vm_agrees_with_the_circuit_on_every_step(circuits: Simulat
     assert {leaf.key: leaf.balance for leaf in ledger.tree.leaves if leaf.balance} == balances
     assert len(kinds) == 3
 
-    exports = [each.result.export for each in logged if not isinstance(each.result, Void)]
+    transfers = [each.result.transfer for each in logged if not isinstance(each.result, Void)]
     assert log.upload(log.fold(circuits)) == "accepted"
-    assert sorted(log.deliver()) == sorted(each.amount for each in exports if each)
+    assert sorted(log.deliver()) == sorted(each.amount for each in transfers if each)
     assert log.make_ledger().state == ledger.state
 
 

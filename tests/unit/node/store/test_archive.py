@@ -42,7 +42,7 @@ def make_history(count: int) -> list[ExecutedStates]:
     for height in range(count):
         values = (None, 2**64 - 1, height + 1, random.randbytes(5)) if height % 10 < 7 else (None,)
         state = state.update({key: random.choice(values) for key in random.sample(KEYS, random.choice((0, 3, 280)))})
-        entry = ExecutionEntry(1, height - height % 2, state.root, bytes(32), bytes(32))
+        entry = ExecutionEntry(1, height - height % 2, state.root, bytes(32))
         history.append(ExecutedStates(replace(first, height=height), (entry,), {1: state}, {}))
     return history
 

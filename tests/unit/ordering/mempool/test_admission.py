@@ -12,6 +12,7 @@ from sequencer.ordering.mempool.responses import MAX_PENDING_REQUESTS, MAX_WAIT_
 from sequencer.ordering.mempool.tables import DroppedTx, DropReason, FeeReservations
 from sequencer.protocol.host.effects import SubmissionStatus
 from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.fees import compute_fee
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.primitives import Address
@@ -136,10 +137,9 @@ def test_A17_fee_balance_must_cover_pending_transactions_in_other_nonce_keys() -
 
 
 @pytest.mark.parametrize("missing", [0, 1])
-def test_A17_fee_balance_must_cover_the_maximum_rent_of_pending_transactions(missing: int) -> None:
+def test_A17_fee_balance_must_cover_the_fees_of_pending_transactions(missing: int) -> None:
     pool, within = MempoolHarness(), 10
-    rent = PARAMETERS.fee_per_rollup_height * within
-    pool.accounts.fee_balances[ALICE] = FEE + rent + FEE - missing
+    pool.accounts.fee_balances[ALICE] = FEE + FEE - missing
     pool.submit(make_bundle(0, decide_within=within))
     assert get_reason(pool, sequence=1) == (Reason.UNFUNDED if missing else None)
 
@@ -298,10 +298,4 @@ def test_A17_incremental_fee_reservations_match_a_full_recount(seed: int) -> Non
         nonce = (bundle.payer, bundle.nonce_key), bundle.sequence
         reservations.update(nonce, SignedBundle(held[slot], ()) if slot in held else None)
         before = [other for key, other in held.items() if key[0] != bundle.nonce_key or key[1] < bundle.sequence]
-        assert reservations.compute_pending_fees(*nonce) == sum(map(compute_cost, before))
-
-
-def compute_cost(bundle: Bundle) -> int:
-    """Return the bundle's fee plus its maximum rent (A17)."""
-    fee = PARAMETERS.fee_base + PARAMETERS.fee_per_operation * bundle.operation_count
-    return fee + PARAMETERS.fee_per_rollup_height * len(bundle.rollups) * bundle.decide_within
+        assert reservations.compute_pending_fees(*nonce) == sum(compute_fee(each, PARAMETERS) for each in before)

@@ -9,29 +9,25 @@ import pytest
 from sequencer.execution.proofs import (
     build_inclusion_proof,
     build_list_proof,
-    build_message_proof,
     build_receipt,
     build_state_proof_file,
 )
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.items.attestation import RootAttestation
-from sequencer.protocol.items.bundle import Bundle, Operation
+from sequencer.protocol.items.bundle import Operation
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.light import (
     VerifiedInclusion,
-    VerifiedMessage,
     VerifiedReceipt,
     VerifiedState,
     verify_file,
     verify_inclusion,
     verify_list,
-    verify_message,
     verify_receipt,
     verify_state_proof,
 )
-from sequencer.protocol.primitives import Digest
-from tests.support.core.execution import ALPHA, BETA, BOB, GAMMA, get_message_id, make_leg, sign_certificate
+from tests.support.core.execution import ALPHA, BETA, BOB, get_transfer_id, make_leg, sign_certificate
 from tests.support.core.external_rollups import (
     DELTA,
     EXTERNAL_GENESIS,
@@ -73,7 +69,7 @@ def make_chain(runs: frozenset[int] = frozenset({DELTA})) -> ExternalHarness:
     first = chain.bundle(write_leg(DELTA, "a", value=1))
     chain.run(first)
     chain.run(yes_verdict(first))
-    attestation = make_root(chain) if runs else RootAttestation(DELTA, 2, 2, bytes(32), bytes(32), bytes(32))
+    attestation = make_root(chain) if runs else RootAttestation(DELTA, 2, 2, bytes(32), bytes(32))
     second = chain.bundle(write_leg(DELTA, "a", value=2))
     chain.run(second, yes_verdict(second))
     chain.run(attestation)
@@ -156,93 +152,11 @@ def test_inclusion_proof_of_a_certificate_shows_its_kind_and_no_legs() -> None:
     assert (verified.kind, verified.rollups) == (2, ())
 
 
-def send(chain: ExternalHarness, source: int, destination: int) -> tuple[Bundle, Digest]:
-    """Return a bundle in which Alice sends 5 USD to Bob, and the id of its message."""
-    bundle = chain.bundle(make_leg(source, Operation("send", (destination, "USD", BOB, 5))))
-    return bundle, get_message_id(bundle)
-
-
-def prove_sent(chain: ExternalHarness, source: int, message_id: Digest) -> VerifiedMessage:
-    """Build and verify a message proof under a certificate of the newest height."""
-    delivery = chain.engine.prove_sent(source, message_id, chain.engine.height)
-    assert delivery is not None
-    commitments = chain.get_commitments(delivery.height)
-    certificate = sign_certificate(commitments[-1], genesis=EXTERNAL_GENESIS)
-    data = build_message_proof(chain.blocks[delivery.height - 1], commitments[1:], certificate, delivery)
-    return verify_message(data, EXTERNAL_GENESIS, verify_ed25519)
-
-
-def test_A19_delivered_message_is_provable_at_its_last_height_in_the_outbox() -> None:
+def test_A19_delivery_is_listed_under_its_destination() -> None:
     chain = ExternalHarness()
-    bundle, message_id = send(chain, ALPHA, BETA)
-    chain.run(bundle)
-    assert prove_sent(chain, ALPHA, message_id).height == 1
-    chain.run()
-    delivery = chain.engine.outboxes.prove_message(ALPHA, message_id)
-    assert delivery is not None
-    chain.run(delivery)
-    verified = prove_sent(chain, ALPHA, message_id)
-    assert (verified.message.id, verified.message.amount, verified.height) == (message_id, 5, 2)
-
-
-def test_A19_message_of_an_external_rollup_is_provable_once_its_roots_are_certified() -> None:
-    chain = ExternalHarness(runs=frozenset({DELTA}))
-    bundle, message_id = send(chain, DELTA, ALPHA)
-    chain.run(bundle)
-    chain.run(yes_verdict(bundle))
-    assert chain.engine.prove_sent(DELTA, message_id, 2) is None
-    chain.run(make_root(chain))
-    verified = prove_sent(chain, DELTA, message_id)
-    assert (verified.message.source, verified.height, verified.resolved_height) == (DELTA, 3, 2)
-
-
-def test_A19_delivery_is_listed_under_both_rollups() -> None:
-    chain = ExternalHarness()
-    bundle, message_id = send(chain, ALPHA, BETA)
-    chain.run(bundle)
-    delivery = chain.engine.outboxes.prove_message(ALPHA, message_id)
-    assert delivery is not None
-    chain.run(delivery)
-    verified = get_receipt(chain, message_id, 2, 2)
-    assert (verified.bundle_id, verified.status, verified.rollups, verified.index) == (
-        message_id,
-        Status.COMMIT,
-        (BETA, ALPHA),
-        0,
-    )
-    certificate = sign_certificate(chain.blocks[1].commitment, genesis=EXTERNAL_GENESIS)
-    for rollup in (ALPHA, BETA):
-        listed = verify_list(
-            build_list_proof(chain.blocks[1], (), certificate, rollup), EXTERNAL_GENESIS, verify_ed25519
-        )
-        assert listed.item_ids == (message_id,)
-
-
-@pytest.mark.parametrize("index", [0, 1])
-def test_A19_forged_delivery_is_not_listed_under_the_genuine_message_id(index: int) -> None:
-    chain = ExternalHarness()
-    bundle, message_id = send(chain, ALPHA, BETA)
-    chain.run(bundle)
-    delivery = chain.engine.outboxes.prove_message(ALPHA, message_id)
-    assert delivery is not None
-    items = [delivery]
-    items.insert(index, replace(delivery, message=replace(delivery.message, destination=GAMMA, amount=2**63)))
-    block = chain.run(*items)
-    assert get_receipt(chain, message_id, 2, 2).rollups == (BETA, ALPHA)
-    certificate = sign_certificate(block.commitment, genesis=EXTERNAL_GENESIS)
-    listed = verify_list(build_list_proof(block, (), certificate, GAMMA), EXTERNAL_GENESIS, verify_ed25519)
-    assert message_id not in listed.item_ids
-
-
-def test_A19_rejected_copy_of_a_delivery_lists_the_same_rollups() -> None:
-    chain = ExternalHarness()
-    bundle, message_id = send(chain, ALPHA, BETA)
-    chain.run(bundle)
-    delivery = chain.engine.outboxes.prove_message(ALPHA, message_id)
-    assert delivery is not None
-    block = chain.run(replace(delivery, height=99), delivery)
-    verified = get_receipt(chain, message_id, 2, 2)
-    assert (verified.index, verified.rollups, verified.leg_positions) == (1, (BETA, ALPHA), (1, 1))
-    certificate = sign_certificate(block.commitment, genesis=EXTERNAL_GENESIS)
-    copy = verify_inclusion(build_inclusion_proof(block, (), certificate, 0), EXTERNAL_GENESIS, verify_ed25519)
-    assert (copy.item_id, copy.rollups, copy.leg_positions) == (message_id, (BETA, ALPHA), (0, 0))
+    chain.run(bundle := chain.bundle(make_leg(ALPHA, Operation("send", (BETA, "USD", BOB, 5)))))
+    verified = get_receipt(chain, get_transfer_id(bundle), 1, 1)
+    assert (verified.status, verified.rollups, verified.index) == (Status.COMMIT, (BETA,), 1)
+    certificate = sign_certificate(chain.blocks[0].commitment, genesis=EXTERNAL_GENESIS)
+    listed = verify_list(build_list_proof(chain.blocks[0], (), certificate, BETA), EXTERNAL_GENESIS, verify_ed25519)
+    assert listed.item_ids == (get_transfer_id(bundle),)

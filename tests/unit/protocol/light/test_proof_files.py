@@ -7,20 +7,18 @@ from dataclasses import replace
 
 import pytest
 
-from sequencer.execution.proofs import build_inclusion_proof, build_list_proof, build_message_proof, build_receipt
+from sequencer.execution.proofs import build_inclusion_proof, build_list_proof, build_receipt
 from sequencer.protocol.crypto import merkle
 from sequencer.protocol.crypto.merkle import compute_root
 from sequencer.protocol.errors import DecodeError, LocalError, VerificationError
 from sequencer.protocol.items.attestation import Verdict, VerdictAttestation
-from sequencer.protocol.items.cross_rollup import MessageDelivery
-from sequencer.protocol.items.leaves import MerklePath, encode_leg_leaf
+from sequencer.protocol.items.leaves import encode_leg_leaf
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.light import (
     VerifiedAbsence,
     VerifiedCertificate,
     VerifiedInclusion,
     VerifiedList,
-    VerifiedMessage,
     VerifiedReceipt,
     verify_not_listed,
 )
@@ -29,7 +27,6 @@ from sequencer.protocol.results.proofs import (
     AbsenceProof,
     InclusionProof,
     ListProof,
-    MessageProof,
     NamespaceEntryProof,
     Receipt,
     decode_certificate_file,
@@ -38,11 +35,9 @@ from sequencer.protocol.results.proofs import (
 from tests.support.core.execution import ALPHA, BETA, GAMMA, GENESIS, make_genesis, sign_certificate
 from tests.support.core.external_rollups import EXTERNAL_GENESIS
 from tests.support.core.proof_files import (
-    MESSAGES,
     PROOF_FILES,
     PROOF_FIXTURE,
     make_late_receipt,
-    make_message_proof,
     make_verdict,
     verify,
 )
@@ -262,35 +257,6 @@ def test_absence_proof_with_a_moved_or_relabelled_entry_is_rejected() -> None:
     renamed = replace(genuine.before, namespace=0)
     with raises(VerificationError, "before"):
         verify(replace(genuine, before=renamed).to_bytes())
-
-
-def test_A19_message_in_the_outbox_is_provable() -> None:
-    verified = verify(make_message_proof(2))
-    assert isinstance(verified, VerifiedMessage)
-    assert (verified.message, verified.height, verified.resolved_height) == (MESSAGES[2], 1, 1)
-
-
-@pytest.mark.parametrize(
-    "change",
-    [
-        lambda proof: replace(proof, message=MESSAGES[3]),
-        lambda proof: replace(proof, message=replace(proof.message, amount=99)),
-        lambda proof: replace(proof, message=replace(proof.message, source=BETA)),
-        lambda proof: replace(proof, path=replace(proof.path, index=3)),
-        lambda proof: replace(proof, path=replace(proof.path, siblings=proof.path.siblings[:-1])),
-        lambda proof: replace(proof, state_root=bytes(32)),
-        lambda proof: replace(proof, resolved_height=2),
-    ],
-)
-def test_A19_tampered_message_proof_is_rejected(change: Callable[[MessageProof], MessageProof]) -> None:
-    with raises(VerificationError, "message"):
-        verify(change(MessageProof.from_bytes(make_message_proof())).to_bytes())
-
-
-def test_message_proof_cannot_be_built_for_another_outbox_root() -> None:
-    delivery = MessageDelivery(MESSAGES[0], 1, MerklePath(0, 1, ()))
-    with raises(LocalError, "message"):
-        build_message_proof(PROOF_FIXTURE.block, PROOF_FIXTURE.later, PROOF_FIXTURE.certificate, delivery)
 
 
 def test_A9_verdict_from_two_of_three_executors_verifies() -> None:

@@ -58,7 +58,7 @@ def test_sequence_number_and_fee_balance_are_provable() -> None:
     sequence = verify(make_file(HARNESS.engine.prove_sequence(1, ALICE, 0)))
     fee_balance = verify(make_file(HARNESS.engine.prove_fee_balance(1, ALICE)))
     assert (sequence.namespace, sequence.value) == (0, 1)
-    assert (fee_balance.namespace, fee_balance.value) == (0, FEE_BALANCE - 1_002)
+    assert (fee_balance.namespace, fee_balance.value) == (0, FEE_BALANCE - 1_000)
 
 
 @pytest.mark.parametrize("change", [1, -1])

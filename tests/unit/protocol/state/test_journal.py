@@ -32,19 +32,19 @@ def test_writing_an_empty_value_deletes_the_key(empty: int | bytes | None) -> No
     assert dict(journal.writes) == {"a": None}
 
 
-def test_revert_undoes_only_the_writes_after_the_checkpoint() -> None:
+def test_revert_undoes_only_the_writes_after_the_savepoint() -> None:
     journal = make_journal()
     journal.set("a", 2)
-    checkpoint = journal.checkpoint()
+    savepoint = journal.savepoint()
     journal.set("a", 3)
     journal.set("b", None)
     journal.set("c", 4)
-    journal.revert(checkpoint)
+    journal.revert(savepoint)
     assert dict(journal.writes) == {"a": 2}
     assert (journal.get("b"), journal.get("c")) == (b"two", None)
 
 
-def test_revert_to_an_unknown_checkpoint_raises() -> None:
+def test_revert_to_an_unknown_savepoint_raises() -> None:
     with pytest.raises(LocalError):
         make_journal().revert(1)
 
@@ -53,4 +53,4 @@ def test_flush_moves_the_writes_into_the_base() -> None:
     journal = make_journal()
     journal.set("a", 2)
     assert journal.flush() == {"a": 2}
-    assert (dict(journal.writes), journal.checkpoint(), journal.get("a")) == ({}, 0, 2)
+    assert (dict(journal.writes), journal.savepoint(), journal.get("a")) == ({}, 0, 2)

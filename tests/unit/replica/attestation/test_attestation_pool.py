@@ -260,7 +260,7 @@ def test_A13_expired_heartbeat_votes_are_pruned_and_ignored(pool: AttestationPoo
 
 
 def test_A11_only_the_latest_certified_roots_are_a_candidate(pool: AttestationPool) -> None:
-    roots = [RootAttestation(GAMMA, height, height, bytes(32), bytes(32), bytes(32)) for height in (8, 9, 7)]
+    roots = [RootAttestation(GAMMA, height, height, bytes(32), bytes(32)) for height in (8, 9, 7)]
     for root in roots:
         pool.on_votes(sign_votes(root, (0, 1)))
     assert [candidate.subject for candidate in pool.get_candidates()] == [roots[1].digest]

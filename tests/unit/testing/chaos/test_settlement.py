@@ -8,11 +8,9 @@ import pytest
 from msgspec import structs
 
 from sequencer.api.encoding import to_hex
-from sequencer.execution.messaging.deliveries import make_delivered_key
 from sequencer.protocol.chain.l1 import L1Config
 from sequencer.protocol.ethereum.state import Account, make_account_key, make_storage_key
-from sequencer.protocol.items.assets import make_outbox_key, make_withdrawn_key
-from sequencer.protocol.items.cross_rollup import CrossRollupMessage
+from sequencer.protocol.items.assets import make_withdrawn_key
 from sequencer.protocol.items.inbox import INBOX_EVENT_TOPIC, WEI_PER_GWEI, Deposit, Entry, Freeze, compute_entry_id
 from sequencer.protocol.results.claims import WITHDRAWALS_ADDRESS
 from sequencer.testing.chaos import settlement
@@ -31,7 +29,6 @@ DEPOSITS = [
     Deposit(PAYEE, ALPHA, b"a" * 32, 1_000),  # The network has not executed this one.
 ]
 WITHDRAWN_GWEI = 20 + 10 + 7
-MESSAGE = CrossRollupMessage(ALPHA, 3, "eth", b"s" * 32, b"t" * 32, 5, b"i" * 32, 0, 0)
 
 
 class L1:
@@ -71,16 +68,14 @@ def l1(monkeypatch: pytest.MonkeyPatch) -> L1:
 
 
 def make_sample(alpha_gwei: int = 75, evm_wei: int = 40 * WEI_PER_GWEI - 9) -> Sample:
-    """Return the state after four deposits, two withdrawals, 9 wei of burned fees and a message under delivery."""
+    """Return the state after four deposits, two withdrawals, 9 wei of burned fees and a transfer under delivery."""
     alpha = {"balance/eth/aa": str(alpha_gwei), make_withdrawn_key(PAYEE): "20"}
-    alpha[make_outbox_key(MESSAGE.id)] = to_hex(MESSAGE.to_bytes())
     evm = {
         make_account_key(PAYEE): to_hex(Account(1, evm_wei).to_bytes()),
         make_account_key(WITHDRAWALS_ADDRESS): to_hex(Account(1, 10 * WEI_PER_GWEI).to_bytes()),
         make_storage_key(WITHDRAWALS_ADDRESS, int.from_bytes(PAYEE)): to_hex((10 * WEI_PER_GWEI).to_bytes(32)),
     }
     system = {"inbox_count": "4", "in_transit/eth": "8", make_withdrawn_key(PAYEE): "7"}
-    system[make_delivered_key(MESSAGE.id)] = "1"
     return Sample(2, {"alpha": alpha}, system, {"evm": evm}, {"evm": 9})
 
 

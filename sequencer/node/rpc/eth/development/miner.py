@@ -158,7 +158,7 @@ class Miner:
                 if not (runner.check(bundle) or runner.check_capacity(bundle)):
                     await run_sliced(runner.apply(bundle))
             for vm in runner.vms.values():
-                vm.flush()
+                vm.journal.flush()
             self._pending = origin, ready, runner
             return runner
 

@@ -16,7 +16,7 @@ from sequencer.node.rpc.eth.chain import make_error
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.crypto.signatures import Signer
 from sequencer.protocol.items.bundle import Bundle, Leg
-from sequencer.protocol.items.fees import compute_max_fee
+from sequencer.protocol.items.fees import compute_fee
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.outcome import Reason, Status
 from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS
@@ -75,7 +75,7 @@ class Payer:
 
     def check_funds(self, legs: tuple[Leg, ...], nonce_key: int) -> None:
         """Raise `RpcError` unless the fee balance covers a wrapper with these legs."""
-        fee = compute_max_fee(self.build(legs, nonce_key), self._node.genesis.parameters)
+        fee = compute_fee(self.build(legs, nonce_key), self._node.genesis.parameters)
         if (balance := self._node.get_executed_state().get_fee_balance(self.address)) < fee:
             problem = f"the gateway {to_hex(self.address)} is UNFUNDED: it has {balance} fee units but needs {fee}"
             raise make_error(f"{problem}; fund it with `sequencer account pay`, or use another executor")

@@ -29,9 +29,9 @@ async def create_access_list(slots: ExecutionSlots, chain: Chain, params: api.Ca
         state = await open_next_block(chain, params.block, params.overrides, params.block_overrides)
         transaction = state.read(params.transaction, chain.max_gas)
         for _ in range(MAX_ROUNDS):
-            checkpoint = state.checkpoint()
+            savepoint = state.savepoint()
             execution = await Recorder(chain).trace_call(state, transaction, tracer)
-            state.revert(checkpoint)
+            state.revert(savepoint)
             access_list = _extend_list(transaction, execution.trace, state.environment.coinbase)
             if access_list == transaction.access_list:
                 error = {} if execution.error is None else {"error": execution.error}

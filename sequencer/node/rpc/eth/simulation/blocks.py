@@ -94,7 +94,7 @@ class _Simulation:
             self._gas_left -= execution.gas_spent
             calls.append((transaction, execution))
         header, result = await run_metered_thread(partial(self._seal, parent, environment, calls))
-        state.vm.apply_writes(dict(layout.list_head_entries(header)))
+        state.vm.journal.apply_writes(dict(layout.list_head_entries(header)))
         self.results.append(result)
         self._next = environment._replace(
             number=header.number + 1,

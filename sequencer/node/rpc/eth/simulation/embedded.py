@@ -42,7 +42,7 @@ async def simulate(base: EvmRunner, bundle: EvmBundle, offered: Mapping[int, int
 
 
 def _copy_runner(base: EvmRunner, delay_ms: int = 0) -> EvmRunner:
-    vms = {rollup: base.config.vm_factories[rollup](vm.snapshot()) for rollup, vm in base.vms.items()}
+    vms = {rollup: base.config.vm_factories[rollup](vm.journal.base) for rollup, vm in base.vms.items()}
     block = BlockContext(base.block.height, base.block.time_ms + delay_ms)
     return EvmRunner(base.config, block, Journal(base.system.base), vms)
 

@@ -69,11 +69,11 @@ class Recorder:
 
     async def trace_call(self, state: CallState, transaction: Transaction, tracer: Tracer) -> Execution:
         """Apply a checked transaction to the state, and return its result with the trace."""
-        checkpoint, further = state.checkpoint(), []
+        savepoint, further = state.savepoint(), []
         with _report_size():
             execution = await state.run(transaction, self._limit(tracer))
             for each in list_further_tracers(tracer) if execution.called_chains else ():
-                state.revert(checkpoint)
+                state.revert(savepoint)
                 further.append((await state.run(transaction, self._limit(each))).trace)
         view = self._make_view(state.vm.state, self._chain.rollup.chain_id)
         return execution._replace(trace=await self._finish(view, tracer, execution, further))

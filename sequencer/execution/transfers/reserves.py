@@ -1,10 +1,10 @@
-"""Reserves, which stop a rollup from exporting more of an asset than it holds (A24).
+"""Reserves, which stop a rollup from giving up more of an asset than it holds (A24).
 
 Validators cannot check the balances of a rollup that they do not execute, but every movement between rollups passes
 through the log. The system state counts these movements:
 
-    reserve/<rollup>/<asset>   the amount that the rollup holds, including messages whose delivery is not yet admitted
-    in_transit/<asset>         the amount in deliveries that are admitted but have not yet credited their recipients
+    reserve/<rollup>/<asset>   the amount that the rollup holds
+    in_transit/<asset>         the amount in transfers that have not yet credited their recipients
 
 An asset's counts are never negative and sum to at most its supply, so none of them can overflow. The supply is that of
 the genesis, plus the deposits in the case of ether (B5).
@@ -13,13 +13,13 @@ the genesis, plus the deposits in the case of ether (B5).
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 from sequencer.protocol.chain.genesis import Genesis
-from sequencer.protocol.items.assets import sum_assets
+from sequencer.protocol.items.assets import SYSTEM_SIZE_KEY, make_withdrawn_key, sum_assets
 from sequencer.protocol.items.bundle import BURN, MINT, Bundle, OutputReference
 from sequencer.protocol.items.bundle_checks import get_asset_and_amount
-from sequencer.protocol.items.cross_rollup import CrossRollupMessage
+from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.primitives import RollupId, StateValue
 from sequencer.protocol.state.journal import Journal
 from sequencer.vm.interface import Outputs
@@ -46,13 +46,19 @@ def make_genesis_reserves(genesis: Genesis) -> list[tuple[str, StateValue]]:
     ]
 
 
-def apply_burns_and_mints(system: Journal, bundle: Bundle, outputs: Mapping[int, Outputs | None]) -> RollupId | None:
+def apply_burns_and_mints(
+    system: Journal, bundle: Bundle, outputs: Mapping[int, Outputs | None], sends: Iterable[Transfer]
+) -> RollupId | None:
     """Move a committing bundle's assets between reserves, or change nothing and return the lowest overdrawn rollup.
 
-    `outputs` holds the leg outputs that every node knows, by leg index.
+    `outputs` holds the leg outputs that every node knows, by leg index. The reserves must also cover the `sends`.
     """
     changes = _compute_changes(bundle, outputs)
-    for (rollup, asset), change in sorted(changes.items()):
+    totals = defaultdict(int, changes)
+    # mutant: send_reserve_unchecked
+    for transfer in sends:
+        totals[transfer.source, transfer.asset] -= transfer.amount
+    for (rollup, asset), change in sorted(totals.items()):
         # mutant: bundle_reserve_unchecked
         if system.get_amount(make_reserve_key(rollup, asset)) + change < 0:
             return rollup
@@ -75,13 +81,20 @@ def _compute_changes(bundle: Bundle, outputs: Mapping[int, Outputs | None]) -> d
     return {key: change for key, change in changes.items() if change}
 
 
-def record_departure(system: Journal, message: CrossRollupMessage) -> None:
-    """Take an admitted delivery's amount out of its source's reserve."""
-    system.add(make_reserve_key(message.source, message.asset), -message.amount)
-    system.add(make_in_transit_key(message.asset), message.amount)
+def record_departure(system: Journal, transfer: Transfer) -> None:
+    """Take a queued transfer's amount out of its source's reserve."""
+    system.add(make_reserve_key(transfer.source, transfer.asset), -transfer.amount)
+    system.add(make_in_transit_key(transfer.asset), transfer.amount)
 
 
-def record_arrival(system: Journal, message: CrossRollupMessage) -> None:
+def record_arrival(system: Journal, transfer: Transfer) -> None:
     """Add a committed delivery's amount to its destination's reserve."""
-    system.add(make_in_transit_key(message.asset), -message.amount)
-    system.add(make_reserve_key(message.destination, message.asset), message.amount)
+    system.add(make_in_transit_key(transfer.asset), -transfer.amount)
+    system.add(make_reserve_key(transfer.destination, transfer.asset), transfer.amount)
+
+
+def record_withdrawal(system: Journal, payee: bytes, gwei: int) -> None:
+    """Let an L1 address withdraw ether that is in no reserve (B5, W7)."""
+    savepoint = system.savepoint()
+    system.add(make_withdrawn_key(payee), gwei)
+    system.add(SYSTEM_SIZE_KEY, system.get_growth_since(savepoint))

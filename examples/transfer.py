@@ -1,9 +1,9 @@
-"""Send gold between rollups with an asynchronous message that is delivered exactly once.
+"""Send gold between rollups with an asynchronous transfer that is delivered exactly once.
 
-Alice's transaction debits her on the source rollup and puts a message in its outbox. In a later block, a validator
-includes the message with a proof, and the destination rollup credits Bob. No separate relayer is needed.
+Alice's transaction debits her on the source rollup. The sequencer then credits Bob on the destination, usually in the
+same block. No relayer is needed.
 
-Run: `sequencer example message`, or `python -m examples.message http://127.0.0.1:8600`.
+Run: `sequencer example transfer`, or `python -m examples.transfer http://127.0.0.1:8600`.
 """
 
 from __future__ import annotations
@@ -12,9 +12,8 @@ import sys
 from collections.abc import Mapping
 
 from examples.session import ExampleSession, run_as_script, run_example
-from sequencer.protocol.items.assets import make_outbox_key
-from sequencer.protocol.items.cross_rollup import CrossRollupMessage
 from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.primitives import Height
 from sequencer.sdk.builder import operation
 
@@ -24,7 +23,7 @@ HEIGHTS_AFTER = 8
 
 
 async def run(session: ExampleSession) -> dict[str, object]:
-    """Send the message, wait for its delivery, and check that it is not delivered again."""
+    """Send the transfer, wait for its delivery, and check that it is not delivered again."""
     source = session.find_rollup("send")
     destination = session.find_rollup("send", exclude=(source,))
     origin, target = (session.client.genesis.get_rollup_by_name(name).id for name in (source, destination))
@@ -34,27 +33,14 @@ async def run(session: ExampleSession) -> dict[str, object]:
     sent = await session.send(session.make_builder().add_leg(source, session.alice, [send]))
     session.report(sent)
     position = (sent.receipt.bundle_id, 0, 0)  # The bundle id, leg index and operation index.
-    message_id = CrossRollupMessage(
-        origin, target, "gold", session.alice.address, session.bob.address, GOLD, *position
-    ).id
-    arrived = await wait_for_arrival(session, destination, bob_before + GOLD)
-    session.log(f"  message {message_id.hex()[:16]}… arrived by height {arrived}, sent at {sent.receipt.height}")
+    transfer_id = Transfer(origin, target, "gold", session.alice.address, session.bob.address, GOLD, *position).id
+    arrived = (await session.client.wait_for_final(transfer_id)).decided_height
+    session.log(f"  transfer {transfer_id.hex()[:16]}… arrived at height {arrived}, sent at {sent.receipt.height}")
     await wait_for_height(session, arrived + HEIGHTS_AFTER)
     is_credited_once = await session.get_balance(destination, "gold", session.bob) == bob_before + GOLD
-    has_left_outbox = await session.get_value(source, make_outbox_key(message_id)) is None
-    passed = sent.receipt.status is Status.COMMIT and is_credited_once and has_left_outbox
+    passed = sent.receipt.status is Status.COMMIT and is_credited_once
     session.log(f"\nExactly-once check after {HEIGHTS_AFTER} more blocks: {'passed' if passed else 'FAILED'}.")
-    return {"passed": passed, "message": "0x" + message_id.hex(), "sent": sent.receipt.height, "arrived": arrived}
-
-
-async def wait_for_arrival(session: ExampleSession, rollup: str, balance: int) -> Height:
-    """Wait until Bob's gold reaches `balance`, and return the current height."""
-
-    async def has_arrived() -> bool:
-        return await session.get_balance(rollup, "gold", session.bob) >= balance
-
-    await session.wait_until(has_arrived)
-    return (await session.client.get_status()).height
+    return {"passed": passed, "transfer": "0x" + transfer_id.hex(), "sent": sent.receipt.height, "arrived": arrived}
 
 
 async def wait_for_height(session: ExampleSession, height: Height) -> None:

@@ -1,20 +1,19 @@
-"""Messages that move an asset between rollups (objects.md, "Cross-rollup messages")."""
+"""Transfers, which move an asset between rollups (objects.md, "Transfers")."""
 
 from dataclasses import dataclass
 from typing import Annotated
 
 from sequencer_spec.encoding import U64_MAX, Pattern, Range, encode, require
 from sequencer_spec.hashing import Tag, hash_tagged
-from sequencer_spec.merkle import MerklePath
 from sequencer_spec.types.bundle import MAX_OPERATIONS_PER_LEG
-from sequencer_spec.types.primitives import Address, Digest, Height, LegIndex, RollupId
+from sequencer_spec.types.primitives import Address, Digest, LegIndex, RollupId
 
 DELIVER_KIND = 5
 
 
 @dataclass(frozen=True)
-class CrossRollupMessage:
-    """An amount in transit (A19). Its encoding is an element under the source's outbox root."""
+class Transfer:
+    """An amount in transit (A19). It is the body of the delivery that a block appends."""
 
     source: RollupId
     destination: RollupId
@@ -31,16 +30,7 @@ class CrossRollupMessage:
 
     @property
     def id(self) -> Digest:
-        return hash_tagged(Tag.MESSAGE, encode(self))
-
-
-@dataclass(frozen=True)
-class MessageDelivery:
-    """The body of an item that delivers a message."""
-
-    message: CrossRollupMessage
-    height: Height
-    path: MerklePath
+        return hash_tagged(Tag.TRANSFER, encode(self))
 
     @property
     def item_bytes(self) -> bytes:

@@ -1,0 +1,157 @@
+"""What the log's events mean for a rollup that only its executors run.
+
+Every node keeps a few records about such a rollup. An executor also applies the committed items to its own state, and
+compares the certificates with its results (A12). That part never affects an outcome.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any, Generic, TypeVar
+
+from sequencer.execution.atomicity.audit import Auditor
+from sequencer.execution.atomicity.outcome import ExecutionConfig
+from sequencer.execution.atomicity.pending_item import Participant, PendingItem
+from sequencer.execution.atomicity.runner import TentativeRun
+from sequencer.execution.atomicity.system.system_state import make_changed_key
+from sequencer.execution.security import bonds
+from sequencer.execution.security.step_log import LoggedStep
+from sequencer.execution.security.supervisor import Supervisor
+from sequencer.protocol.crypto.hashing import ZERO_DIGEST
+from sequencer.protocol.items.attestation import ExecutorCertificate, RootAttestation, Verdict
+from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.primitives import Height, RollupId
+from sequencer.protocol.state.journal import Journal
+from sequencer.vm.evaluation import RollupResult, make_rollup_result
+from sequencer.vm.geth.vm import GethVM
+from sequencer.vm.interface import VM, Outputs
+from sequencer.vm.steps import StepVM
+
+_VM = TypeVar("_VM", bound=VM)
+
+
+@dataclass
+class ExternalRollup(Generic[_VM]):
+    """A rollup in one block. Unless a subclass says otherwise, a majority of its executors is trusted (A9)."""
+
+    id: RollupId
+    height: Height
+    system: Journal
+    supervisor: Supervisor
+    auditors: Mapping[RollupId, Auditor]
+    vm: _VM | None
+    """None if this node does not execute the rollup, or has frozen it after a false certificate (A12)."""
+
+    def on_admitted(self, item: PendingItem, bundle: Bundle) -> None:
+        """Note a bundle that does not abort at its position."""
+
+    def on_certificate(self, certificate: ExecutorCertificate) -> None:
+        """Audit an admitted certificate."""
+        if self.vm:
+            self.auditors[self.id].on_certificate(certificate)
+
+    def on_decided(self, participant: Participant, outputs: list[Outputs | None], has_waited: bool) -> None:
+        """Apply an item that has committed and add its legs' `outputs`, or audit the verdict on an aborted one."""
+        item = participant.item
+        if item.status is Status.COMMIT:
+            self._mark_changed()
+            self._commit(participant, outputs)
+        elif self.vm and item.bundle and participant.verdict is not None:
+            run = TentativeRun(item.bundle, {self.id: self.vm}, item.context, item.outputs)
+            result = make_rollup_result(item.bundle, self.id, run.evaluation)
+            # There is no verdict if geth is behind (A38).
+            if result.verdict is not None and self._audit(participant, result, freezes=False):
+                participant.failure = result.failure
+            run.revert()
+        if self.id in self.auditors:
+            self.auditors[self.id].on_decided(item.id)
+
+    def _commit(self, participant: Participant, outputs: list[Outputs | None]) -> None:
+        item = participant.item
+        if self.vm and item.transfer:
+            self.vm.credit(item.transfer)
+        elif self.vm and item.bundle:
+            run = TentativeRun(item.bundle, {self.id: self.vm}, item.context, item.outputs)
+            result = make_rollup_result(item.bundle, self.id, run.evaluation)
+            if not item.needs_no_verdict and not self._audit(participant, result, freezes=True):
+                run.revert()
+                # mutant: diverged_rollup_not_frozen
+                self.vm = None
+                return
+            for index, leg in enumerate(item.bundle.legs):
+                if leg.rollup == self.id:
+                    outputs[index] = run.evaluation.outputs[index]
+
+    def _audit(self, participant: Participant, result: RollupResult, freezes: bool) -> bool:
+        """Return whether the verdict that counted equals this node's result."""
+        certified = participant.certificates.get(participant.final_assumption or ZERO_DIGEST)
+        return certified is not None and self.auditors[self.id].check_verdict(certified, result, freezes)
+
+    def _mark_changed(self) -> None:
+        """Record the height from which an executor needs the rollup's state after state sync (A49)."""
+        self.system.set(make_changed_key(self.id), self.height)
+
+
+class GethRollup(ExternalRollup[GethVM]):
+    """Collects items for geth's blocks. Even a bundle that aborts after waiting opens a block (A38)."""
+
+    def on_admitted(self, item: PendingItem, bundle: Bundle) -> None:
+        self._mark_changed()
+        if self.vm:
+            self.vm.on_admitted(bundle, item.position)
+
+    def on_certificate(self, certificate: ExecutorCertificate) -> None:
+        if self.vm:
+            self.auditors[self.id].on_certificate(certificate, has_geth=True)
+            if isinstance(certificate.attestation, RootAttestation):
+                self.vm.on_certified(certificate.attestation)
+
+    def on_decided(self, participant: Participant, outputs: list[Outputs | None], has_waited: bool) -> None:
+        super().on_decided(participant, outputs, has_waited)
+        if has_waited:
+            self._mark_changed()
+        if self.vm and participant.item.bundle:
+            self.vm.on_decided(participant.item.bundle, participant.item.status)
+
+    def _commit(self, participant: Participant, outputs: list[Outputs | None]) -> None:
+        if self.vm:
+            self.auditors[self.id].keep_certificate(participant.item.id, participant.final_assumption or ZERO_DIGEST)
+
+
+class SecuredRollup(ExternalRollup[StepVM]):
+    """Makes each committed item a step. A false YES makes its step void, and freezes nothing (W2)."""
+
+    def on_decided(self, participant: Participant, outputs: list[Outputs | None], has_waited: bool) -> None:
+        super().on_decided(participant, outputs, has_waited)
+        for attestation in participant.certificates.values():
+            bonds.pop_signers(self.system, attestation)
+
+    def _commit(self, participant: Participant, outputs: list[Outputs | None]) -> None:
+        step, yes = participant.make_step(), participant.certificates.get(participant.final_assumption or ZERO_DIGEST)
+        segment = self.supervisor.add_step(self.id, step, bonds.pop_signers(self.system, yes) if yes else 0)
+        if self.vm:
+            previous_root = self.vm.journal.compute_state().root
+            result, participant.failure, undo = self.vm.apply(step)
+            self.auditors[self.id].steps.add(segment, LoggedStep(step, result, tuple(undo.items()), previous_root))
+            if failure := participant.failure:
+                self._audit(participant, RollupResult(Verdict.NO, failure.reason, (), failure), freezes=False)
+
+
+def open_external_rollups(
+    config: ExecutionConfig,
+    height: Height,
+    system: Journal,
+    vms: Mapping[RollupId, VM],
+    auditors: Mapping[RollupId, Auditor],
+    supervisor: Supervisor,
+) -> dict[RollupId, ExternalRollup[Any]]:
+    """Return the external rollups of the block at `height`."""
+    classes: dict[RollupId, type[ExternalRollup[Any]]] = dict.fromkeys(config.geth_rollups, GethRollup)
+    classes |= dict.fromkeys(config.security.rollups, SecuredRollup)
+    return {
+        rollup: classes.get(rollup, ExternalRollup)(rollup, height, system, supervisor, auditors, vms.get(rollup))
+        for rollup, is_external in config.is_external.items()
+        if is_external
+    }

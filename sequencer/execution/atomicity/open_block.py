@@ -1,0 +1,66 @@
+"""The state that exists while one block is being executed."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+
+from sequencer.execution.atomicity.audit import Auditor
+from sequencer.execution.atomicity.decisions import BlockDecisions, OutcomeWindow
+from sequencer.execution.atomicity.development.controller import Controller
+from sequencer.execution.atomicity.evm_bundles import EvmRunner
+from sequencer.execution.atomicity.external import open_external_rollups
+from sequencer.execution.atomicity.outcome import ExecutionConfig
+from sequencer.execution.atomicity.pending_table import PendingTable
+from sequencer.execution.atomicity.runner import BundleRunner
+from sequencer.execution.atomicity.system.operations import SystemOperations
+from sequencer.execution.security.supervisor import Supervisor
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.items.item import CheckedItem
+from sequencer.protocol.items.leaves import ExecutionEntry
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.primitives import Digest, RollupId
+from sequencer.protocol.state.journal import Journal
+from sequencer.vm.interface import VM, BlockContext
+
+
+class OpenBlock:
+    """One block's journals, VMs and decisions. Only the pending table and the auditors outlive it."""
+
+    def __init__(
+        self,
+        genesis: Genesis,
+        config: ExecutionConfig,
+        context: BlockContext,
+        system: Journal,
+        vms: Mapping[RollupId, VM],
+        table: PendingTable,
+        window: OutcomeWindow,
+        auditors: Mapping[RollupId, Auditor],
+        items: Iterable[CheckedItem],
+    ) -> None:
+        """`vms` are those of the rollups that this node executes, and `items` those of the block's batches."""
+        self.config = config
+        self.context = context
+        self.system = system
+        self.vms = vms
+        self.table = table
+        self._window = window
+        self.decisions = BlockDecisions()
+        self.certified_entries: dict[RollupId, ExecutionEntry] = {}
+        """The roots of external rollups that this block certifies."""
+        logs = {rollup: auditor.steps for rollup, auditor in auditors.items()}
+        self.supervisor = Supervisor(config.security, context, system, config.vm_factories, logs)
+        self.evm = EvmRunner(config, context, system, vms)
+        self.run_last_legs = self.evm.apply_mixed
+        """Runs the legs that wait until every other verdict of their bundle is YES (A48)."""
+        self.controller = Controller(genesis, self.evm, items) if genesis.is_development else None
+        self.system_operations = SystemOperations(system, config, self.supervisor, self.controller)
+        self.runner = BundleRunner(vms)
+        self.external = open_external_rollups(config, context.height, system, vms, auditors, self.supervisor)
+
+    def get_status(self, item_id: Digest) -> Status | None:
+        """Return an earlier item's status, or None if it is unknown or older than the outcome window (A16)."""
+        if self.table.get_undecided(item_id) is not None:
+            return Status.PENDING
+        # mutant: unknown_dependency_accepted
+        return self.decisions.get_status(item_id) or self._window.get_status(item_id)
