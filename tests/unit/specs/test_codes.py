@@ -57,7 +57,7 @@ def test_failure_codes_of_ethereum_transactions_match_the_code() -> None:
     raised = {code for name in names for code in re.findall(r'"([A-Z_]{4,})"', (ROOT / "sequencer" / name).read_text())}
     documented = read_codes(get_section(read_document("specs/evm.md"), "A32 · Commit and abort"))
     documented |= read_codes(get_section(read_document("specs/wrappers.md"), "A47 · External EVM rollups"))
-    assert documented | {"BUSY", "EXPIRED"} == raised  # The second is a reason for a rejection.
+    assert documented | {"BUSY", "EXPIRED", "OVERSIZE"} == raised  # The last two are reasons for a rejection.
 
 
 def test_scanner_finds_a_new_revert_code() -> None:
