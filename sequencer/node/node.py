@@ -46,8 +46,8 @@ from sequencer.node.peers.follower_server import FollowerServer
 from sequencer.node.peers.gossip import GossipBatcher
 from sequencer.node.peers.router import MessageRouter
 from sequencer.node.peers.verdict_gossip import VerdictGossip, VoteTransform
+from sequencer.node.rpc.eth.backend import EvmBackend
 from sequencer.node.rpc.eth.service import ExecutorRole
-from sequencer.node.rpc.evm_backend import NodeEvmBackend
 from sequencer.node.rpc.node_backend import NodeBackend
 from sequencer.node.rpc.server import serve_rpc
 from sequencer.node.runtime.driver import Core, Driver, run_abandonable
@@ -301,7 +301,7 @@ async def _run_services(
         read_geth_blocks=partial(read_page, home.path / PAYLOADS_FILE),
         offer_state=None if identity is None else StateServer(genesis.network_id, identity, store).get,
     )
-    evm = NodeEvmBackend(replica, publisher, store.reader, store.archive, hooks.get_time_ns, hooks.on_console)
+    evm = EvmBackend(replica, publisher, store.reader, store.archive, hooks.get_time_ns, hooks.on_console)
     async with _run_executor(home, driver, log) as executor, trio.open_nursery() as nursery:
         with _listening_on("p2p.listen"):
             await nursery.start(router.run, driver.event_queue)

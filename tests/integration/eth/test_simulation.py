@@ -10,7 +10,7 @@ import rlp
 
 from sequencer.api.encoding import to_hex
 from sequencer.execution.atomicity.evm_bundles import EvmRunner
-from sequencer.node.rpc.evm_backend import NodeEvmBackend
+from sequencer.node.rpc.eth.backend import EvmBackend
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS
@@ -54,9 +54,9 @@ async def test_estimates_within_the_second_of_the_head_refuse_a_tick_and_cover_t
 ) -> None:
     # The first reverts unless the timestamp exceeds slot 0. The second stores it, which is cheap if it is unchanged.
     ticker, stamper = [await node.deploy(bytes.fromhex(code)) for code in ("5f544211600a575f5ffd5b", "425f55")]
-    make_runner = NodeEvmBackend.make_runner
+    make_runner = EvmBackend.make_runner
 
-    def freeze(self: NodeEvmBackend) -> EvmRunner:
+    def freeze(self: EvmBackend) -> EvmRunner:
         runner = make_runner(self)
         vm = next(iter(runner.vms.values()))
         head = read_head(vm.state).timestamp
@@ -64,7 +64,7 @@ async def test_estimates_within_the_second_of_the_head_refuse_a_tick_and_cover_t
         vm.journal.flush()
         return EvmRunner(runner.config, BlockContext(runner.block.height, 1_000 * head), runner.system, runner.vms)
 
-    monkeypatch.setattr(NodeEvmBackend, "make_runner", freeze)
+    monkeypatch.setattr(EvmBackend, "make_runner", freeze)
     assert (await node.fail("eth_estimateGas", {"to": ticker}))[0] == 3
     assert int(await node.call("eth_estimateGas", {"to": stamper}), 16) > 26_000
     call = {"chainId": CHAIN_A, "from": ALICE, "to": stamper}
