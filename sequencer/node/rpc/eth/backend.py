@@ -11,6 +11,7 @@ from sequencer.execution.atomicity.development.settings import read_settings
 from sequencer.execution.atomicity.evm_bundles import EvmRunner
 from sequencer.node.http.cpu_budget import cpu_checkpoint, run_metered_thread
 from sequencer.node.rpc.backend import UnavailableError
+from sequencer.node.rpc.eth.scheduling import ExecutionSlots
 from sequencer.node.rpc.node_backend import READ_THREADS
 from sequencer.node.runtime.publisher import Publisher
 from sequencer.node.store.archive import Archive
@@ -48,6 +49,8 @@ class EvmBackend:
         self._publisher = publisher
         self._reader = reader
         self._limiter = trio.CapacityLimiter(READ_THREADS)
+        self.slots = ExecutionSlots()
+        """Limits the calls and traces that run at once on all rollups."""
 
     def get_head(self, rollup: RollupId) -> Header:
         """Return the latest block that is on disk. The other queries can be ahead of it."""

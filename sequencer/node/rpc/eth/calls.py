@@ -18,7 +18,7 @@ from sequencer.node.rpc.eth.chain import (
     require,
 )
 from sequencer.node.rpc.eth.overrides import override_accounts, override_block
-from sequencer.node.rpc.eth.scheduling import ExecutionSlots, run_sliced
+from sequencer.node.rpc.eth.scheduling import run_sliced
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum import admission
 from sequencer.protocol.ethereum import state as layout
@@ -236,9 +236,9 @@ def _raise_failure(execution: Execution) -> None:
         raise make_error(execution.error)
 
 
-async def call(slots: ExecutionSlots, chain: Chain, params: api.CallParams) -> bytes:
+async def call(chain: Chain, params: api.CallParams) -> bytes:
     """Return a transaction's output."""
-    async with slots.hold():
+    async with chain.backend.slots.hold():
         state = await open_state(chain, params.block, params.overrides, params.block_overrides)
         execution = await state.run(state.read(params.transaction, chain.limits.max_call_gas))
     if execution.console:
@@ -247,9 +247,9 @@ async def call(slots: ExecutionSlots, chain: Chain, params: api.CallParams) -> b
     return execution.output
 
 
-async def estimate_gas(slots: ExecutionSlots, chain: Chain, params: api.CallParams) -> str:
+async def estimate_gas(chain: Chain, params: api.CallParams) -> str:
     """Return a gas limit with which the transaction succeeds in the block after the given one."""
-    async with slots.hold():
+    async with chain.backend.slots.hold():
         block = "pending" if params.block is None else params.block
         state = await open_next_block(chain, block, params.overrides, params.block_overrides)
         transaction = state.read(params.transaction, chain.max_gas)

@@ -15,7 +15,6 @@ from sequencer.api.methods import NoParams
 from sequencer.node.rpc.backend import RpcBackend
 from sequencer.node.rpc.eth import calls, fees, queries, receipts
 from sequencer.node.rpc.eth.chain import Chain
-from sequencer.node.rpc.eth.scheduling import ExecutionSlots
 from sequencer.node.rpc.eth.simulation import access_lists, blocks
 from sequencer.node.rpc.eth.simulation.completion import fill_transaction
 from sequencer.node.rpc.eth.tracing import address_search, debug_traces, otterscan, parity_traces
@@ -24,7 +23,7 @@ ChainMethod: TypeAlias = tuple[str, type[Struct], Callable[[Chain, Any], Awaitab
 """A name, a parameter struct and a function."""
 
 
-def list_chain_methods(node: RpcBackend, slots: ExecutionSlots) -> list[ChainMethod]:
+def list_chain_methods(node: RpcBackend) -> list[ChainMethod]:
     """Return the methods that embedded and external EVM rollups have in common."""
     return [
         ("eth_syncing", NoParams, queries.get_sync_state),
@@ -50,44 +49,40 @@ def list_chain_methods(node: RpcBackend, slots: ExecutionSlots) -> list[ChainMet
         ("eth_getTransactionByHash", api.HashParams, queries.get_transaction),
         ("eth_getRawTransactionByHash", api.HashParams, queries.get_raw_transaction),
         ("eth_getTransactionReceipt", api.HashParams, partial(receipts.get_receipt, node)),
-        ("eth_call", api.CallParams, partial(calls.call, slots)),
-        ("eth_fillTransaction", api.TransactionParams, partial(fill_transaction, slots)),
-        ("eth_estimateGas", api.CallParams, partial(calls.estimate_gas, slots)),
-        ("eth_createAccessList", api.CallParams, partial(access_lists.create_access_list, slots)),
-        ("eth_simulateV1", api.SimulateParams, partial(blocks.simulate_blocks, slots)),
+        ("eth_call", api.CallParams, calls.call),
+        ("eth_fillTransaction", api.TransactionParams, fill_transaction),
+        ("eth_estimateGas", api.CallParams, calls.estimate_gas),
+        ("eth_createAccessList", api.CallParams, access_lists.create_access_list),
+        ("eth_simulateV1", api.SimulateParams, blocks.simulate_blocks),
         ("debug_getRawHeader", api.BlockParams, queries.get_raw_header),
         ("debug_getRawBlock", api.BlockParams, queries.get_raw_block),
         ("debug_getRawReceipts", api.BlockParams, queries.get_raw_receipts),
         ("debug_getRawTransaction", api.HashParams, queries.get_raw_transaction),
-        ("debug_traceTransaction", traces.DebugTransactionParams, partial(debug_traces.trace_transaction, slots)),
-        ("debug_traceBlockByNumber", traces.DebugBlockParams, partial(debug_traces.trace_block, slots)),
-        ("debug_traceBlockByHash", traces.DebugBlockParams, partial(debug_traces.trace_block, slots)),
-        ("debug_traceCall", traces.DebugCallParams, partial(debug_traces.trace_call, slots)),
-        ("trace_transaction", api.HashParams, partial(parity_traces.list_transaction_calls, slots)),
-        ("trace_get", traces.TraceGetParams, partial(parity_traces.get_call, slots)),
-        ("trace_block", traces.TraceBlockParams, partial(parity_traces.list_block_calls, slots)),
-        ("trace_filter", traces.TraceFilterParams, partial(parity_traces.filter_calls, slots)),
-        (
-            "trace_replayTransaction",
-            traces.ReplayTransactionParams,
-            partial(parity_traces.replay_transaction, slots),
-        ),
-        ("trace_replayBlockTransactions", traces.ReplayBlockParams, partial(parity_traces.replay_block, slots)),
-        ("trace_call", traces.TraceCallParams, partial(parity_traces.trace_call, slots)),
-        ("trace_callMany", traces.TraceCallsParams, partial(parity_traces.trace_calls, slots)),
-        ("trace_rawTransaction", traces.TraceRawParams, partial(parity_traces.trace_raw_transaction, slots)),
+        ("debug_traceTransaction", traces.DebugTransactionParams, debug_traces.trace_transaction),
+        ("debug_traceBlockByNumber", traces.DebugBlockParams, debug_traces.trace_block),
+        ("debug_traceBlockByHash", traces.DebugBlockParams, debug_traces.trace_block),
+        ("debug_traceCall", traces.DebugCallParams, debug_traces.trace_call),
+        ("trace_transaction", api.HashParams, parity_traces.list_transaction_calls),
+        ("trace_get", traces.TraceGetParams, parity_traces.get_call),
+        ("trace_block", traces.TraceBlockParams, parity_traces.list_block_calls),
+        ("trace_filter", traces.TraceFilterParams, parity_traces.filter_calls),
+        ("trace_replayTransaction", traces.ReplayTransactionParams, parity_traces.replay_transaction),
+        ("trace_replayBlockTransactions", traces.ReplayBlockParams, parity_traces.replay_block),
+        ("trace_call", traces.TraceCallParams, parity_traces.trace_call),
+        ("trace_callMany", traces.TraceCallsParams, parity_traces.trace_calls),
+        ("trace_rawTransaction", traces.TraceRawParams, parity_traces.trace_raw_transaction),
         ("erigon_getHeaderByNumber", api.BlockParams, otterscan.get_header),
         ("ots_hasCode", api.AccountParams, otterscan.has_code),
         ("ots_getBlockDetails", api.BlockParams, otterscan.get_block_details),
         ("ots_getBlockDetailsByHash", api.BlockParams, otterscan.get_block_details),
         ("ots_getBlockTransactions", ots.BlockPageParams, otterscan.get_block_transactions),
-        ("ots_traceTransaction", api.HashParams, partial(otterscan.trace_transaction, slots)),
-        ("ots_getInternalOperations", api.HashParams, partial(otterscan.list_operations, slots)),
-        ("ots_getTransactionError", api.HashParams, partial(otterscan.get_error, slots)),
-        ("ots_searchTransactionsBefore", ots.SearchParams, partial(address_search.search_before, slots)),
-        ("ots_searchTransactionsAfter", ots.SearchParams, partial(address_search.search_after, slots)),
+        ("ots_traceTransaction", api.HashParams, otterscan.trace_transaction),
+        ("ots_getInternalOperations", api.HashParams, otterscan.list_operations),
+        ("ots_getTransactionError", api.HashParams, otterscan.get_error),
+        ("ots_searchTransactionsBefore", ots.SearchParams, address_search.search_before),
+        ("ots_searchTransactionsAfter", ots.SearchParams, address_search.search_after),
         ("ots_getTransactionBySenderAndNonce", ots.NonceParams, address_search.find_by_nonce),
-        ("ots_getContractCreator", ots.ContractParams, partial(address_search.find_creator, slots)),
+        ("ots_getContractCreator", ots.ContractParams, address_search.find_creator),
         ("ots_getApiLevel", NoParams, _get_api_level),
     ]
 

@@ -18,7 +18,6 @@ import trio
 
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.node.http.cpu_budget import charge_cpu, cpu_checkpoint, get_client
-from sequencer.node.rpc.eth.chain import make_error
 from sequencer.protocol.errors import InvariantViolation
 from sequencer.vm.evm.engine import RESPONSIVE_WAIT_SECONDS
 from sequencer.vm.evm.execution import Sliced
@@ -61,7 +60,7 @@ async def run_sliced(computation: Sliced[_T]) -> _T:
             result: _T = finished.args[0]
             return result
         except InvariantViolation as error:
-            raise make_error(f"execution failed: {error}") from None
+            raise RpcError(ErrorCode.SERVER_ERROR, f"execution failed: {error}") from None
         except BaseException as error:
             if type(error).__name__ != "PanicException":  # PyO3 does not export the class.
                 raise

@@ -30,7 +30,6 @@ from sequencer.node.rpc.eth.development.wallet import Wallet
 from sequencer.node.rpc.eth.endpoint import POOL_METHODS, Endpoint, make_handler
 from sequencer.node.rpc.eth.gateway import reports
 from sequencer.node.rpc.eth.gateway.service import Gateway
-from sequencer.node.rpc.eth.scheduling import ExecutionSlots
 from sequencer.node.rpc.eth.simulation import bundles
 from sequencer.node.rpc.eth.sources import geth, relay
 from sequencer.node.rpc.eth.sources.interface import ChainSource
@@ -63,7 +62,6 @@ class EthereumService:
 
     def __init__(self, node: RpcBackend, backend: EvmBackend, config: RpcConfig, role: ExecutorRole | None) -> None:
         self._node, self._backend, self._config, self._role = node, backend, config, role
-        self._slots = ExecutionSlots()
         self._miner = Miner(node, backend) if node.genesis.is_development else None
         self._submit = self._miner.submit if self._miner else partial(submission.submit_to_mempool, node)
         self._endpoints: dict[str, Endpoint] = {}
@@ -120,26 +118,26 @@ class EthereumService:
         node, limits, miner = self._node, self._config.limits, self._miner
         pool = DevelopmentPool(self._backend, rollup, miner) if miner else None
         chain = Chain(self._backend, node.genesis, rollup, limits, pool, miner.open_pending if miner else None)
-        endpoint = Endpoint(node, source := LocalSource(node, chain, self._slots))
-        endpoint.add_chain(source, list_chain_methods(node, self._slots))
+        endpoint = Endpoint(node, source := LocalSource(node, chain))
+        endpoint.add_chain(source, list_chain_methods(node))
         endpoint.add_pool(chain.pool, partial(submission.send_transaction, self._submit, chain), limits)
         send_conditional = partial(submission.send_conditional, self._submit, chain)
         endpoint.add("eth_sendRawTransactionConditional", api.ConditionalParams, send_conditional)
         if miner is not None:
             keys = derive_accounts(self._config.unlocked_mnemonic, self._config.unlocked_accounts)
-            wallet = Wallet(self._submit, self._slots, keys)
+            wallet = Wallet(self._submit, keys)
             endpoint.add_chain(source, list_development_methods(Controls(miner), wallet))
         return endpoint
 
     def _make_executed(self, rollup: Rollup, role: ExecutorRole) -> Endpoint:
         node, limits = self._node, self._config.limits
-        gateway = Gateway(node, self._backend, rollup, role.gateway_signer, self._find_source, self._slots)
+        gateway = Gateway(node, self._backend, rollup, role.gateway_signer, self._find_source)
         self._gateway = gateway
         if role.client is None:
             chain = Chain(self._backend, node.genesis, rollup, limits, gateway)
-            gateway.source = local = LocalSource(node, chain, self._slots)
+            gateway.source = local = LocalSource(node, chain)
             endpoint = Endpoint(node, local)
-            endpoint.add_chain(local, list_chain_methods(node, self._slots))
+            endpoint.add_chain(local, list_chain_methods(node))
         else:
             gateway.source = client = geth.GethSource(node, rollup, role.client, gateway, limits)
             endpoint = Endpoint(node, client)
@@ -155,7 +153,7 @@ class EthereumService:
         connections = [transport.Endpoint(url, max_bytes) for url in self._config.list_executor_urls(rollup.name)]
         self._connections += connections
         endpoint = Endpoint(self._node, source := relay.RelaySource(rollup, connections))
-        reads = [name for name, _, _ in list_chain_methods(self._node, self._slots)]
+        reads = [name for name, _, _ in list_chain_methods(self._node)]
         endpoint.add_forwarded(
             (*POOL_METHODS, *(geth.READ_METHODS if rollup.supports.engine_api else reads)), source.call
         )
@@ -213,7 +211,7 @@ class EthereumService:
         draft = bundles.Draft(
             self._node.genesis.item_rules, self._backend.make_runner(), self._find_source, needs_wrapper
         )
-        return await bundles.simulate_bundle(self._slots, draft, params.bundle)
+        return await bundles.simulate_bundle(self._backend.slots, draft, params.bundle)
 
     async def _get_bundle(self, params: api.HashParams) -> api.BundleReport | None:
         waiting = self._miner.waiting.find(params.hash) if self._miner else None

@@ -2,24 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
-from typing import Any, TypeAlias
-
-from msgspec import Struct
-
 from sequencer.api import ethereum_controls as api
 from sequencer.api.ethereum import AddressParams, HashParams, TransactionParams
 from sequencer.api.methods import NoParams
-from sequencer.node.rpc.eth.chain import Chain
+from sequencer.node.rpc.eth.chain_methods import ChainMethod
 from sequencer.node.rpc.eth.development import wallet
 from sequencer.node.rpc.eth.development.controls import Controls
 
-_Method: TypeAlias = tuple[str, type[Struct], Callable[[Chain, Any], Awaitable[object]]]
 
-
-def list_development_methods(controls: Controls, accounts: wallet.Wallet) -> list[_Method]:
+def list_development_methods(controls: Controls, accounts: wallet.Wallet) -> list[ChainMethod]:
     """Return the name, the parameter struct and the function of each method."""
-    also_hardhat: list[_Method] = [
+    also_hardhat: list[ChainMethod] = [
         ("setBalance", api.NumberParams, controls.set_balance),
         ("setNonce", api.NumberParams, controls.set_nonce),
         ("setCode", api.CodeParams, controls.set_code),
@@ -37,7 +30,7 @@ def list_development_methods(controls: Controls, accounts: wallet.Wallet) -> lis
         ("getAutomine", NoParams, controls.get_automine),
         ("metadata", NoParams, controls.get_metadata),
     ]
-    also_evm: list[_Method] = [
+    also_evm: list[ChainMethod] = [
         ("snapshot", NoParams, controls.take_snapshot),
         ("revert", api.SnapshotParams, controls.revert),
         ("increaseTime", api.TimeParams, controls.increase_time),

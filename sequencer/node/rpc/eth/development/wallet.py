@@ -15,7 +15,6 @@ from sequencer.api.methods import NoParams
 from sequencer.node.http.cpu_budget import run_metered_thread
 from sequencer.node.rpc.eth import submission
 from sequencer.node.rpc.eth.chain import Chain, make_error
-from sequencer.node.rpc.eth.scheduling import ExecutionSlots
 from sequencer.node.rpc.eth.simulation.completion import complete_call
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum import transaction as transactions
@@ -29,9 +28,9 @@ MAX_IMPERSONATED = 65_536
 class Wallet:
     """The methods of one endpoint. Only this node knows which accounts are impersonated, and only until it stops."""
 
-    def __init__(self, submit: submission.Submit, slots: ExecutionSlots, keys: Mapping[bytes, bytes]) -> None:
+    def __init__(self, submit: submission.Submit, keys: Mapping[bytes, bytes]) -> None:
         """`keys` has the private key of each unlocked address."""
-        self._submit, self._slots, self._keys = submit, slots, keys
+        self._submit, self._keys = submit, keys
         self._impersonated: set[bytes] = set()
         self._impersonates_all = False
         self._lock = trio.Lock()
@@ -62,7 +61,7 @@ class Wallet:
         if params.transaction.sender is None:
             raise DecodeError("$.transaction.from", "is missing")
         async with self._lock:
-            raw = transactions.impersonate(await complete_call(self._slots, chain, params.transaction)).raw
+            raw = transactions.impersonate(await complete_call(chain, params.transaction)).raw
             return await submission.send_transaction(self._submit, chain, eth.DataParams(raw))
 
     async def sign_transaction(self, chain: Chain, params: eth.TransactionParams) -> bytes:
@@ -70,7 +69,7 @@ class Wallet:
         sender = params.transaction.sender or next(iter(self._keys))
         is_impersonated = sender not in self._keys and (self._impersonates_all or sender in self._impersonated)
         key = None if is_impersonated else self._get_key(sender, "call anvil_impersonateAccount first, or sign locally")
-        transaction = await complete_call(self._slots, chain, structs.replace(params.transaction, sender=sender))
+        transaction = await complete_call(chain, structs.replace(params.transaction, sender=sender))
         return (transactions.sign_transaction(transaction, key) if key else transactions.impersonate(transaction)).raw
 
     async def list_accounts(self, chain: Chain, params: NoParams) -> list[bytes]:

@@ -16,7 +16,7 @@ from sequencer.node.rpc.eth.gateway.bundles import BundleTable
 from sequencer.node.rpc.eth.gateway.index import WrapperIndex
 from sequencer.node.rpc.eth.gateway.payer import PLAIN_NONCE_KEY, Payer, UnfundedError
 from sequencer.node.rpc.eth.gateway.transactions import ENTRY_HEADER_BYTES, MAX_PAYLOAD_BYTES, Entry, TransactionPool
-from sequencer.node.rpc.eth.scheduling import ExecutionSlots, run_sliced
+from sequencer.node.rpc.eth.scheduling import run_sliced
 from sequencer.node.rpc.eth.simulation.external import SourceFinder
 from sequencer.node.rpc.eth.sources.interface import ChainSource
 from sequencer.protocol.chain.genesis import Rollup
@@ -60,10 +60,9 @@ class Gateway:
         rollup: Rollup,
         signer: Signer,
         find_source: SourceFinder,
-        slots: ExecutionSlots,
     ) -> None:
         self.rollup = rollup
-        self._node, self._slots = node, slots
+        self._node, self._slots = node, backend.slots
         self._payer = Payer(node, backend, rollup, signer)
         self.bundles = BundleTable(node, self._payer, find_source)
         self._pool = TransactionPool()

@@ -9,7 +9,6 @@ from sequencer.api import ethereum as api
 from sequencer.node.rpc.eth.calls import open_next_block
 from sequencer.node.rpc.eth.chain import Chain, make_error
 from sequencer.node.rpc.eth.objects import Json, format_access_list
-from sequencer.node.rpc.eth.scheduling import ExecutionSlots
 from sequencer.node.rpc.eth.tracing.recorder import Recorder
 from sequencer.protocol.ethereum.transaction import AccessList, Transaction
 from sequencer.vm.evm.execution import PRECOMPILES, Tracer
@@ -22,10 +21,10 @@ class _Account(msgspec.Struct):
     storage: dict[str, str] = {}
 
 
-async def create_access_list(slots: ExecutionSlots, chain: Chain, params: api.CallParams) -> Json:
+async def create_access_list(chain: Chain, params: api.CallParams) -> Json:
     """Return the access list of a transaction in the next block, and the gas that it uses with that list."""
     tracer = Tracer(False, '{"tracer":"prestateTracer"}', chain.limits.max_trace_bytes)
-    async with slots.hold():
+    async with chain.backend.slots.hold():
         state = await open_next_block(chain, params.block, params.overrides, params.block_overrides)
         transaction = state.read(params.transaction, chain.max_gas)
         for _ in range(MAX_ROUNDS):

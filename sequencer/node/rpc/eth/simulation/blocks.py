@@ -15,7 +15,6 @@ from sequencer.node.rpc.eth.calls import CallState, open_next_block
 from sequencer.node.rpc.eth.chain import AdmissionError, Chain
 from sequencer.node.rpc.eth.objects import BlockFormatter, Json
 from sequencer.node.rpc.eth.overrides import override_block
-from sequencer.node.rpc.eth.scheduling import ExecutionSlots
 from sequencer.node.rpc.eth.tracing.recorder import Recorder
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.ethereum import admission
@@ -43,9 +42,9 @@ _CODES_BY_FAILURE = {
 }
 
 
-async def simulate_blocks(slots: ExecutionSlots, chain: Chain, params: api.SimulateParams) -> list[Json]:
+async def simulate_blocks(chain: Chain, params: api.SimulateParams) -> list[Json]:
     """Return the simulated blocks, each with the results of its calls."""
-    async with slots.hold():
+    async with chain.backend.slots.hold():
         simulation = _Simulation(chain, await open_next_block(chain, params.block), params.request)
         for index, block in enumerate(params.request.block_state_calls):
             await simulation.add_block(block, f"$.request.blockStateCalls[{index}]")

@@ -9,14 +9,13 @@ from sequencer.node.rpc.eth import calls
 from sequencer.node.rpc.eth.chain import Chain
 from sequencer.node.rpc.eth.fees import suggest_tip
 from sequencer.node.rpc.eth.objects import Json, format_transaction
-from sequencer.node.rpc.eth.scheduling import ExecutionSlots
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.transaction import ACCESS_LIST, LEGACY, Transaction, encode_unsigned
 
 
-async def complete_call(slots: ExecutionSlots, chain: Chain, call: api.CallObject) -> Transaction:
+async def complete_call(chain: Chain, call: api.CallObject) -> Transaction:
     """Return an unsigned transaction for the next block, or raise the error of `eth_estimateGas`."""
-    gas = call.gas or int(await calls.estimate_gas(slots, chain, api.CallParams(call)), 16)
+    gas = call.gas or int(await calls.estimate_gas(chain, api.CallParams(call)), 16)
     base_fee = chain.next_base_fee
     transaction = calls.read_call(call, await chain.get_state(None), base_fee, gas, "$.transaction")
     if call.gas_price is None:
@@ -29,8 +28,8 @@ async def complete_call(slots: ExecutionSlots, chain: Chain, call: api.CallObjec
     return structs.replace(transaction, chain_id=call.chain_id or chain.rollup.chain_id, nonce=nonce)
 
 
-async def fill_transaction(slots: ExecutionSlots, chain: Chain, params: api.TransactionParams) -> Json:
+async def fill_transaction(chain: Chain, params: api.TransactionParams) -> Json:
     """Return the completed transaction and its encoding, with zeros in place of a signature."""
-    transaction = await complete_call(slots, chain, params.transaction)
+    transaction = await complete_call(chain, params.transaction)
     raw = encode_unsigned(transaction)
     return {"raw": raw, "tx": format_transaction(structs.replace(transaction, hash=keccak(raw)))}

@@ -11,7 +11,7 @@ from sequencer.node.rpc.eth import logs, receipts
 from sequencer.node.rpc.eth.calls import check_call, read_call, read_sender, skip_to_nonce
 from sequencer.node.rpc.eth.chain import Chain
 from sequencer.node.rpc.eth.objects import Json, format_header, format_log
-from sequencer.node.rpc.eth.scheduling import ExecutionSlots, run_sliced
+from sequencer.node.rpc.eth.scheduling import run_sliced
 from sequencer.protocol.ethereum import admission
 from sequencer.protocol.ethereum import state as layout
 from sequencer.protocol.primitives import Digest
@@ -24,9 +24,9 @@ from sequencer.vm.evm.vm import EvmVM
 class LocalSource:
     """A `ChainSource`. On an embedded rollup, `run_steps` accepts steps for all embedded rollups."""
 
-    def __init__(self, node: RpcBackend, chain: Chain, slots: ExecutionSlots) -> None:
+    def __init__(self, node: RpcBackend, chain: Chain) -> None:
         self.rollup = chain.rollup
-        self._node, self._chain, self._slots = node, chain, slots
+        self._node, self._chain = node, chain
 
     @property
     def chain(self) -> Chain:
@@ -64,7 +64,7 @@ class LocalSource:
         return self.chain.next_base_fee
 
     async def run_steps(self, steps: Sequence[api.LegStep]) -> api.StepResult:
-        async with self._slots.hold():
+        async with self._chain.backend.slots.hold():
             chains, result = self._open_next_blocks(), api.StepResult()
             for index, step in enumerate(steps):
                 vm, environment = chains.get(step.call.chain_id or 0) or chains[self.rollup.chain_id]

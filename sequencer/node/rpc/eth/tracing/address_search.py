@@ -14,7 +14,6 @@ from sequencer.api.errors import RpcError
 from sequencer.node.http.cpu_budget import cpu_checkpoint, run_metered_thread
 from sequencer.node.rpc.eth.chain import Chain, make_error
 from sequencer.node.rpc.eth.objects import BlockFormatter, Json, run_on_block
-from sequencer.node.rpc.eth.scheduling import ExecutionSlots
 from sequencer.node.rpc.eth.tracing.otterscan import Frame, format_dated_receipt, list_frames, make_frame_tracer
 from sequencer.node.rpc.eth.tracing.recorder import Recorder, encode, require_block
 from sequencer.protocol.errors import DecodeError
@@ -30,17 +29,17 @@ GAS_PER_STEP = 50_000
 READ_AHEAD_BLOCKS = 16
 
 
-async def search_before(slots: ExecutionSlots, chain: Chain, params: api.SearchParams) -> Raw:
+async def search_before(chain: Chain, params: api.SearchParams) -> Raw:
     """Return the latest transactions of an address below a block, newest first."""
     head = chain.head.number
     start = min(params.block - 1, head) if params.block else head
-    found, is_complete = await _search(slots, chain, params, range(start, 0, -1))
+    found, is_complete = await _search(chain, params, range(start, 0, -1))
     return _join(found, is_newest=start == head, is_oldest=is_complete)
 
 
-async def search_after(slots: ExecutionSlots, chain: Chain, params: api.SearchParams) -> Raw:
+async def search_after(chain: Chain, params: api.SearchParams) -> Raw:
     """Return the earliest transactions of an address above a block, newest first."""
-    found, is_complete = await _search(slots, chain, params, range(params.block + 1, chain.head.number + 1))
+    found, is_complete = await _search(chain, params, range(params.block + 1, chain.head.number + 1))
     return _join(found[::-1], is_newest=is_complete, is_oldest=params.block == 0)
 
 
@@ -56,12 +55,12 @@ async def find_by_nonce(chain: Chain, params: api.NonceParams) -> bytes | None:
     return None if block is None else await run_on_block(block, find)
 
 
-async def find_creator(slots: ExecutionSlots, chain: Chain, params: api.ContractParams) -> Json | None:
+async def find_creator(chain: Chain, params: api.ContractParams) -> Json | None:
     """Return the transaction that created a contract, and the account or contract that did so."""
     if (block := await _find_change(chain, params.address, _has_code)) is None:
         return None
     address = to_hex(params.address)
-    for included, frames in zip(block.transactions, await _replay(slots, chain, block), strict=True):
+    for included, frames in zip(block.transactions, await _replay(chain, block), strict=True):
         for frame in frames:
             if frame.opcode.startswith("CREATE") and frame.recipient == address and not frame.is_undone:
                 return {"hash": included.hash, "creator": frame.sender}
@@ -102,9 +101,7 @@ class _Match:
         self.receipt = Raw(encode_json(format_dated_receipt(formatter, index)))
 
 
-async def _search(
-    slots: ExecutionSlots, chain: Chain, params: api.SearchParams, numbers: range
-) -> tuple[list[list[_Match]], bool]:
+async def _search(chain: Chain, params: api.SearchParams, numbers: range) -> tuple[list[list[_Match]], bool]:
     """Return the matches of each block in a prefix of `numbers`, and whether that prefix is all of them.
 
     A client continues at the block of the last match. An obstacle therefore only shortens a page that has matches, and
@@ -128,7 +125,7 @@ async def _search(
                 ahead = await _read_ahead(chain, numbers[position : position + READ_AHEAD_BLOCKS])
             block = ahead.get(number) or await require_block(chain, number)
             steps_left -= 1 + REPLAY_STEPS * len(block.transactions) + block.header.gas_used // GAS_PER_STEP
-            if block.transactions and (matches := await _match_block(slots, chain, block, params.address)):
+            if block.transactions and (matches := await _match_block(chain, block, params.address)):
                 found.append(matches)
                 count += len(matches)
                 size += sum(len(match.transaction) + len(match.receipt) for match in matches)
@@ -147,7 +144,7 @@ async def _read_ahead(chain: Chain, numbers: range) -> dict[int, EvmBlock]:
     return {}
 
 
-async def _match_block(slots: ExecutionSlots, chain: Chain, block: EvmBlock, address: bytes) -> list[_Match]:
+async def _match_block(chain: Chain, block: EvmBlock, address: bytes) -> list[_Match]:
     """Return a block's transactions that involve an address, newest first."""
 
     def list_direct(formatter: BlockFormatter) -> set[int]:
@@ -156,13 +153,13 @@ async def _match_block(slots: ExecutionSlots, chain: Chain, block: EvmBlock, add
 
     indices, text = await run_on_block(block, list_direct), to_hex(address)
     if len(indices) < len(block.transactions):
-        traces = enumerate(await _replay(slots, chain, block))
+        traces = enumerate(await _replay(chain, block))
         indices |= {i for i, frames in traces if any(text in (frame.sender, frame.recipient) for frame in frames)}
     return await run_on_block(block, lambda formatter: [*map(partial(_Match, formatter), sorted(indices)[::-1])])
 
 
-async def _replay(slots: ExecutionSlots, chain: Chain, block: EvmBlock) -> list[list[Frame]]:
-    async with slots.hold():
+async def _replay(chain: Chain, block: EvmBlock) -> list[list[Frame]]:
+    async with chain.backend.slots.hold():
         traces = await Recorder(chain).trace_block(block, make_frame_tracer(chain))
         return await run_metered_thread(lambda: list(map(list_frames, traces)))
 

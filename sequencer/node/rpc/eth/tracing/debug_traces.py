@@ -9,7 +9,6 @@ from sequencer.api.encoding import encode_json, to_hex
 from sequencer.node.http.cpu_budget import run_metered_thread
 from sequencer.node.rpc.eth.calls import UNTAKEN_MESSAGE, open_state
 from sequencer.node.rpc.eth.chain import Chain, make_error
-from sequencer.node.rpc.eth.scheduling import ExecutionSlots
 from sequencer.node.rpc.eth.tracing.chain_view import ALL_CHAINS
 from sequencer.node.rpc.eth.tracing.parity_traces import locate_calls, mark_undone
 from sequencer.node.rpc.eth.tracing.recorder import (
@@ -28,10 +27,10 @@ TRACERS = ("callTracer", "prestateTracer", "flatCallTracer", "4byteTracer", "noo
 """The engine has further tracers, but cannot bound the size of what they record."""
 
 
-async def trace_transaction(slots: ExecutionSlots, chain: Chain, params: api.DebugTransactionParams) -> Raw:
+async def trace_transaction(chain: Chain, params: api.DebugTransactionParams) -> Raw:
     """Return the trace of an included transaction."""
     options = params.options or api.TraceOptions()
-    async with slots.hold():
+    async with chain.backend.slots.hold():
         trace = await Recorder(chain).trace_transaction(params.hash, _make_tracer(chain, options))
         if trace is None:
             raise make_error(f"transaction {to_hex(params.hash)} not found")
@@ -40,7 +39,7 @@ async def trace_transaction(slots: ExecutionSlots, chain: Chain, params: api.Deb
         return await run_metered_thread(lambda: _format(trace, options))
 
 
-async def trace_block(slots: ExecutionSlots, chain: Chain, params: api.DebugBlockParams) -> Raw:
+async def trace_block(chain: Chain, params: api.DebugBlockParams) -> Raw:
     """Return the hash of each transaction in a block, with its trace or the reason why it has none."""
     options = params.options or api.TraceOptions()
 
@@ -48,18 +47,18 @@ async def trace_block(slots: ExecutionSlots, chain: Chain, params: api.DebugBloc
         outcome = {"error": NOT_RUN} if trace.json is None else {"result": _format(trace, options)}
         return {"txHash": trace.hash, **outcome}
 
-    async with slots.hold():
+    async with chain.backend.slots.hold():
         tracer = _make_tracer(chain, options)
         traces = await Recorder(chain).trace_block(await require_block(chain, params.block), tracer)
         return await run_metered_thread(lambda: encode(list(map(describe, traces))))
 
 
-async def trace_call(slots: ExecutionSlots, chain: Chain, params: api.DebugCallParams) -> Raw:
+async def trace_call(chain: Chain, params: api.DebugCallParams) -> Raw:
     """Return the trace of what `eth_call` would run."""
     options = params.options or api.CallTraceOptions()
     if options.tx_index is not None:
         raise DecodeError("$.options.txIndex", "is not supported; omit it")
-    async with slots.hold():
+    async with chain.backend.slots.hold():
         state = await open_state(chain, params.block, options.state_overrides, options.block_overrides)
         transaction = state.read(params.transaction, chain.limits.max_call_gas)
         execution = await Recorder(chain).trace_call(state, transaction, _make_tracer(chain, options))

@@ -14,7 +14,6 @@ from sequencer.node.http.cpu_budget import run_metered_thread
 from sequencer.node.rpc.eth import queries
 from sequencer.node.rpc.eth.chain import Chain, make_error
 from sequencer.node.rpc.eth.objects import BlockFormatter, Json, run_on_block
-from sequencer.node.rpc.eth.scheduling import ExecutionSlots
 from sequencer.node.rpc.eth.tracing.recorder import Recorder, TransactionTrace, encode
 from sequencer.protocol.ethereum.block import MAX_REVERT_DATA_BYTES
 from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES
@@ -98,27 +97,27 @@ def list_frames(trace: TransactionTrace) -> list[Frame]:
     return frames
 
 
-async def trace_transaction(slots: ExecutionSlots, chain: Chain, params: HashParams) -> Raw:
+async def trace_transaction(chain: Chain, params: HashParams) -> Raw:
     """Return every frame of an included transaction."""
 
     def describe(frame: Frame) -> Json:
         ends = {"from": frame.sender, "to": frame.recipient, "value": frame.value}
         return {"type": frame.opcode, "depth": frame.depth, **ends, "input": frame.input, "output": frame.output}
 
-    frames = await _replay(slots, chain, params.hash)
+    frames = await _replay(chain, params.hash)
     return await run_metered_thread(lambda: encode(list(map(describe, frames))))
 
 
-async def list_operations(slots: ExecutionSlots, chain: Chain, params: HashParams) -> list[Json]:
+async def list_operations(chain: Chain, params: HashParams) -> list[Json]:
     """Return the transfers of ether, creations and self-destructs of a transaction that took effect."""
     return [
         {"type": _OPERATION_TYPES[frame.opcode], "from": frame.sender, "to": frame.recipient, "value": frame.value}
-        for frame in await _replay(slots, chain, params.hash)
+        for frame in await _replay(chain, params.hash)
         if frame.opcode in _OPERATION_TYPES and not frame.is_undone and (frame.opcode, frame.value) != ("CALL", "0x0")
     ]
 
 
-async def get_error(slots: ExecutionSlots, chain: Chain, params: HashParams) -> bytes | str:
+async def get_error(chain: Chain, params: HashParams) -> bytes | str:
     """Return the output of a transaction that reverted, and no bytes for any other."""
     await chain.backend.wait_until_stored()
     block = await chain.find_block(params.hash)
@@ -126,7 +125,7 @@ async def get_error(slots: ExecutionSlots, chain: Chain, params: HashParams) -> 
         return b""
     if len(stored := block.transactions[index].revert_data) < MAX_REVERT_DATA_BYTES:
         return stored
-    return (await _replay(slots, chain, params.hash))[0].output
+    return (await _replay(chain, params.hash))[0].output
 
 
 async def has_code(chain: Chain, params: AccountParams) -> bool:
@@ -178,8 +177,8 @@ def _summarize(formatter: BlockFormatter) -> Json:
     return fields | {"totalDifficulty": "0x0", "transactionCount": len(formatter.indices)}
 
 
-async def _replay(slots: ExecutionSlots, chain: Chain, digest: bytes) -> list[Frame]:
-    async with slots.hold():
+async def _replay(chain: Chain, digest: bytes) -> list[Frame]:
+    async with chain.backend.slots.hold():
         if (trace := await Recorder(chain).trace_transaction(digest, make_frame_tracer(chain))) is None:
             raise make_error(f"transaction {to_hex(digest)} not found")
         return await run_metered_thread(lambda: list_frames(trace))

@@ -14,7 +14,6 @@ from sequencer.api.ethereum import MAX_CALL_AUTHORIZATIONS, HashParams
 from sequencer.node.http.cpu_budget import cpu_checkpoint, run_metered_thread
 from sequencer.node.rpc.eth.calls import UNTAKEN_MESSAGE, open_state
 from sequencer.node.rpc.eth.chain import Chain, make_error, refuse_invalid, require
-from sequencer.node.rpc.eth.scheduling import ExecutionSlots
 from sequencer.node.rpc.eth.tracing.recorder import (
     UNDONE,
     Recorder,
@@ -72,34 +71,34 @@ class _Call(Struct, rename="camel"):
 _decode_call = msgspec.json.Decoder(_Call).decode
 
 
-async def list_transaction_calls(slots: ExecutionSlots, chain: Chain, params: HashParams) -> Raw | None:
+async def list_transaction_calls(chain: Chain, params: HashParams) -> Raw | None:
     """Return the calls of an included transaction."""
-    async with slots.hold():
+    async with chain.backend.slots.hold():
         trace = await Recorder(chain).trace_transaction(params.hash, _make_tracer(chain, _CALLS))
         return None if trace is None else await run_metered_thread(lambda: encode(_list_calls([trace])))
 
 
-async def get_call(slots: ExecutionSlots, chain: Chain, params: api.TraceGetParams) -> Raw | None:
+async def get_call(chain: Chain, params: api.TraceGetParams) -> Raw | None:
     """Return one call of an included transaction."""
 
     def find(trace: TransactionTrace) -> Raw | None:
         return next((call for call in _list_calls([trace]) if _decode_call(call).trace_address == params.indices), None)
 
-    async with slots.hold():
+    async with chain.backend.slots.hold():
         trace = await Recorder(chain).trace_transaction(params.hash, _make_tracer(chain, _CALLS))
         return None if trace is None else await run_metered_thread(partial(find, trace))
 
 
-async def list_block_calls(slots: ExecutionSlots, chain: Chain, params: api.TraceBlockParams) -> Raw | None:
+async def list_block_calls(chain: Chain, params: api.TraceBlockParams) -> Raw | None:
     """Return the calls of all transactions in a block."""
-    async with slots.hold():
+    async with chain.backend.slots.hold():
         if (block := await chain.get_block(params.block)) is None:
             return None
         traces = await Recorder(chain).trace_block(block, _make_tracer(chain, _CALLS))
         return await run_metered_thread(lambda: encode(_list_calls(traces)))
 
 
-async def filter_calls(slots: ExecutionSlots, chain: Chain, params: api.TraceFilterParams) -> Raw:
+async def filter_calls(chain: Chain, params: api.TraceFilterParams) -> Raw:
     """Return the matching calls in a range of blocks. The size limit applies to each block, and to the result."""
     criteria, tracer = params.filter, _make_tracer(chain, _CALLS)
     first, last = chain.resolve_number(criteria.from_block), chain.resolve_number(criteria.to_block)
@@ -109,7 +108,7 @@ async def filter_calls(slots: ExecutionSlots, chain: Chain, params: api.TraceFil
         message = f"block range too large; trace_filter spans at most {MAX_FILTER_BLOCKS} blocks"
         raise RpcError(ErrorCode.LIMIT_EXCEEDED, message, {"limit": "block_range"})
     found, result, skip = list[Raw](), Recorder(chain), criteria.after or 0
-    async with slots.hold():
+    async with chain.backend.slots.hold():
         for number in range(first, last + 1):
             await cpu_checkpoint()
             if len(found) == criteria.count:
@@ -122,36 +121,36 @@ async def filter_calls(slots: ExecutionSlots, chain: Chain, params: api.TraceFil
     return encode(found)
 
 
-async def replay_transaction(slots: ExecutionSlots, chain: Chain, params: api.ReplayTransactionParams) -> Raw:
+async def replay_transaction(chain: Chain, params: api.ReplayTransactionParams) -> Raw:
     """Return the requested parts of an included transaction's trace."""
-    async with slots.hold():
+    async with chain.backend.slots.hold():
         trace = await Recorder(chain).trace_transaction(params.hash, _make_tracer(chain, params.types))
         if trace is None:
             raise make_error(f"transaction {to_hex(params.hash)} not found")
         return await run_metered_thread(lambda: _format_replay(trace, params.types))
 
 
-async def replay_block(slots: ExecutionSlots, chain: Chain, params: api.ReplayBlockParams) -> Raw | None:
+async def replay_block(chain: Chain, params: api.ReplayBlockParams) -> Raw | None:
     """Return the requested parts of the trace of each transaction in a block."""
-    async with slots.hold():
+    async with chain.backend.slots.hold():
         if (block := await chain.get_block(params.block)) is None:
             return None
         traces = await Recorder(chain).trace_block(block, _make_tracer(chain, params.types))
         return await run_metered_thread(lambda: encode([_format_replay(each, params.types) for each in traces]))
 
 
-async def trace_call(slots: ExecutionSlots, chain: Chain, params: api.TraceCallParams) -> Raw:
+async def trace_call(chain: Chain, params: api.TraceCallParams) -> Raw:
     """Return the trace of what `eth_call` would run."""
-    async with slots.hold():
+    async with chain.backend.slots.hold():
         state = await open_state(chain, params.block, params.overrides)
         transaction = state.read(params.transaction, chain.limits.max_call_gas)
         execution = await Recorder(chain).trace_call(state, transaction, _make_tracer(chain, params.types))
         return await _format_call(execution, params.types)
 
 
-async def trace_calls(slots: ExecutionSlots, chain: Chain, params: api.TraceCallsParams) -> Raw:
+async def trace_calls(chain: Chain, params: api.TraceCallsParams) -> Raw:
     """Return the traces of calls that build on each other."""
-    async with slots.hold():
+    async with chain.backend.slots.hold():
         state, recorder, traces = await open_state(chain, params.block), Recorder(chain), []
         for index, (call, types) in enumerate(params.calls):
             transaction = state.read(call, chain.limits.max_call_gas, f"$.calls[{index}][0]")
@@ -160,7 +159,7 @@ async def trace_calls(slots: ExecutionSlots, chain: Chain, params: api.TraceCall
         return encode(traces)
 
 
-async def trace_raw_transaction(slots: ExecutionSlots, chain: Chain, params: api.TraceRawParams) -> Raw:
+async def trace_raw_transaction(chain: Chain, params: api.TraceRawParams) -> Raw:
     """Return the trace of a signed transaction, which by default runs in the next block, without sending it."""
     if len(params.data) > MAX_ITEM_BYTES:
         raise make_error(f"oversized data: transaction size {len(params.data)}, limit {MAX_ITEM_BYTES}")
@@ -170,7 +169,7 @@ async def trace_raw_transaction(slots: ExecutionSlots, chain: Chain, params: api
     if (count := len(transaction.authorizations)) > MAX_CALL_AUTHORIZATIONS:
         raise make_error(f"too many authorizations to trace (limit: {MAX_CALL_AUTHORIZATIONS}, tx: {count})")
     transaction = recover_authorities(transaction)
-    async with slots.hold():
+    async with chain.backend.slots.hold():
         state = await open_state(chain, "pending" if params.block is None else params.block)
         require(admission.check_nonce(transaction.nonce, read_account(state.vm.state, transaction.sender).nonce))
         state.check(transaction, transaction.gas)
