@@ -59,7 +59,7 @@ _AGREEMENT = (
         "proposal_unjustified", "P3", Edit("$PROPOSAL($HEADER, $_, $SIGNATURE)", "$PROPOSAL($HEADER, (), $SIGNATURE)")
     ),
     Mutant("pace_ignored", "P4", Edit("$_ + $_", "0")),
-    Mutant("second_proposal", "R1", Edit("$_.PROPOSAL not in $_", "True"), killed_by=("R1", "I9"), seed=4),
+    Mutant("second_proposal", "R1", Edit("$_.PROPOSAL not in $_", "True"), killed_by=("R1", "I9"), seed=2),
     Mutant("block_time_ignores_clock", "P5", Edit("max($EARLIEST, $_)", "$EARLIEST")),
     Mutant("non_leader_proposal", "V2", (NEVER, NEVER), seed=2, options=_byzantine("field_mutator")),
     Mutant("notarize_twice", "V1", Edit("$_.NOTARIZE not in $_", "True")),
@@ -67,22 +67,22 @@ _AGREEMENT = (
         "skipped_nullification",
         "V3",
         NEVER,
-        seed=8,
         options=_byzantine("field_mutator"),
         scenario=scenarios.skipped_view,
+        seed=0,
     ),
     Mutant("parent_digest_unchecked", "V3", Edit("$_.digest != $_", "False"), options=_byzantine("field_mutator")),
-    Mutant("unknown_flags", "V9", NEVER, options=_byzantine("field_mutator"), seed=2),
+    Mutant("unknown_flags", "V9", NEVER, options=_byzantine("field_mutator"), seed=1),
     Mutant("height_skipped", "V4", (NEVER, Edit("$HEIGHT + 1", "$HEIGHT + 2"))),
     Mutant(
         "lane_advance_unbounded",
         "V5",
         (Edit("$A + $LIMIT", "$A + 2 * $LIMIT"), Edit("$A <= $B <= $_", "$A <= $B")),
-        seed=15,
+        seed=2,
     ),
     Mutant("availability_unchecked", "V6", Edit("$_ if $_ else $ACCEPT", "$ACCEPT"), killed_by=("V6", "I8")),
     Mutant("weak_quorum_of_one", "V6", Edit("$_ + 1", "1"), killed_by=("V6", "I8"), seed=0),
-    Mutant("early_block_accepted", "V7", NEVER, options=_byzantine("field_mutator"), seed=4),
+    Mutant("early_block_accepted", "V7", NEVER, options=_byzantine("field_mutator"), seed=0),
     Mutant("vote_before_persist", "V10", Edit("$EFFECTS.append($A)", "$EFFECTS.insert(-1, $A)")),
     Mutant("notarize_after_nullify", "V11", Edit("$_.NULLIFY not in $_", "True"), killed_by=("V11", "I9")),
     # The second edit drops the logged certificate, which would otherwise move the validator to the next view.
@@ -315,7 +315,7 @@ _EVIDENCE = (
         "X5",
         Edit("$KIND is None", "$KIND in (None, EvidenceKind.DOUBLE_BATCH)"),
         options=_byzantine("forking_lane"),
-        seed=19,
+        seed=3,
     ),
 )
 
@@ -329,7 +329,7 @@ _ATOMICITY = (
     Mutant(
         "ancestors_untracked", "A9", (Edit("$_", "[]"), Edit("$_", "0")), killed_by=("A3", "A8", "A9", "A11"), seed=1
     ),
-    Mutant("executor_signature_unchecked", "A9", Edit("$_($_, $_, $SIGNATURE)", "$SIGNATURE"), seed=1),
+    Mutant("executor_signature_unchecked", "A9", Edit("$_($_, $_, $SIGNATURE)", "$SIGNATURE"), seed=2),
     Mutant("executor_threshold_f", "A9", Edit("$F + 1", "$F"), seed=1),
     Mutant("sequence_reused", "A6", NEVER, seed=2),
     Mutant("legs_unsigned", "A1", Edit("[$_ for $_ in $_]", "()")),
@@ -340,7 +340,7 @@ _ATOMICITY = (
         killed_by=("A8", "E2"),
     ),
     Mutant("timeout_late", "A21", Edit("$FIND($HEIGHT)", "$FIND($HEIGHT - 1)"), killed_by=("A8",)),
-    Mutant("suspension_not_lifted", "A13", DROP, seed=4),
+    Mutant("suspension_not_lifted", "A13", DROP, seed=11),
     Mutant("suspension_without_grace", "A13", Edit("$_ >= $_", "True")),
     Mutant("abort_skips_a_rollup", "A8", Edit("$_", "list($MATCH)[1:]"), killed_by=("A8", "A11", "A20")),
     Mutant("prediction_as_outcome", "A8", Edit("$_ == 0 and $A", "$A"), killed_by=("A8", "A9", "A11")),
@@ -383,8 +383,8 @@ _RESERVES = (
 
 _WITH_EPOCHS = SimulationOptions(epochs="always")
 _EPOCHS = (
-    Mutant("closing_flag_unchecked", "E3", NEVER, options=_MUTATED_EPOCHS, seed=1),
-    Mutant("suffix_batches_accepted", "E4", Edit("$_ != $_", "False"), options=_MUTATED_EPOCHS, seed=3),
+    Mutant("closing_flag_unchecked", "E3", NEVER, options=_MUTATED_EPOCHS, seed=3),
+    Mutant("suffix_batches_accepted", "E4", Edit("$_ != $_", "False"), options=_MUTATED_EPOCHS, seed=6),
     # The engine would refuse the block and stop the node, so its check is removed too.
     Mutant("suffix_executed", "E4", (ALWAYS, NEVER), options=_WITH_EPOCHS, seed=0),
     Mutant("epoch_entered_early", "E5", Edit("$_ and $_ and $_", "self.is_closed"), options=_WITH_EPOCHS),
@@ -455,12 +455,12 @@ _ENCRYPTION = (
 _WITH_EVM = SimulationOptions(evm="always", faults=())
 _EVM = (
     Mutant("evm_abort_reverts_one_rollup", "A32", Edit("$_.items()", "list($MATCH)[-1:]"), options=_WITH_EVM, seed=3),
-    Mutant("evm_abort_keeps_remote_writes", "A32", Edit("$_.setdefault($_, $_)", "None"), options=_WITH_EVM),
+    Mutant("evm_abort_keeps_remote_writes", "A32", Edit("$_.setdefault($_, $_)", "None"), options=_WITH_EVM, seed=2),
     Mutant(
         "evm_abort_burns_no_fee", "A32", Edit("max(0, $PRICE - $_)", "$PRICE"), killed_by=("I27",), options=_WITH_EVM
     ),
     Mutant("mixed_abort_keeps_evm_legs", "A48", Edit("not $DECISION", "$DECISION is None"), options=_WITH_EVM),
-    Mutant("evm_gas_budget_ignored", "A34", NEVER, options=_WITH_EVM, seed=3),
+    Mutant("evm_gas_budget_ignored", "A34", NEVER, options=_WITH_EVM, seed=0),
     Mutant(
         "evm_excess_forgotten",
         "A42",
@@ -492,7 +492,7 @@ _SECURITY = (
     Mutant("bond_unchecked", "W5", NEVER, seed=1),
     Mutant("false_transfer_repeats_id", "W7", ALWAYS, killed_by=("W6",), seed=13),
     Mutant("final_reserve_unchecked", "W7", NEVER, killed_by=("W6",), seed=8),
-    Mutant("false_yes_unpunished", "W7", DROP, killed_by=("W6",), seed=1),
+    Mutant("false_yes_unpunished", "W7", DROP, killed_by=("W6",), seed=14),
     Mutant(
         "void_slashed_at_assertion",
         "W7",
@@ -504,8 +504,8 @@ _SECURITY = (
         killed_by=("W5", "W6"),
         seed=1,
     ),
-    Mutant("assertion_start_unchecked", "W10", NEVER, killed_by=("A9", "W8"), seed=2),
-    Mutant("unbonded_account_asserts", "W10", Edit("$_ and $DUE", "$DUE"), killed_by=("W8",), seed=3),
+    Mutant("assertion_start_unchecked", "W10", NEVER, killed_by=("A9", "W8"), seed=0),
+    Mutant("unbonded_account_asserts", "W10", Edit("$_ and $DUE", "$DUE"), killed_by=("W8",), seed=1),
     Mutant("window_ignores_time", "W11", Edit("$_ or $HEIGHTS", "$HEIGHTS"), killed_by=("W6",), seed=1),
     Mutant("window_ignores_heights", "W11", Edit("$TIME or $_", "$TIME"), killed_by=("W6",)),
     Mutant("queued_challenge_ignored", "W11", Edit("$A or $_", "$A"), killed_by=("W6",), seed=1),
@@ -514,7 +514,7 @@ _SECURITY = (
         "challenged_step_unchecked", "W12", Edit("not $A or $_", "not $A or index >= len(digests)"), killed_by=("W6",)
     ),
     Mutant("incomplete_witness_accepted", "W12", Edit("$_ is None or $B", "$B"), killed_by=("W6",), seed=1),
-    Mutant("fraud_unpunished", "W12", DROP, killed_by=("W6",), seed=3),
+    Mutant("fraud_unpunished", "W12", DROP, killed_by=("W6",), seed=1),
     Mutant("later_assertions_kept", "W12", Edit("range($FIRST, $_)", "($FIRST,)"), killed_by=("W6",), seed=5),
     Mutant("failed_challenge_refunded", "W12", Edit("is_fraud", "True"), killed_by=("W6",)),
 )
