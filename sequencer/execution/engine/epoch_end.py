@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from sequencer.execution.atomicity.inbox import read_inbox_position
 from sequencer.execution.atomicity.system.directory import record_directory
-from sequencer.execution.atomicity.system.inbox import read_inbox_position
 from sequencer.execution.atomicity.system.stake_operations import pay_out_unbonded
 from sequencer.execution.staking.committees import record_epoch_end
 from sequencer.execution.staking.election import elect

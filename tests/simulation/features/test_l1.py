@@ -6,7 +6,7 @@ from collections import Counter
 
 import pytest
 
-from sequencer.execution.atomicity.system import inbox
+from sequencer.execution.atomicity import inbox
 from sequencer.testing.simulation import l1
 from sequencer.testing.simulation.options import SimulationOptions
 from sequencer.testing.simulation.runner import run_seed

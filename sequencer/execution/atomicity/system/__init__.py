@@ -1,1 +1,1 @@
-"""The system state, which is namespace 0, and the operations and inbox entries that change it (A27)."""
+"""The system state, which is namespace 0, and the operations that change it (A27)."""
