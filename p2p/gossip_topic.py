@@ -35,7 +35,9 @@ def make_topics(config: NetworkConfig, counters: Counter[str]) -> dict[TopicName
     names: tuple[TopicName, ...] = ("items", "verdicts")
     intervals = {"items": config.gossip_publish_seconds, "verdicts": config.verdict_publish_seconds}
     return {
-        name: Topic(name, config.network_id, intervals[name], counters) for name in names if is_subscribed(config, name)
+        name: Topic(name, config.genesis_hash, intervals[name], counters)
+        for name in names
+        if is_subscribed(config, name)
     }
 
 
@@ -53,8 +55,8 @@ class GossipLimiter(RateLimiter):
 class Topic:
     """A topic's outgoing queue, and its byte rate per origin (the peer that signed a message)."""
 
-    def __init__(self, name: TopicName, network_id: bytes, publish_seconds: float, counters: Counter[str]) -> None:
-        self.id = get_gossip_topic(name, network_id)
+    def __init__(self, name: TopicName, genesis_hash: bytes, publish_seconds: float, counters: Counter[str]) -> None:
+        self.id = get_gossip_topic(name, genesis_hash)
         """The gossipsub topic id."""
         self.publish_seconds = publish_seconds
         """The minimum interval between publications."""

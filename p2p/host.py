@@ -46,7 +46,7 @@ class Host:
     """One listening libp2p host with its own identity."""
 
     def __init__(self, config: NetworkConfig, role: StreamName, counters: Counter[str]) -> None:
-        local, protocol = config.hosts[role], get_protocol_id(role, config.network_id)
+        local, protocol = config.hosts[role], get_protocol_id(role, config.genesis_hash)
         self.libp2p = Libp2pHost(local.seed, protocol, self._on_stream, ErrorLog(counters, config.log_warning))
         self.peer_id = self.libp2p.peer_id
         self._config = config

@@ -309,7 +309,7 @@ class Libp2pNetwork:
             del self._followers[peer.name]
 
     def _create_session(self, stream: StreamName, connection: Connection) -> Session:
-        protocol = get_protocol_id(stream, self._config.network_id)
+        protocol = get_protocol_id(stream, self._config.genesis_hash)
         return Session(connection, stream, protocol, self._counters)
 
     def _is_banned(self, peer_id: str) -> bool:

@@ -29,7 +29,7 @@ from p2p.noise_socket import MessageSocket
 from p2p.protocols import (
     GOSSIP_PUBLISH_SECONDS,
     HEARTBEAT_SECONDS,
-    MIN_NETWORK_ID_BYTES,
+    MIN_GENESIS_HASH_BYTES,
     SILENCE_SECONDS,
     VERDICT_PUBLISH_SECONDS,
     StreamName,
@@ -86,7 +86,7 @@ class NetworkConfig:
     """A node's hosts, peers and timeouts. Raises `ConfigurationError` if they are inconsistent."""
 
     name: str
-    network_id: bytes
+    genesis_hash: bytes
     """Its first 8 bytes are part of every protocol id, which keeps different networks apart."""
     open: LocalHost
     votes: LocalHost | None
@@ -119,8 +119,8 @@ class NetworkConfig:
     def __post_init__(self) -> None:
         if len({peer.name for peer in self.peers}) != len(self.peers):
             raise ConfigurationError("peers: names must be distinct")
-        if len(self.network_id) < MIN_NETWORK_ID_BYTES:
-            raise ConfigurationError(f"network_id: needs at least {MIN_NETWORK_ID_BYTES} bytes")
+        if len(self.genesis_hash) < MIN_GENESIS_HASH_BYTES:
+            raise ConfigurationError(f"genesis_hash: needs at least {MIN_GENESIS_HASH_BYTES} bytes")
         if (self.votes is None) != (self.data is None):
             raise ConfigurationError("votes, data: a validator has both hosts, a full node has neither")
         for role, host in self.hosts.items():

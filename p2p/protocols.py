@@ -12,8 +12,8 @@ from typing import Final, Literal, TypeAlias
 StreamName: TypeAlias = Literal["votes", "data", "open"]
 TopicName: TypeAlias = Literal["items", "verdicts"]
 
-MIN_NETWORK_ID_BYTES: Final = 8
-"""The length of the network id prefix that appears in protocol ids."""
+MIN_GENESIS_HASH_BYTES: Final = 8
+"""The length of the genesis hash prefix that appears in protocol ids."""
 PARTIAL_MESSAGE_SECONDS: Final = 20.0
 """The time allowed between the first and last byte of a message, which stops slowloris attacks."""
 HEARTBEAT_SECONDS: Final = 1.0
@@ -83,11 +83,11 @@ LIMITS: Final[dict[StreamName, StreamLimits]] = {
 }
 
 
-def get_protocol_id(stream: StreamName, network_id: bytes) -> str:
+def get_protocol_id(stream: StreamName, genesis_hash: bytes) -> str:
     """Return a stream's protocol id, such as /sequencer/votes/2/0011223344556677."""
-    return f"/sequencer/{LIMITS[stream].path}/2/{network_id[:MIN_NETWORK_ID_BYTES].hex()}"
+    return f"/sequencer/{LIMITS[stream].path}/2/{genesis_hash[:MIN_GENESIS_HASH_BYTES].hex()}"
 
 
-def get_gossip_topic(topic: TopicName, network_id: bytes) -> str:
+def get_gossip_topic(topic: TopicName, genesis_hash: bytes) -> str:
     """Return a topic's gossipsub id, such as /sequencer/items/1/0011223344556677."""
-    return f"/sequencer/{topic}/1/{network_id[:MIN_NETWORK_ID_BYTES].hex()}"
+    return f"/sequencer/{topic}/1/{genesis_hash[:MIN_GENESIS_HASH_BYTES].hex()}"

@@ -93,7 +93,7 @@ class Attacker:
 
     def _make_config(self) -> NetworkConfig:
         host = LocalHost(os.urandom(32), "/ip4/127.0.0.1/tcp/0")
-        return NetworkConfig("attacker", self.genesis.network_id, host, None, None, self.validators)
+        return NetworkConfig("attacker", self.genesis.hash, host, None, None, self.validators)
 
     async def gossip(self, make_item: Callable[[], bytes]) -> None:
         while True:

@@ -50,7 +50,7 @@ def sync(
 
     with follow_node(url, genesis_file, trust) as client:
         client.check_trust(get_time_ms())
-        epoch = client.archive.end
+        epoch = client.epoch
         newest = client.archive.get(epoch - 1)
         result = {
             "epoch": epoch,
@@ -85,7 +85,7 @@ def make_client(url: str | None, genesis_file: Path | None, trust: str | None) -
 def get_state_directory(genesis: Genesis) -> Path:
     """Return the directory of the epoch changes that the user's commands have verified."""
     base = Path(os.environ.get("XDG_STATE_HOME") or Path.home() / ".local" / "state")
-    return base / "sequencer" / genesis.network_id.hex() / "epochs"
+    return base / "sequencer" / genesis.hash.hex() / "epochs"
 
 
 def add_saved_directory(genesis: Genesis) -> Genesis:
@@ -159,13 +159,13 @@ def _update(
 
     archive = open_archive(directory)
     if is_seeded(genesis) and (newest := archive.get(archive.end - 1)) is not None:
-        # Every devnet with the same seed has this network id, but its own history.
+        # Every devnet with the same seed has this genesis hash, but its own history.
         page = call_node(url, "seq_getEpochChanges", {"from": newest.epoch, "limit": 1})
         if [each["digest"] for each in page] != ["0x" + newest.commitment.digest.hex()]:
             shutil.rmtree(directory)
             archive = open_archive(directory)
     client = LightClient(genesis, verify_ed25519, None if trust is None else TrustedEpoch.parse(trust), archive)
-    if is_node_trusted and get_time_ms() >= client.get_expiry(archive.end):
+    if is_node_trusted and get_time_ms() >= client.get_expiry(client.epoch):
         client = LightClient(
             genesis, verify_ed25519, is_expiring=False
         )  # The node's word must not be saved as trusted.

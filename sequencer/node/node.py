@@ -35,7 +35,7 @@ from sequencer.node.executor.state_transfer import StateFetcher, StateServer
 from sequencer.node.file_limit import count_reserved_descriptors, fit_rpc_connections
 from sequencer.node.health import HealthMonitor
 from sequencer.node.home.config_file import ConfigError
-from sequencer.node.home.home import Home, check_storage, make_gateway_signer, read_state_file
+from sequencer.node.home.home import Home, check_storage, make_gateway_signer
 from sequencer.node.home.identity import check_validator_keys, find_executor_identity, make_network_config
 from sequencer.node.home.key_watcher import watch_key_sets
 from sequencer.node.home.peer_directory import PeerDirectory
@@ -61,7 +61,6 @@ from sequencer.node.store.node_store import NodeStore, StoreOptions
 from sequencer.protocol.chain.genesis import Genesis, ItemRules, Rollup
 from sequencer.protocol.crypto.signatures import verify_ed25519, verify_ed25519_batch
 from sequencer.protocol.ethereum.console import ConsoleOutput
-from sequencer.protocol.host.recovery import RecoveredState
 from sequencer.protocol.primitives import Height
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.replica.config import ReplicaConfig
@@ -212,17 +211,10 @@ def make_replica_config(home: Home) -> ReplicaConfig:
     )
 
 
-def add_inherited_state(home: Home, stored: RecoveredState) -> RecoveredState:
-    """Add the initial state of a continuation if the store has no snapshot to start from."""
-    if stored.snapshot is not None:
-        return stored
-    return replace(stored, inherited_state=read_state_file(home.path, home.genesis))
-
-
 async def _load_replica(home: Home, store: NodeStore) -> Replica:
     """Recover the replica from the store. Blocks are replayed in a thread so that signals can still stop the node."""
     config = make_replica_config(home)
-    replica = await run_abandonable(lambda: Replica(config, add_inherited_state(home, store.load())))
+    replica = await run_abandonable(lambda: Replica(config, store.load()))
     if config.last_epoch is not None and config.last_epoch < (epoch := replica.committee.epoch):
         raise ConfigError("upgrade.last_epoch", f"the node is already in epoch {epoch}; choose a later one, or -1")
     if store.archive is not None:
@@ -299,7 +291,7 @@ async def _run_services(
         get_peer_name=router.get_name,
         archive=store.archive,
         read_geth_blocks=partial(read_page, home.path / PAYLOADS_FILE),
-        offer_state=None if identity is None else StateServer(genesis.network_id, identity, store).get,
+        offer_state=None if identity is None else StateServer(genesis.hash, identity, store).get,
     )
     evm = EvmBackend(replica, publisher, store.reader, store.archive, hooks.get_time_ns, hooks.on_console)
     async with _run_executor(home, driver, log) as executor, trio.open_nursery() as nursery:

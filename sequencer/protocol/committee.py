@@ -195,9 +195,9 @@ class CommitteeSource(Protocol):
         """Return the committee of `epoch`, or raise `UnknownEpochError`."""
 
 
-def make_committee(network_id: Digest, epoch: Epoch, validators: tuple[Validator, ...]) -> Committee:
+def make_committee(genesis_hash: Digest, epoch: Epoch, validators: tuple[Validator, ...]) -> Committee:
     """Return the committee of an epoch. No validator can influence its seed (E5)."""
-    return Committee(epoch, validators, hash_tagged(Tag.EPOCH_SEED, network_id, epoch.to_bytes(8, "big")))
+    return Committee(epoch, validators, hash_tagged(Tag.EPOCH_SEED, genesis_hash, epoch.to_bytes(8, "big")))
 
 
 def _compute_longest_faulty_run(committee: Committee) -> int:

@@ -37,14 +37,16 @@ class SignatureKind(enum.IntEnum):
     INBOX_RANGE = 8
 
 
-def compute_signing_bytes(network_id: Digest, epoch: Epoch, kind: SignatureKind, number: int, digest: Digest) -> bytes:
+def compute_signing_bytes(
+    genesis_hash: Digest, epoch: Epoch, kind: SignatureKind, number: int, digest: Digest
+) -> bytes:
     """Return the 85 bytes that a validator or executor signs (G2).
 
-    The layout is "SSQ1" ‖ network_id ‖ epoch u64 ‖ kind u8 ‖ number u64 ‖ digest, in big-endian order. Depending on
+    The layout is "SSQ1" ‖ genesis_hash ‖ epoch u64 ‖ kind u8 ‖ number u64 ‖ digest, in big-endian order. Depending on
     `kind`, `number` is a view, a lane position, a height or 0.
     """
     # mutant: epoch_unsigned
-    return _LAYOUT.pack(b"SSQ1", network_id, epoch, kind, number, digest)
+    return _LAYOUT.pack(b"SSQ1", genesis_hash, epoch, kind, number, digest)
 
 
 def compute_client_signing_bytes(bundle_id: Digest) -> bytes:

@@ -127,7 +127,8 @@ class EpochComponents:
         self.certifier: CommitmentCertifier = replay.certifier
         self.snapshot_schedule: SnapshotSchedule = replay.snapshot_schedule
         self.replayed = replay.blocks
-        index, keys = config.find_member(committee)
+        # No block follows a state from before the genesis, so the node takes its seat after state sync (U4).
+        index, keys = config.find_member(committee) if head.height >= genesis.header.height else (None, None)
         self.index: ValidatorIndex | None = index
         """This node's index in `committee`, or None if it is not a member."""
         self.key_mismatch = config.find_key_mismatch(committee)
@@ -152,7 +153,7 @@ class EpochComponents:
         start = self.engine.get_epoch_start(epoch)
         self.certifier.start_epoch(committee, index, signer, start.height)
         self.lanes: Lanes = Lanes(
-            genesis.network_id,
+            genesis.hash,
             committee,
             genesis.parameters,
             index,
@@ -163,7 +164,7 @@ class EpochComponents:
             has_vote_log=signer is not None,
             spam=replay.make_spam_window(committee, start.height),
         )
-        vote_signer = VoteSigner(genesis.network_id, epoch, signer, self.stored.votes, self.stored.certificates)
+        vote_signer = VoteSigner(genesis.hash, epoch, signer, self.stored.votes, self.stored.certificates)
         if previous is not None and previous.committee.epoch == epoch:
             vote_signer.raise_highest_view(previous.consensus.view)
         self.start_time_ms = start.time_ms
@@ -171,7 +172,7 @@ class EpochComponents:
         finalized = self.stored.finalized_header or self._find_final_without_certificate(recovery, replay, head)
         anchor = Anchor(head, finalized, self.stored.finalization, self.stored.headers, closing_time_ms)
         self.consensus: Consensus = Consensus(
-            genesis.network_id,
+            genesis.hash,
             committee,
             genesis.parameters,
             index,
@@ -218,7 +219,7 @@ class EpochComponents:
         if recovery.snapshot_header is not None and recovery.snapshot_header.epoch == head.epoch:
             return recovery.snapshot_header
         closing = replay.closing or recovery.snapshot_header
-        return self.config.genesis.header if closing is None else closing.get_base(self.committee.size)
+        return (closing or replace(self.config.genesis.header, height=0)).get_base(self.committee.size)
 
     def _is_own(self, batch: Batch) -> bool:
         try:
@@ -272,7 +273,11 @@ class EpochComponents:
     def make_membership(self) -> Membership:
         """Return the current committee and the validators to stay connected to (E6)."""
         epoch = self.committee.epoch
-        committees = [*map(self.engine.committees.get_committee, range(max(0, epoch - 1), epoch + 2))]
+        committees = [
+            *map(
+                self.engine.committees.get_committee, range(max(self.config.genesis.first_epoch, epoch - 1), epoch + 2)
+            )
+        ]
         if self.services.follower.epoch > epoch + 1:
             committees.append(self.services.follower.committee)
         validators = {validator.id: validator for committee in committees for validator in committee.validators}

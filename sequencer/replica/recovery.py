@@ -103,7 +103,7 @@ def execute_block(
 
 def _restore_engine(config: ReplicaConfig, recovery: RecoveredState) -> ExecutionEngine:
     if recovery.snapshot is None or recovery.snapshot_header is None:
-        return ExecutionEngine(config.genesis, config.external_rollups, config.vms, recovery.inherited_state)
+        return ExecutionEngine(config.genesis, config.external_rollups, config.vms)
     return ExecutionEngine.restore(
         config.genesis, recovery.snapshot, recovery.snapshot_header, config.external_rollups, config.vms
     )

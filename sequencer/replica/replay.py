@@ -26,7 +26,7 @@ class Replay:
         self._genesis = genesis = config.genesis
         logged = {record.number: record.digest for record in recovery.votes if record.kind is RecordKind.COMMITMENT}
         self.certifier = CommitmentCertifier(
-            genesis.network_id,
+            genesis.hash,
             genesis.committee,
             genesis.parameters,
             None,

@@ -4,7 +4,7 @@
 
 Example:
     async with Client("http://127.0.0.1:8600") as client:
-        genesis = await client.fetch_genesis(trusted_network_id)
+        genesis = await client.fetch_genesis(trusted_genesis_hash)
         alice = Account(seed)
         builder = BundleBuilder(genesis).add_leg("gamma", alice, [operation("set", "kv/color", b"blue")])
         receipt = await client.transact(builder, alice)

@@ -150,25 +150,26 @@ class Client(RpcCaller):
     def light(self) -> LightClient:
         """The light client, which knows the committees. Raises `LocalError` if there is no genesis."""
         if self._light is None:
-            raise LocalError("the client has no genesis; pass one to Client() or await fetch_genesis(network_id)")
+            raise LocalError("the client has no genesis; pass one to Client() or await fetch_genesis(genesis_hash)")
         return self._light
 
-    async def fetch_genesis(self, network_id: Digest | None = None) -> Genesis:
+    async def fetch_genesis(self, genesis_hash: Digest | None = None) -> Genesis:
         """Download the genesis, add the rollups that have registered since, and use it from now on.
 
-        Without `network_id` and `trust`, the client trusts the node's history, and the trusting period does not apply.
+        Without `genesis_hash` and `trust`, the client trusts the node's history, and the trusting period does not
+        apply.
 
         Raises:
-            VerificationError: The genesis does not hash to `network_id`.
+            VerificationError: The genesis does not hash to `genesis_hash`.
         """
         response = await self.request(methods.GENESIS, methods.NoParams())
         genesis = Genesis.from_bytes(response.genesis)
-        if network_id is not None and genesis.network_id != network_id:
+        if genesis_hash is not None and genesis.hash != genesis_hash:
             raise VerificationError(
-                f"genesis: has network id {genesis.network_id.hex()}, not {network_id.hex()}",
-                check="genesis.network_id",
+                f"genesis: has genesis hash {genesis.hash.hex()}, not {genesis_hash.hex()}",
+                check="genesis.hash",
             )
-        is_expiring = network_id is not None or self._trust is not None
+        is_expiring = genesis_hash is not None or self._trust is not None
         self._light = LightClient(genesis, verify_ed25519, self._trust, is_expiring=is_expiring)
         self._committees, self._is_genesis_verified = None, is_expiring
         return await self.sync_rollups() if response.is_amended else genesis
@@ -486,7 +487,7 @@ class Client(RpcCaller):
             LocalError: A remote node supplied the genesis, and with it every key.
         """
         if not self._is_genesis_verified and not all(endpoint.is_local for endpoint in self.endpoints):
-            remedy = "pass a genesis or a network id that you trust to the client, or --genesis to the command"
+            remedy = "pass a genesis or a genesis hash that you trust to the client, or --genesis to the command"
             raise LocalError(f"encrypt: a remote node must not choose the keys; {remedy}", check="encrypt.genesis")
         if self._committees is not None and self._committees.is_current(self.light, get_time_ms()):
             return self._committees

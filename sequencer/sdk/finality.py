@@ -140,7 +140,7 @@ class FinalityVerifier:
             return ()
         if message.data is None:
             raise VerificationError(f"data: is missing at height {message.commitment.height}", check="data")
-        return verify_data(message.data, self.namespace, message.commitment)
+        return verify_data(message.data, self.namespace, message.commitment, self._genesis.network_id)
 
     def _reserve(self, size: int) -> None:
         self._uncertified_bytes += size
@@ -154,9 +154,7 @@ class FinalityVerifier:
                 check="certificate.digest",
             )
         try:
-            certificate.verify(
-                self._genesis.network_id, self.light.get_committee(commitment.epoch), self.light.verifier
-            )
+            certificate.verify(self._genesis.hash, self.light.get_committee(commitment.epoch), self.light.verifier)
         except PeerError as error:
             raise VerificationError(f"certificate: {error}", check=error.check) from None
 
@@ -166,8 +164,8 @@ class FinalityVerifier:
             raise VerificationError(
                 f"block height is {commitment.height}, expected {self.next_height}", check="chain.height"
             )
-        if commitment.network_id != self._genesis.network_id:
-            raise VerificationError(f"block {commitment.height} belongs to another network", check="chain.network_id")
+        if commitment.genesis_hash != self._genesis.hash:
+            raise VerificationError(f"block {commitment.height} belongs to another network", check="chain.genesis_hash")
         if (commitment.epoch, commitment.validators_hash) != (committee.epoch, committee.digest):
             raise VerificationError(f"block {commitment.height} has another committee", check="chain.committee")
         if self._parent is not None and commitment.parent != self._parent.digest:

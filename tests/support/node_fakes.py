@@ -186,5 +186,5 @@ def make_send(number: int) -> Send:
 
 
 def make_driver(core: ScriptedCore, store: GatedStore, sink: RecordingSink) -> Driver:
-    rules = ItemRules(bytes(32), frozenset({1}), {}, 6)
+    rules = ItemRules(bytes(32), bytes(32), frozenset({1}), {}, 6)
     return Driver(core, store, sink, lambda: rules, verify_ed25519_batch, CollectorRegistry(), nullcontext)

@@ -247,6 +247,7 @@ class InMemoryBackend:
         return StatusResponse(
             name="val0",
             network_id=self._genesis.network_id,
+            genesis_hash=self._genesis.hash,
             network=self._genesis.name,
             role="validator",
             epoch=0,

@@ -20,7 +20,7 @@ class RollupInfo(Struct, frozen=True):
 class GenesisResponse(Struct, frozen=True):
     """The canonical bytes of the genesis, and their hash."""
 
-    network_id: Hex32
+    genesis_hash: Hex32
     genesis: Hex
     is_amended: bool = False
     """Whether rollups or executors' keys have changed since, so that a client needs `seq_getDirectory` too."""

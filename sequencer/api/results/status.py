@@ -52,6 +52,8 @@ class StatusResponse(Struct, frozen=True):
 
     name: str
     network_id: Hex32
+    genesis_hash: Hex32
+    """It equals the network id until the first upgrade."""
     network: str
     role: Annotated[str, documented_as(Literal["validator", "observer", "executor", "full"])]
     """`validator`, `observer` (has a validator key but does not sign), `executor` or `full`."""

@@ -85,7 +85,7 @@ def follow(
             resolve_url(url), trusted, trust=None if trust is None else TrustedEpoch.parse(trust)
         ) as client:
             # This also reports an unreachable node, for which the stream would wait indefinitely.
-            await client.fetch_genesis(None if trusted is None else trusted.network_id)
+            await client.fetch_genesis(None if trusted is None else trusted.hash)
             async with aclosing(client.follow_data(rollup, start)) as blocks:
                 async for block in blocks:
                     if block.publications:

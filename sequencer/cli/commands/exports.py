@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -21,13 +20,13 @@ if TYPE_CHECKING:
 
 SECTION = "Continuing another network"
 
-ExportFiles = Annotated[
-    list[Path] | None,
+ExportFile = Annotated[
+    Path | None,
     Option(
         "--export",
         metavar="FILE",
         rich_help_panel=SECTION,
-        help="A file from `sequencer node export`. Repeat it for a majority of each external rollup's executors.",
+        help="A file from `sequencer node export`.",
     ),
 ]
 Predecessor = Annotated[
@@ -62,9 +61,9 @@ def export(
 
     The file holds no secrets. Pass it to `sequencer init --export`.
     """
-    from sequencer.node.exporter import export_home, read_progress
     from sequencer.node.home.home import read_home
     from sequencer.node.store.disk import Disk
+    from sequencer.node.upgrade import export_home, read_progress
 
     if output.exists():
         raise CommandError(f"--output {output}: the file exists; choose another name")
@@ -85,37 +84,30 @@ def export(
     print_result(result, as_json)
 
 
-def read_exports(
-    paths: Sequence[Path] | None, predecessor: Path | None, trust: str | None, passphrase: bytes | None
+def read_export(
+    path: Path | None, predecessor: Path | None, trust: str | None, passphrase: bytes | None
 ) -> VerifiedExport:
-    """Verify the files of `--export` against `--predecessor`.
+    """Verify the file of `--export` against `--predecessor`.
 
     Raises:
-        VerificationError: An export is forged, or omits a block that the node in `predecessor` knows to be certified.
+        VerificationError: The export is forged, or omits a block that the node in `predecessor` knows to be certified.
     """
-    from sequencer.execution.continuation.export import Export, verify_exports
-    from sequencer.protocol.chain.inherited_state import MAX_EXPORT_BYTES
+    from sequencer.execution.continuation.export import MAX_EXPORT_BYTES, Export, verify_export
     from sequencer.protocol.crypto.signatures import verify_ed25519
 
-    if not paths or predecessor is None:
+    if path is None or predecessor is None:
         raise CommandError(
             "a continuation needs --export FILE and --predecessor, the exported network's home or genesis"
         )
     genesis, trusted, certified_height = _read_predecessor(predecessor, trust, passphrase)
-    exports = []
-    for path in paths:
-        try:
-            exports.append(Export.from_bytes(read_file(path, min(path.stat().st_size, MAX_EXPORT_BYTES))))
-        except VerificationError as error:
-            raise VerificationError(f"{path} is not an export of this version: {error}", check=error.check) from None
-    if (height := exports[0].header.height) < certified_height:
+    try:
+        exported = Export.from_bytes(read_file(path, min(path.stat().st_size, MAX_EXPORT_BYTES)))
+    except VerificationError as error:
+        raise VerificationError(f"{path} is not an export of this version: {error}", check=error.check) from None
+    if (height := exported.header.height) < certified_height:
         problem = f"the export is of height {height}, but {predecessor} has a certificate for {certified_height}"
         raise VerificationError(f"{problem}; use that node's export, or transactions are lost", check="export.stale")
-    verified = verify_exports(exports, genesis, trusted, verify_ed25519)
-    for name in verified.restarted:
-        remedy = "pass the exports of a majority of its executors to keep it"
-        print_diagnostic(f"warning: the registered rollup {name} loses its state in the continuation; {remedy}")
-    return verified
+    return verify_export(exported, genesis, trusted, verify_ed25519)
 
 
 def _read_predecessor(
@@ -123,8 +115,8 @@ def _read_predecessor(
 ) -> tuple[Genesis, TrustedEpoch | None, int]:
     """Return the exported network, an epoch that its history must include, and a height that it has reached."""
     from sequencer.api.genesis_file import read_genesis
-    from sequencer.node.exporter import read_progress
     from sequencer.node.home.home import read_home
+    from sequencer.node.upgrade import read_progress
     from sequencer.protocol.light.trust import TrustedEpoch, compute_trust_expiry
 
     if path.is_dir():
@@ -134,7 +126,7 @@ def _read_predecessor(
         progress = read_progress(home)
         return home.genesis, progress.trust, progress.certified_height
     genesis = read_genesis(path)
-    if trust is None and compute_trust_expiry(genesis, 0, lambda epoch: None) <= time.time() * 1_000:
+    if trust is None and compute_trust_expiry(genesis, genesis.first_epoch, lambda epoch: None) <= time.time() * 1_000:
         problem = "is so old that its validators could have forged the export"
         raise CommandError(f"--predecessor {path} {problem}; pass a node's home instead, or add --trust", "expired")
     return genesis, None if trust is None else TrustedEpoch.parse(trust), 0

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Annotated
 from typer import Argument, Option
 
 from sequencer.api.keys import read_passphrase
-from sequencer.cli.commands.exports import ExportFiles, ExportTrust, Predecessor, read_exports
+from sequencer.cli.commands.exports import ExportFile, ExportTrust, Predecessor, read_export
 from sequencer.cli.commands.members import describe_genesis
-from sequencer.cli.common import CommandError, JsonFlag, L1Key, PassphraseFile
+from sequencer.cli.common import CommandError, JsonFlag, PassphraseFile
 from sequencer.cli.light import get_state_directory
 from sequencer.cli.output import print_diagnostic, print_result
 from sequencer.cli.sending.evm import parse_key
@@ -29,21 +29,21 @@ ContinuationFile = Annotated[Path, Option("--genesis", metavar="FILE", help="The
 def approve(
     home: Annotated[Path, Option(metavar="DIR", help="Your stopped validator's home in the exported network.")],
     genesis_file: ContinuationFile,
-    export: ExportFiles = None,
+    export: ExportFile = None,
     passphrase_file: PassphraseFile = None,
     as_json: JsonFlag = False,
 ) -> None:
     """Sign your validator's consent that a continuation takes over the contract.
 
-    The command checks that the genesis inherits exactly the exported state. Its validators will control all deposits,
-    so compare the printed network id with their operators. The approval is not secret.
+    The command checks that the genesis resumes exactly the exported state. Its validators will control all deposits,
+    so compare the printed genesis hash with their operators. The approval is not secret.
     """
     from sequencer.node.home.home import read_home
     from sequencer.protocol.chain.handover import compute_approval_digest
     from sequencer.protocol.ethereum.signatures import sign_digest
 
     passphrase = read_passphrase(passphrase_file)
-    verified = read_exports(export, home, None, passphrase)
+    verified = read_export(export, home, None, passphrase)
     genesis = _read_continuation(genesis_file, verified)
     members = {validator.l1_address for validator in verified.committee.validators}
     keys = [each for each in read_home(home, passphrase).keys.key_sets if each.l1_address in members]
@@ -57,8 +57,17 @@ def hand_over(
     approvals: Annotated[list[str], Argument(metavar="APPROVAL...", help="From `sequencer bridge approve`.")],
     genesis_file: ContinuationFile,
     l1: Annotated[str, Option("--l1", metavar="URLS", envvar="SEQUENCER_L1_URL", help="Endpoints of the L1.")],
-    l1_key: L1Key = None,
-    export: ExportFiles = None,
+    l1_key: Annotated[
+        str | None,
+        Option(
+            "--l1-key",
+            "--private-key",
+            metavar="KEY",
+            envvar="SEQUENCER_L1_KEY",
+            help="Hex key of an L1 account that pays.",
+        ),
+    ] = None,
+    export: ExportFile = None,
     predecessor: Predecessor = None,
     trust: ExportTrust = None,
     passphrase_file: PassphraseFile = None,
@@ -78,7 +87,7 @@ def hand_over(
     if not all(re.fullmatch(r"0x[0-9a-fA-F]{130}", each) for each in approvals):
         raise CommandError("APPROVAL: expected 0x and 130 hex digits, as `sequencer bridge approve` prints them")
     key, signatures = parse_key("--l1-key", l1_key), [bytes.fromhex(each[2:]) for each in approvals]
-    verified = read_exports(export, predecessor, trust, read_passphrase(passphrase_file))
+    verified = read_export(export, predecessor, trust, read_passphrase(passphrase_file))
     genesis = _read_continuation(genesis_file, verified)
     verify_approvals(genesis, verified.committee, signatures)
 
@@ -89,7 +98,7 @@ def hand_over(
             if expected != compute_l1_committee_hash(genesis.committee.validators):
                 await _post_remaining(contract, key, verified)
                 await contract.hand_over(key, genesis, verified.committee, signatures)
-        return {"status": "handed_over", "network_id": "0x" + genesis.network_id.hex()}
+        return {"status": "handed_over", "genesis_hash": "0x" + genesis.hash.hex()}
 
     run_payment(get_state_directory(genesis).with_name("payments") / "hand-over.json", run, as_json)
 
@@ -99,12 +108,16 @@ async def _post_remaining(contract: SettlementContract, key: bytes, export: Veri
     from sequencer.sdk.bridge.l1 import L1Error
 
     changes, anchored = export.epoch_changes, await contract.count_anchored()
-    if anchored > len(changes):
+    if anchored > export.committee.epoch:
         problem = f"the contract has anchored epoch {anchored - 1}, which is later than the export"
         raise CommandError(f"{problem}; export a later state, unless the contract has been handed over", "stale_export")
-    for change in changes[anchored:]:
+    if anchored < export.genesis.first_epoch:
+        raise CommandError(
+            "the contract still follows an earlier genesis; complete that handover first", "stale_contract"
+        )
+    committees = (export.genesis.committee.validators, *(each.next_validators for each in changes))
+    for change, signers in list(zip(changes, committees, strict=False))[anchored - export.genesis.first_epoch :]:
         print_diagnostic(f"posting the checkpoint of epoch {change.epoch}")
-        signers = changes[change.epoch - 1].next_validators if change.epoch else export.genesis.committee.validators
         try:
             await contract.post_checkpoint(key, change, signers)
         except L1Error:
@@ -114,7 +127,7 @@ async def _post_remaining(contract: SettlementContract, key: bytes, export: Veri
 
 def _read_continuation(path: Path, export: VerifiedExport) -> Genesis:
     from sequencer.api.genesis_file import read_genesis
-    from sequencer.execution.continuation.inheritance import verify_continuation
+    from sequencer.execution.continuation.genesis import verify_continuation
 
     if export.genesis.l1 is None:
         raise CommandError("the exported network has no L1, so its continuation needs no approval", "no_l1")

@@ -17,7 +17,7 @@ from typer import Option
 from sequencer.api.keys import read_passphrase
 from sequencer.api.l1_urls import make_absolute
 from sequencer.cli.commands.exports import SECTION as EXPORT_SECTION
-from sequencer.cli.commands.exports import ExportFiles, ExportTrust, Predecessor, read_exports
+from sequencer.cli.commands.exports import ExportFile, ExportTrust, Predecessor, read_export
 from sequencer.cli.commands.members import (
     FULL_NODE_RPC_PORT,
     MEMBERS_FILE,
@@ -49,6 +49,7 @@ from sequencer.protocol.errors import LocalError
 
 if TYPE_CHECKING:
     from p2p.addresses import HostPort
+    from sequencer.execution.continuation.export import VerifiedExport
     from sequencer.node.genesis.continuation import Continuation
     from sequencer.node.genesis.executors import ExecutorConfig
     from sequencer.node.genesis.network import NetworkConfig, NetworkSpec
@@ -202,7 +203,7 @@ def init(
             "Step 3 is `init --home HOME --genesis DIR/genesis.bin` for each home of step 1.",
         ),
     ] = None,
-    export: ExportFiles = None,
+    export: ExportFile = None,
     predecessor: Predecessor = None,
     trust: ExportTrust = None,
     state_quota: Annotated[
@@ -222,8 +223,7 @@ def init(
     ether, except for the addresses in --alloc. With --l1, ether comes only from deposits, and someone must relay
     checkpoints. If the deployment's outcome is unclear, the exit code is 3 and repeating the command completes it.
     Only the genesis validators can validate, unless --allow-validator or --open-staking admits others. An EVM rollup
-    gets a random chain id unless --rollups gives it one. With --export, the network inherits the rollups, parameters,
-    balances and bridge of another one.
+    gets a random chain id unless --rollups gives it one. With --export, the validators resume from the exported state.
     """
     try:
         l1 = None if l1 is None else make_absolute(l1)
@@ -231,7 +231,7 @@ def init(
         raise CommandError(f"--l1: {error}") from None
     if archive:
         reject_options("cannot be used with --archive", retain=retain, retain_bytes=retain_bytes)
-    overrides = {
+    overrides: dict[str, object] = {
         "storage.archive": archive or None,
         "storage.retain_heights": retain,
         "storage.retain_bytes": retain_bytes,
@@ -251,7 +251,7 @@ def init(
     if mode not in ("validators", "member"):
         choices = {"allow_validator": allow_validator, "open_staking": open_staking or None, "stake": stake}
         reject_options(other_mode, **new_state, **deployment, **choices, param=param, state_quota=state_quota)
-    if mode not in ("validators", "member", "genesis"):
+    if mode == "keys":
         reject_options(other_mode, **continuing)
     if mode not in ("validators", "member", "full-node"):
         reject_options(other_mode, name=name)
@@ -262,23 +262,30 @@ def init(
     if mode not in ("keys", "full-node"):
         reject_options("requires --keys or --full-node", executes=executes)
 
-    read_export = partial(read_exports, export, predecessor, trust, passphrase)
+    verify_export = partial(read_export, export, predecessor, trust, passphrase)
+    if predecessor is not None and predecessor.is_dir():
+        from sequencer.node.home.home import read_config
+
+        overrides["p2p.allowed_peer_ids"] = read_config(predecessor)[0].p2p.allowed_peer_ids  # Such as the executors'.
     if keys is not None:
         reject_options("belongs to step 3, which writes the settings", l1=l1, retain=retain, retain_bytes=retain_bytes)
         result = _init_keys(home, keys, stake_account, executes, passphrase)
     elif genesis is not None and mode == "genesis":
-        result = join_genesis(home, genesis, overrides, l1, read_export, any(continuing.values()))
+        result = join_genesis(home, genesis, overrides, l1, verify_export, any(continuing.values()))
     elif genesis is not None:
         name, address = (name or "full0", None) if candidate is None else _parse_member(candidate, "--candidate")
-        result = _init_node(home, name, address, genesis, peers, seeds, rpc, overrides, passphrase, executes)
+        exported = verify_export() if any(continuing.values()) else None
+        result = _init_node(home, name, address, genesis, peers, seeds, rpc, overrides, passphrase, executes, exported)
     else:
         staking = _parse_staking_options(allow_validator, open_staking, stake)
         plan: _NewNetwork | Continuation
         if any(continuing.values()):
             from sequencer.node.genesis.continuation import Continuation
 
-            reject_options("cannot be used with --export, which determines it", **new_state, **deployment)
-            plan, deploy = Continuation(read_export(), name, param or (), state_quota or (), *staking), None
+            reject_options(
+                "cannot be used with --export, which determines it", executors=executors, **new_state, **deployment
+            )
+            plan, deploy = Continuation(verify_export(), name, param or (), state_quota or (), *staking), None
         else:
             reject_options("requires --export; a new rollup takes :state_quota=BYTES", state_quota=state_quota)
             plan = _NewNetwork(name or "network", rollups, alloc or (), genesis_state or (), param or (), staking)
@@ -355,7 +362,7 @@ def _generate(
         network = create_network(plan.make_config(), list(addresses), configs)
         network = replace(network, genesis=plan.add_stakes(network.genesis))
     else:
-        network = generate_continuation(plan, list(addresses), configs)
+        network = generate_continuation(plan, list(addresses))
     pairs = zip(network.genesis.committee.validators, network.keys, strict=True)
     members: list[Member] = [
         describe_validator(each.name, addresses[each.name], keys, each.account) for each, keys in pairs
@@ -422,16 +429,18 @@ def _init_node(
     overrides: Mapping[str, object],
     passphrase: bytes | None,
     watched: str | None,
+    export: VerifiedExport | None,
 ) -> dict[str, object]:
     """Create the home of a full node, which may watch a secured rollup, or of a candidate if it has an `address`."""
     import secrets
 
     from sequencer.api.genesis_file import read_genesis
+    from sequencer.execution.continuation.genesis import verify_continuation
     from sequencer.node.genesis.files import choose_listen_address
     from sequencer.node.genesis.network import make_full_node_keys, make_validator_keys
     from sequencer.node.home.config import NodeConfig
     from sequencer.node.home.config_file import override
-    from sequencer.node.home.home import compute_peer_ids, read_state_file, write_home
+    from sequencer.node.home.home import compute_peer_ids, write_home
     from sequencer.protocol.crypto.signatures import Ed25519Signer
 
     genesis = read_genesis(genesis_file)
@@ -441,7 +450,7 @@ def _init_node(
     rpc_port = FULL_NODE_RPC_PORT if address is None else address.port + PORTS_PER_VALIDATOR - 1
     listen = _parse_address("--rpc", rpc or f"127.0.0.1:{rpc_port}", is_dialed=False)
     seed_peers = {} if seeds is None else dict(map(_parse_seed, seeds.split(",")))
-    follows = {} if seed_peers and peers is None else _select_peers(peers, genesis_file, validators)
+    follows = {} if seed_peers and peers is None else select_peers(peers, genesis_file, validators)
     follows.pop(name, None)  # A genesis validator that returns with a new home does not dial its old one.
     settings = {"rpc.listen": listen, "p2p.peers": follows, "p2p.seeds": seed_peers, **overrides}
     if address is not None:
@@ -455,8 +464,15 @@ def _init_node(
             raise CommandError(f"--executes {watched}: only a secured rollup can be executed without a seat")
         keys, settings["executor.rollup"] = replace(keys, executor=(seed := secrets.token_bytes(32))), watched
         account = {"account": "0x" + Ed25519Signer(seed).public_key.hex()}
-    config, state = override(NodeConfig(name), settings), read_state_file(genesis_file.parent, genesis)
-    write_home(home, config, keys, genesis, passphrase=passphrase, inherited_state=state)
+    if export is not None:
+        reject_options("cannot be used with --export, which lacks that rollup's state", executes=watched)
+        verify_continuation(genesis, export)
+    elif genesis.predecessor is not None and overrides["storage.archive"]:
+        raise CommandError(
+            "--archive: this network has been upgraded; pass the --export and --predecessor of that time"
+        )
+    config = override(NodeConfig(name), settings)
+    write_home(home, config, keys, genesis, passphrase=passphrase, snapshot=export.snapshot if export else None)
     return {
         "network_id": "0x" + genesis.network_id.hex(),
         "home": str(home),
@@ -476,7 +492,7 @@ def _parse_seed(entry: str) -> tuple[str, HostPort]:
     return peer_id, _parse_address(f"--seeds {entry!r}", address)
 
 
-def _select_peers(requested: str | None, genesis_file: Path, validators: Sequence[str]) -> dict[str, HostPort]:
+def select_peers(requested: str | None, genesis_file: Path, validators: Sequence[str]) -> dict[str, HostPort]:
     """Parse `--peers`, and take the addresses that it omits from the list that `init` wrote beside the genesis."""
     from sequencer.node.genesis.files import PEERS_FILE
 

@@ -75,7 +75,7 @@ def join_genesis(
 ) -> dict[str, object]:
     """Complete a home that has only keys. `read_export` verifies the export that a continuation must follow from."""
     from sequencer.api.genesis_file import read_genesis
-    from sequencer.execution.continuation.inheritance import verify_continuation
+    from sequencer.execution.continuation.genesis import count_created_stake, verify_continuation
     from sequencer.node.home.home import MEMBER_FILE, complete_home
     from sequencer.node.home.member import ValidatorMember, read_members
 
@@ -87,19 +87,15 @@ def join_genesis(
         problem = f"{genesis_file} is a development genesis, whose test controls let anyone change any account"
         raise VerificationError(f"{problem}; ask for one from `sequencer init`", check="genesis.development")
     members = read_members([genesis_file.with_name(MEMBERS_FILE)])
-    # A continuation carries over the seats of registered rollups, whose executors need not be members.
-    named = {member.rollup for member in members if not isinstance(member, ValidatorMember)}
-    carried = [each for each in genesis.rollups if genesis.predecessor is not None and each.name not in named]
-    count = len(genesis.validators) + sum(len(each.executors) for each in genesis.rollups if each not in carried)
+    # The executors of a continuation keep their seats, and are not members.
+    count = len(genesis.validators) + sum(len(each.executors) for each in genesis.rollups if not genesis.predecessor)
     if own not in members or len(members) != count or not all(_is_listed(member, genesis) for member in members):
         problem = f"{genesis_file} and {MEMBERS_FILE} must list {own.name} exactly as in {MEMBER_FILE}"
         raise VerificationError(f"{problem}, and agree on all other members", check="member.missing")
-    state, result = None, describe_genesis(genesis)
+    snapshot, result = None, describe_genesis(genesis)
     if genesis.predecessor is not None:
-        state = verify_continuation(genesis, export := read_export())
-        if changed := [each.name for each in carried if each.executors != export.genesis.get_rollup(each.id).executors]:
-            problem = f"{genesis_file} gives {changed[0]} executors that are neither members nor its previous ones"
-            raise VerificationError(problem, check="member.missing")
+        verify_continuation(genesis, export := read_export())
+        snapshot, result["created_stake"] = export.snapshot, count_created_stake(genesis, export)
     elif expects_continuation:
         problem = f"{genesis_file} does not continue another network, but has a state of its own"
         raise VerificationError(f"{problem}; the coordinator must pass --export too", check="continuation.predecessor")
@@ -110,7 +106,7 @@ def join_genesis(
     elif genesis.l1 is not None and isinstance(own, ValidatorMember):
         raise CommandError(f"{genesis_file} names a contract; pass --l1 with your own endpoint, so that it is checked")
     config = next(each for each in make_settings(members, overrides) if each.name == own.name)
-    complete_home(home, config, genesis, inherited_state=state)
+    complete_home(home, config, genesis, snapshot=snapshot)
     return {**result, "home": str(home), "rpc": str(config.rpc.listen)}
 
 
@@ -137,7 +133,7 @@ def describe_genesis(genesis: Genesis) -> dict[str, object]:
     defaults = asdict(Parameters())
     optional = {
         "allowed_validators": [to_hex(account) for account in genesis.allowed_validators or ()],
-        "fee_units": sum(amount for _, amount in genesis.fee_balances),
+        "fee_units": sum(amount for _, amount in genesis.fee_balances if predecessor is None),
         "executors": {
             rollup.name: [each.name for each in rollup.executors] for rollup in rollups if rollup.supports.attestations
         },
@@ -146,10 +142,11 @@ def describe_genesis(genesis: Genesis) -> dict[str, object]:
         "parameters": {name: value for name, value in asdict(genesis.parameters).items() if value != defaults[name]},
         "contract": genesis.l1 and to_hex(genesis.l1.contract),
         "recovery_addresses": sorted({to_hex(each.recovery_address) for each in rollups if each.recovery_address}),
-        "continues": predecessor and f"{to_hex(predecessor.network_id)} at {predecessor.height}",
+        "continues": predecessor and f"{to_hex(predecessor.commitment.genesis_hash)} at {genesis.header.height}",
     }
     return {
         "network_id": to_hex(genesis.network_id),
+        "genesis_hash": to_hex(genesis.hash),
         "time": datetime.fromtimestamp(min(genesis.time_ms // 1_000, _LAST_SECOND), UTC).isoformat(),
         "evm_chain_ids": {rollup.name: rollup.chain_id for rollup in rollups if rollup.chain_id},
         "stakes": {validator.name: validator.power * unit for validator in genesis.validators},

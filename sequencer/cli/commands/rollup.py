@@ -150,7 +150,7 @@ def set_executor(
             raise CommandError(f"--key {key}: seat {seat} of {name} belongs to the account 0x{account.hex()}")
         if not home.exists() or not any(home.iterdir()):
             recovery = {"executor.peers": tuple(peer or ()), "executor.trust_peers": trust_peer}
-            await _create_home(wallet, home, name, seat, listen, genesis_file, recovery)
+            await _create_home(wallet, home, name, seat, listen, recovery)
         node = read_home(home, wallet.passphrase)
         identity = find_executor_identity(node)
         wanted = client.genesis.network_id, rollup.id, seat
@@ -172,19 +172,15 @@ def set_executor(
     print_outcome(run_with_wallet(url, [key], passphrase_file, send, make_client(url, genesis_file, trust)), as_json)
 
 
-async def _create_home(
-    wallet: Wallet, home: Path, name: str, seat: int, listen: str, genesis_file: Path | None, recovery: dict[str, Any]
-) -> None:
+async def _create_home(wallet: Wallet, home: Path, name: str, seat: int, listen: str, recovery: dict[str, Any]) -> None:
     import secrets
 
     from p2p.addresses import HostPort
     from sequencer.node.home.config import NodeConfig
     from sequencer.node.home.config_file import override
-    from sequencer.node.home.home import NodeKeys, read_state_file, write_home
+    from sequencer.node.home.home import NodeKeys, write_home
 
     genesis, seat_file = wallet.client.genesis.original, await _prove_seat(wallet.client, name, seat)
-    if genesis.predecessor is not None and genesis_file is None:
-        raise CommandError("this network continues another one; pass the --genesis beside which its state.bin lies")
     try:
         address = HostPort.parse(listen)
     except ValueError as error:
@@ -192,8 +188,7 @@ async def _create_home(
     settings = {"executor.rollup": name, "rpc.listen": address, **recovery, **await _list_peers(wallet.client)}
     config = override(NodeConfig(f"{name[:25]}-{seat:x}-{secrets.token_hex(2)}"), settings)
     keys = NodeKeys((), None, None, secrets.token_bytes(32), secrets.token_bytes(32))
-    state = None if genesis_file is None else read_state_file(genesis_file.parent, genesis)
-    write_home(home, config, keys, genesis, passphrase=wallet.passphrase, inherited_state=state, seat=seat_file)
+    write_home(home, config, keys, genesis, passphrase=wallet.passphrase, seat=seat_file)
 
 
 async def _prove_seat(client: Client, name: str, seat: int) -> SeatFile:

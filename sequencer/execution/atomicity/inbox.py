@@ -52,12 +52,12 @@ def admit_range(system: Journal, certified: CertifiedRange, committee: Committee
     return None
 
 
-def _record_notice(system: Journal, entry: AcceptedCheckpoint | Freeze, first_epoch: int) -> None:
-    """Record what the contract has reported about itself (B3). Checkpoints below `first_epoch` are a predecessor's."""
+def _record_notice(system: Journal, entry: AcceptedCheckpoint | Freeze) -> None:
+    """Record what the contract has reported about itself (B3)."""
     if isinstance(entry, Freeze):
         system.set(inbox.BRIDGE_FROZEN_KEY, 1)
-    elif entry.epoch >= first_epoch:
-        system.set(inbox.ANCHORED_EPOCHS_KEY, min(entry.epoch - first_epoch + 1, U64_MAX))
+    else:
+        system.set(inbox.ANCHORED_EPOCHS_KEY, min(entry.epoch + 1, U64_MAX))
         system.set(inbox.ANCHORED_HEIGHT_KEY, entry.height)
 
 
@@ -65,7 +65,7 @@ def apply_entry(block: OpenBlock, listed: ListedEntry) -> BundleOutcome | Transf
     """Apply an entry other than a forced item, or return the transfer that a delivery must credit (B3, B5)."""
     entry, system = listed.entry, block.system
     if not isinstance(entry, Deposit):
-        _record_notice(system, entry, block.config.first_l1_epoch)
+        _record_notice(system, entry)
     elif entry.gwei and _takes_delivery(entry, block.config):
         system.add(reserves.make_in_transit_key(inbox.ETHER), entry.gwei)
         return entry.to_transfer(listed.index)

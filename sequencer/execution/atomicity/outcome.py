@@ -50,8 +50,6 @@ class ExecutionConfig:
     """The rollups whose VMs are not built in."""
     destinations: Mapping[RollupId, Height] = field(default_factory=dict)
     """The first height of each rollup that can receive transfers, in order of id (A19, A53)."""
-    first_l1_epoch: int = 0
-    """The settlement contract's number for epoch 0 (U5)."""
     is_development: bool = False
     """Whether the EVM rollups follow the rules of a development network (A43)."""
     gas_parameters: Mapping[RollupId, Parameters] = field(default_factory=dict)

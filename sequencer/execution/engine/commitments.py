@@ -205,7 +205,7 @@ def make_commitment(
     """Return a block's commitment. `parent` is the digest of the previous commitment."""
     # mutant: commitment_without_time
     return Commitment(
-        network_id=genesis.network_id,
+        genesis_hash=genesis.hash,
         epoch=header.epoch,
         height=header.height,
         block_digest=header.digest,
@@ -226,9 +226,7 @@ def make_genesis_execution_entries(states: Mapping[RollupId, StateTree]) -> tupl
     return tuple(ExecutionEntry(namespace, 0, state.root, EMPTY_ROOT) for namespace, state in sorted(states.items()))
 
 
-def make_genesis_commitment(genesis: Genesis, entries: Sequence[ExecutionEntry]) -> Commitment:
+def make_genesis_commitment(genesis: Genesis, header: BlockHeader, entries: Sequence[ExecutionEntry]) -> Commitment:
     """Return the commitment of height 0, whose parent is the zero digest."""
     committees = CommitteeCache(genesis, lambda _: None)
-    return make_commitment(
-        genesis, genesis.header, ZERO_DIGEST, EMPTY_ROOT, EMPTY_ROOT, EMPTY_ROOT, entries, committees
-    )
+    return make_commitment(genesis, header, ZERO_DIGEST, EMPTY_ROOT, EMPTY_ROOT, EMPTY_ROOT, entries, committees)

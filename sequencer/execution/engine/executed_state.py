@@ -63,6 +63,9 @@ from sequencer.vm.versioned_journal import SealedBlock
 class ExecutedState:
     """The results of executing the log up to the latest finished block."""
 
+    genesis: Genesis
+    """The genesis with the directory under which the next block runs (A50)."""
+
     def __init__(
         self,
         config: ExecutionConfig,
@@ -135,7 +138,7 @@ class ExecutedState:
         for rollup in (histories.keys() & latest.states.keys()) - states.keys():
             sealed = [(each.state, each.inputs) for each in self._external_blocks if each.block.rollup == rollup]
             external[rollup] = sealed or [(latest.states[rollup], None)]
-        return ExecutedStates(latest.commitment, entries, states, inputs, external)
+        return ExecutedStates(latest.commitment, entries, states, inputs, external, self.genesis.hash)
 
     def get_state_value(self, rollup: RollupId, key: str) -> StateValue | None:
         """Return a key's latest value, or None if it is absent."""

@@ -11,7 +11,7 @@ executors get it apart from the snapshot, with signatures (A49).
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import islice, pairwise
 from typing import Annotated, TypeAlias, TypeVar
 
@@ -185,10 +185,18 @@ def decode_state(data: bytes) -> StateTree:
     return _load_state(decode(b"\x91" + data, _WireState, "state").entries, "state")
 
 
+def _is_commitment_of(commitment: Commitment, header: BlockHeader, genesis: Genesis) -> bool:
+    """A snapshot from before an upgrade has the genesis header, with the snapshot's own height (U4)."""
+    if genesis.predecessor is not None and header == replace(genesis.header, height=commitment.height):
+        return commitment.height < genesis.header.height or commitment == genesis.predecessor.commitment
+    expected = genesis.hash, header.height, header.digest
+    return (commitment.genesis_hash, commitment.height, commitment.block_digest) == expected
+
+
 def _find_problem(snapshot: EngineSnapshot, header: BlockHeader, genesis: Genesis) -> str | None:
     commitments = [decided.commitment for decided in snapshot.decided]
     newest = commitments[-1]
-    if (newest.network_id, newest.height, newest.block_digest) != (genesis.network_id, header.height, header.digest):
+    if not _is_commitment_of(newest, header, genesis):
         return "commitment: belongs to another block or network"
     if not is_complete_window(snapshot.decided):
         return f"decided: {len(commitments)} is the wrong number of heights"

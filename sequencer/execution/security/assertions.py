@@ -13,8 +13,15 @@ from sequencer.protocol.codec import encode
 from sequencer.protocol.items.attestation import Assertion
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.items.steps import StepResult, Void
-from sequencer.protocol.primitives import Address
-from sequencer.protocol.security.records import AssertionRecord, make_assertion_key, make_effect_key, read_assertion
+from sequencer.protocol.primitives import Address, RollupId
+from sequencer.protocol.security.records import (
+    AssertionRecord,
+    make_assertion_key,
+    make_effect_key,
+    read_assertion,
+    read_progress,
+)
+from sequencer.protocol.state.journal import Journal
 from sequencer.vm.evm.execution import Sliced
 
 MAX_OPEN_EFFECTS = 65_536
@@ -85,6 +92,16 @@ def drop_assertions(context: RollupContext, false: Assertion) -> Sliced[None]:
         yield
     progress = replace(progress, asserted=false.segment, asserted_root=false.start_root)
     context.set_progress(replace(progress, effects=effects, frauds=progress.frauds + 1))
+
+
+def extend_windows(system: Journal, rollup: RollupId, duration_ms: int) -> None:
+    """Give the challengers of all open assertions more time."""
+    progress = read_progress(system.get, rollup)
+    for segment in range(progress.final, progress.asserted):
+        if (record := read_assertion(system.get, rollup, segment)) is not None:
+            system.set(
+                make_assertion_key(rollup, segment), encode(replace(record, time_ms=record.time_ms + duration_ms))
+            )
 
 
 def finalize_next(context: RollupContext) -> bool:

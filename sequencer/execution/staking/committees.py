@@ -1,6 +1,6 @@
 """The committees and start times of the epochs around the current one, as recorded in the system state (E1, E3).
 
-    committee/<epoch>/<index>   a validator; the genesis defines the committees of epochs 0 and 1 instead
+    committee/<epoch>/<index>   a validator; the genesis defines the committees of its first two epochs instead
     epoch_start/<epoch>         the height and time of the previous epoch's closing block
 
 The closing block of epoch e records committee e + 2, so new validators have a whole epoch to connect and catch up.
@@ -32,8 +32,8 @@ class EpochStart(NamedTuple):
 
 def read_committee(read: ReadState, genesis: Genesis, epoch: Epoch) -> Committee:
     """Return the committee of the previous, current or next epoch, or raise `UnknownEpochError`."""
-    if epoch < 2:
-        return make_committee(genesis.network_id, epoch, genesis.committee.validators) if epoch else genesis.committee
+    if epoch < genesis.first_epoch + 2:
+        return genesis.get_committee(epoch)
     validators = []
     for index in count():
         if not isinstance(value := read(f"committee/{epoch}/{index}"), bytes):
@@ -41,7 +41,7 @@ def read_committee(read: ReadState, genesis: Genesis, epoch: Epoch) -> Committee
         validators.append(decode(value, Validator, "validator"))
     if not validators:
         raise UnknownEpochError(f"epoch: the state does not hold the committee of epoch {epoch}", epoch)
-    return make_committee(genesis.network_id, epoch, tuple(validators))
+    return make_committee(genesis.hash, epoch, tuple(validators))
 
 
 class CommitteeCache:
@@ -57,8 +57,8 @@ class CommitteeCache:
 
 def read_epoch_start(read: ReadState, genesis: Genesis, epoch: Epoch) -> EpochStart:
     """Return where the current epoch started, or the next one once the closing block has been executed."""
-    if epoch == 0:
-        return EpochStart(0, genesis.time_ms)
+    if epoch == genesis.first_epoch:
+        return EpochStart(genesis.header.height, genesis.time_ms)
     value = read(f"epoch_start/{epoch}")
     assert isinstance(value, bytes)
     return decode(value, EpochStart, "epoch_start")

@@ -15,6 +15,7 @@ from sequencer.execution.staking import ledger
 from sequencer.execution.staking.candidates import read_candidates, write_candidates
 from sequencer.execution.staking.committees import read_committee
 from sequencer.execution.staking.service import assess, count_leaders, make_service_key, read_service
+from sequencer.execution.staking.unbonding import get_staking_rules
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.staking import KeyRole
@@ -54,6 +55,7 @@ class _Election:
         parameters = genesis.parameters
         self._system, self._ended, self._sitting = system, ended, sitting
         self._unit, self._min_views = parameters.stake_unit, parameters.jail_min_views
+        self._allowed = get_staking_rules(genesis).allowed_accounts
         self._min_size = min(MIN_COMMITTEE_SIZE, genesis.committee.size)
         # Each lane's share of memory must hold the largest batch (L3).
         lanes = MAX_LANES_MEMORY_BYTES // (parameters.max_batch_bytes + BATCH_OVERHEAD_BYTES)
@@ -120,7 +122,8 @@ class _Election:
                 room -= power
 
     def _is_eligible(self, account: Address) -> bool:
-        return self._bonded[account] >= self._unit and not self._services[account].is_jailed
+        is_allowed = self._allowed is None or account in self._allowed  # An upgrade can close the set.
+        return is_allowed and self._bonded[account] >= self._unit and not self._services[account].is_jailed
 
     def _retain_incumbents(self) -> dict[Address, int]:
         """Return the proven stake of the incumbents that stay, including those whose departure must wait."""
@@ -189,16 +192,9 @@ class _Election:
 def _record_service(system: Journal, elected: Collection[Validator], ended: Committee, closing: BlockHeader) -> None:
     """Extend the service of the elected keys, and start the unbonding period of the keys that have now retired."""
     epoch = closing.epoch + 2
-    for key, record in _read_signing_keys(system, elected):
+    for key, record in ledger.read_signing_keys(system.get, elected):
         first_epoch = record.first_epoch if record.end_epoch else epoch
         system.set(key, ledger.KeyRecord(record.account, first_epoch, epoch + 1).to_bytes())
-    for key, record in _read_signing_keys(system, ended.validators):
+    for key, record in ledger.read_signing_keys(system.get, ended.validators):
         if record.end_epoch == closing.epoch + 1:
             system.set(key, record._replace(ended_ms=closing.time_ms).to_bytes())
-
-
-def _read_signing_keys(system: Journal, validators: Collection[Validator]) -> list[tuple[str, ledger.KeyRecord]]:
-    keys = [
-        key for each in validators for role, key in ledger.map_record_keys(each).items() if role in ledger.SIGNING_ROLES
-    ]
-    return [(key, record) for key in keys if (record := ledger.read_key_record(system.get, key)) is not None]

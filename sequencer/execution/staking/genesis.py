@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from sequencer.execution.staking import ledger
-from sequencer.execution.staking.candidates import encode_candidates
+from sequencer.execution.staking.candidates import read_candidates, write_candidates
 from sequencer.execution.staking.service import Service, make_service_key
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import encode
-from sequencer.protocol.primitives import Address, StateValue
+from sequencer.protocol.committee import Validator
+from sequencer.protocol.primitives import Address, Epoch
+from sequencer.protocol.state.journal import Journal
 
 
 def map_genesis_stakes(genesis: Genesis) -> dict[Address, int]:
@@ -23,20 +26,36 @@ def map_genesis_bonds(genesis: Genesis) -> dict[Address, int]:
     return dict.fromkeys(accounts, genesis.parameters.executor_bond)
 
 
-def make_genesis_stakes(genesis: Genesis) -> list[tuple[str, StateValue]]:
-    """Return the initial staking records."""
-    validators, unit = genesis.committee.validators, genesis.parameters.stake_unit
-    stakes, bonds = map_genesis_stakes(genesis), map_genesis_bonds(genesis)
-    entries: dict[str, StateValue] = {ledger.STAKED_KEY: sum(stakes.values()) + sum(bonds.values())}
-    entries.update((ledger.make_stake_key(account), ledger.Stake(bond).to_bytes()) for account, bond in bonds.items())
-    entries[ledger.VALIDATOR_IDS_KEY] = len(validators)
+def raise_stakes(system: Journal, stakes: Mapping[Address, int]) -> None:
+    """Create the bonded stake that each account lacks."""
+    for account, bonded in stakes.items():
+        stake = ledger.read_stake(system.get, account)
+        if stake.bonded < bonded:
+            system.add(ledger.STAKED_KEY, bonded - stake.bonded)
+            system.set(ledger.make_stake_key(account), stake._replace(bonded=bonded).to_bytes())
+
+
+def register_validators(system: Journal, genesis: Genesis) -> None:
+    """Make the genesis validators the only candidates, with at least their stakes in the genesis."""
+    validators, stakes, epoch = genesis.committee.validators, map_genesis_stakes(genesis), genesis.first_epoch
+    raise_stakes(system, stakes)
+    system.add(ledger.VALIDATOR_IDS_KEY, len(validators))
     for validator in validators:
         account = validator.account
-        entries[ledger.make_stake_key(account)] = ledger.Stake(stakes[account]).to_bytes()
-        entries[make_service_key(account)] = Service(stakes[account], stakes[account], stakes[account]).to_bytes()
-        entries[ledger.make_validator_key(account)] = encode(replace(validator, power=1))
-        entries[ledger.make_name_key(validator.name)] = account
+        system.set(make_service_key(account), Service(stakes[account], stakes[account], stakes[account]).to_bytes())
+        system.set(ledger.make_validator_key(account), encode(replace(validator, power=1)))
+        system.set(ledger.make_name_key(validator.name), account)
         for role, key in ledger.map_record_keys(validator).items():
-            entries[key] = ledger.KeyRecord(account, end_epoch=2 if role in ledger.SIGNING_ROLES else 0).to_bytes()
-    entries.update((key, page) for key, page in encode_candidates(stakes, unit).items() if page)
-    return list(entries.items())
+            epochs = (epoch, epoch + 2) if role in ledger.SIGNING_ROLES else ()
+            system.set(key, ledger.KeyRecord(account, *epochs).to_bytes())
+    bonded = {account: ledger.read_stake(system.get, account).bonded for account in stakes}
+    write_candidates(system, bonded, genesis.parameters.stake_unit)
+
+
+def retire_validators(system: Journal, validators: Sequence[Validator], epoch: Epoch, time_ms: int) -> None:
+    """End the service of a predecessor's validators and candidates before `epoch`. Their stakes stay bonded (U4)."""
+    for account in (*read_candidates(system.get), *(each.account for each in validators)):
+        system.set(ledger.make_validator_key(account), None)
+        system.set(make_service_key(account), None)
+    for key, record in ledger.read_signing_keys(system.get, validators):
+        system.set(key, record._replace(end_epoch=epoch, ended_ms=time_ms).to_bytes())

@@ -14,7 +14,7 @@ The records that change have a fixed width, so the end of an epoch does not alte
 from __future__ import annotations
 
 import struct
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from sequencer.protocol.chain.staking import HOST_ROLES, KeyRole
@@ -116,6 +116,12 @@ def read_key_record(read: ReadState, record_key: str) -> KeyRecord | None:
     """Return the record under a result of `make_record_key`, or None if that key was never registered."""
     value = read(record_key)
     return KeyRecord(*_KEY_RECORD.unpack(value)) if isinstance(value, bytes) else None
+
+
+def read_signing_keys(read: ReadState, validators: Iterable[Validator]) -> list[tuple[str, KeyRecord]]:
+    """Return the state key and the record of each consensus key and L1 key of some validators."""
+    keys = [key for each in validators for role, key in map_record_keys(each).items() if role in SIGNING_ROLES]
+    return [(key, record) for key in keys if (record := read_key_record(read, key)) is not None]
 
 
 def list_stakes(system: Mapping[str, StateValue]) -> list[tuple[Address, Stake]]:

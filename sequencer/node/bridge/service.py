@@ -69,8 +69,8 @@ class BridgeService:
         except LocalError as error:
             raise ConfigError("l1.relayer_key_file", str(error)) from None
         budget = FeeBudget(settings.max_fee_gwei, settings.urgent_max_fee_gwei)
-        turns, validators = Turns(home.config.name, settings.turn_seconds), home.genesis.get_committee(0).validators
-        return Relayer(contract, key, validators, self._load_epoch_change, budget=budget, turns=turns)
+        turns = Turns(home.config.name, settings.turn_seconds)
+        return Relayer(contract, key, home.genesis.committee, self._load_epoch_change, budget=budget, turns=turns)
 
     async def _load_epoch_change(self, epoch: Epoch) -> EpochChange | None:
         return await trio.to_thread.run_sync(self._store.reader.epoch_changes.get, epoch)

@@ -43,7 +43,7 @@ def make_geth_genesis(genesis: Genesis, rollup: Rollup) -> dict[str, Any]:
     accounts[to_hex(COURIER)] = _make_account(0, COURIER_BALANCE, b"")
     return {
         "config": {"chainId": rollup.chain_id, **_CANCUN},
-        "timestamp": hex(max(0, genesis.time_ms // 1_000 - 1)),
+        "timestamp": hex(max(0, genesis.first_time_ms // 1_000 - 1)),
         "extraData": to_hex(keccak(genesis.network_id + rollup.chain_id.to_bytes(32))),
         "gasLimit": hex(get_block_gas_limit(rollup)),
         "baseFeePerGas": hex(MIN_BASE_FEE),
@@ -56,7 +56,7 @@ def _make_account(nonce: int, balance: int, code: bytes) -> dict[str, Any]:
     return {"nonce": hex(nonce), "balance": hex(balance), "code": to_hex(code), "storage": {}}
 
 
-def compute_genesis_hash(geth_genesis: dict[str, Any]) -> bytes:
+def compute_first_block_hash(geth_genesis: dict[str, Any]) -> bytes:
     """Return the hash of block 0 for a result of `make_geth_genesis`."""
     accounts = ((_hash_hex(address), _encode_account(each)) for address, each in geth_genesis["alloc"].items())
     header = Header(

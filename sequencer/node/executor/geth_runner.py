@@ -13,7 +13,7 @@ from structlog.typing import FilteringBoundLogger
 from sequencer.api.methods import GET_GETH_BLOCKS, GethBlocksParams
 from sequencer.node.executor.execution_client import ExecutionClient
 from sequencer.node.executor.geth import Geth
-from sequencer.node.executor.geth_genesis import compute_genesis_hash, make_geth_genesis
+from sequencer.node.executor.geth_genesis import compute_first_block_hash, make_geth_genesis
 from sequencer.node.executor.geth_process import GETH_DIRECTORY, GethProcess, find_geth
 from sequencer.node.executor.payload_transfer import PAGE_TIMEOUT_SECONDS, download_payloads
 from sequencer.node.executor.payloads import MAX_PAGE_BYTES, PAYLOADS_FILE, PayloadStore
@@ -75,7 +75,7 @@ async def _request_page(url: str, gas_limit: int, first: int, last: int) -> Sequ
 async def run_geth(home: Home, rollup: Rollup, driver: Driver, log: FilteringBoundLogger) -> AsyncIterator[RunningGeth]:
     """Perform the driver's calls to the geth of a rollup that `check_geth` has returned."""
     genesis, settings = make_geth_genesis(home.genesis, rollup), home.config.executor
-    with closing(PayloadStore(home.path / PAYLOADS_FILE, compute_genesis_hash(genesis))) as store:
+    with closing(PayloadStore(home.path / PAYLOADS_FILE, compute_first_block_hash(genesis))) as store:
         async with Geth(get_block_gas_limit(rollup)) as geth, trio.open_nursery() as nursery:
             process = None
             if settings.rpc_url:

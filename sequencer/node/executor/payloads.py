@@ -103,8 +103,8 @@ class PayloadStore:
     Downloaded blocks are verified from the newest to the oldest. They are *staged* until they reach the stored ones.
     """
 
-    def __init__(self, path: Path, genesis_hash: Digest) -> None:
-        self._path, self._genesis_hash, self._lock = path, genesis_hash, threading.Lock()
+    def __init__(self, path: Path, first_hash: Digest) -> None:
+        self._path, self._first_hash, self._lock = path, first_hash, threading.Lock()
         self._connection = sqlite3.connect(path, check_same_thread=False)
         with self._transaction() as database:
             database.execute("PRAGMA journal_mode = WAL")
@@ -141,7 +141,7 @@ class PayloadStore:
         """Return the hashes of the blocks in an inclusive range, as far as they exist. It may start at the genesis."""
         with self._transaction() as database:
             query = "SELECT hash FROM payloads WHERE number BETWEEN ? AND ? ORDER BY number"
-            return [self._genesis_hash] * (first <= 0) + [each for (each,) in database.execute(query, (first, last))]
+            return [self._first_hash] * (first <= 0) + [each for (each,) in database.execute(query, (first, last))]
 
     def stage(self, blocks: Sequence[tuple[Payload, Digest]]) -> None:
         """Keep verified blocks, each with its hash, until their ancestors have arrived."""
@@ -156,6 +156,15 @@ class PayloadStore:
             database.execute(query, (self.last_number, last))
             database.execute("DELETE FROM staged")
         self.last_number = last
+
+
+def copy_payloads(source: Path, target: Path, last: int) -> bool:
+    """Copy the blocks up to `last` into a new `PayloadStore`, and return whether the source has later ones."""
+    with closing(PayloadStore(source, b"")) as old, closing(PayloadStore(target, b"")) as new:
+        with new._transaction() as database:
+            database.execute("ATTACH ? AS old", (str(source),))
+            database.execute("INSERT INTO main.payloads SELECT * FROM old.payloads WHERE number <= ?", (last,))
+        return old.last_number > last
 
 
 def read_page(path: Path, first: int, last: int) -> list[bytes]:

@@ -40,8 +40,8 @@ _PROBLEM = "cannot sync: peers have pruned the next block, and the rollup has ch
 class StateServer:
     """Offers the rollup's state from this executor's memory or snapshots. Its methods block."""
 
-    def __init__(self, network_id: Digest, identity: ExecutorIdentity, store: NodeStore) -> None:
-        self._network_id, self._identity, self._store = network_id, identity, store
+    def __init__(self, genesis_hash: Digest, identity: ExecutorIdentity, store: NodeStore) -> None:
+        self._genesis_hash, self._identity, self._store = genesis_hash, identity, store
         self._load = lru_cache(RETAINED_SNAPSHOTS)(self._read)
         self._latest: tuple[StateOffer, bytes] | None = None
         """The last state that came from memory. Its download may take longer than the engine retains it."""
@@ -55,7 +55,7 @@ class StateServer:
             return latest
         if retained is not None and height not in self._store.snapshot_heights:
             offer = StateOffer.sign(
-                self._network_id, self._identity.rollup, height, retained.root, self._identity.signer
+                self._genesis_hash, self._identity.rollup, height, retained.root, self._identity.signer
             )
             self._latest = latest = offer, encode_state(retained)
             return latest
@@ -69,7 +69,7 @@ class StateServer:
             return None
         if (found := extract_external_state(stored.snapshot, rollup)) is None:
             return None
-        return StateOffer.sign(self._network_id, rollup, stored.snapshot_header.height, found[0], signer), found[1]
+        return StateOffer.sign(self._genesis_hash, rollup, stored.snapshot_header.height, found[0], signer), found[1]
 
 
 class StateFetcher:

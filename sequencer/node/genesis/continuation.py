@@ -9,26 +9,17 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from sequencer.execution.continuation.export import VerifiedExport
-from sequencer.execution.continuation.inheritance import continue_genesis, derive_states
-from sequencer.execution.engine.genesis_state import sum_fee_balances
+from sequencer.execution.continuation.genesis import continue_genesis, count_liquid_units, verify_continuation
 from sequencer.execution.staking.genesis import map_genesis_stakes
-from sequencer.execution.staking.ledger import make_name_key
+from sequencer.execution.staking.ledger import STAKED_KEY, make_name_key, read_amount, read_stake
 from sequencer.node.genesis.accounts import STAKE_SUFFIX, make_stake_accounts
-from sequencer.node.genesis.executors import (
-    ExecutorConfig,
-    check_executor_rollups,
-    generate_executors,
-    list_genesis_executors,
-)
 from sequencer.node.genesis.network import NetworkSpec, make_validator_keys
 from sequencer.node.genesis.overrides import override_parameters
 from sequencer.node.genesis.stakes import set_stakes
 from sequencer.node.home.member import Member, ValidatorMember, describe_validator
 from sequencer.protocol.chain.genesis import Genesis, Rollup
-from sequencer.protocol.chain.inherited_state import encode_states
 from sequencer.protocol.errors import LocalError
-from sequencer.protocol.items.assets import make_fee_balance_key
-from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address
+from sequencer.protocol.primitives import Address
 from sequencer.vm.discovery import load_vm
 
 
@@ -47,59 +38,50 @@ class Continuation(NamedTuple):
     """The stake of each validator. It defaults to the largest one in the predecessor's genesis."""
 
 
-def generate_continuation(
-    continuation: Continuation, names: Sequence[str], executor_configs: Sequence[ExecutorConfig] | None
-) -> NetworkSpec:
-    """Generate all keys, and the genesis. A validator keeps the stake account that its name had in the predecessor."""
-    old, system = continuation.export.genesis, continuation.export.system
+def generate_continuation(continuation: Continuation, names: Sequence[str]) -> NetworkSpec:
+    """Generate the validators' keys and the genesis. A known name keeps its stake account."""
+    system = continuation.export.system
     keys = tuple(make_validator_keys(secrets.token_bytes(32), name) for name in names)
     known = {name: account for name in names if isinstance(account := system.get(make_name_key(name)), bytes)}
     owners = make_stake_accounts([name for name in names if name not in known], lambda _: secrets.token_bytes(32))
     known |= {owner.name.removesuffix(STAKE_SUFFIX): owner.address for owner in owners}
-    if executor_configs is None:
-        executor_configs = [
-            ExecutorConfig(rollup.name, each.name) for rollup in old.original.rollups for each in rollup.executors
-        ]
-    executors = generate_executors(executor_configs, lambda _: secrets.token_bytes(32))
     validators = [describe_validator(name, None, each, known[name]) for name, each in zip(names, keys, strict=True)]
-    network = assemble_continuation(continuation, [*validators, *(each.member for each in executors)])
-    return replace(network, keys=keys, executors=executors, stake_accounts=owners)
+    network = assemble_continuation(continuation, validators)
+    return replace(network, keys=keys, stake_accounts=owners)
 
 
 def assemble_continuation(continuation: Continuation, members: Sequence[Member]) -> NetworkSpec:
-    """Return the genesis and the state that it inherits, without any private key, or raise `LocalError`."""
+    """Return the genesis and the state from which it resumes, without any private key, or raise `LocalError`."""
     export, name, parameters, quotas, allowed, stake = continuation
-    old, states = export.genesis, derive_states(export)
-    check_executor_rollups(members, [rollup.name for rollup in old.rollups if rollup.supports.attestations])
+    old = export.genesis
+    if executors := [each.name for each in members if not isinstance(each, ValidatorMember)]:
+        raise LocalError(f"--member: {executors[0]} is an executor; it keeps its seat with `sequencer node upgrade`")
     sizes = dict(_parse_quota(entry, old) for entry in quotas)
     draft = replace(
-        old.original,
+        old,
         name=name or old.name,
         time_ms=max(time.time_ns() // 1_000_000, export.commitment.time_ms),
         validators=tuple(each.to_genesis() for each in members if isinstance(each, ValidatorMember)),
-        rollups=tuple(
-            _update_rollup(old, each, members, sizes.get(each.name, each.state_quota)) for each in old.rollups
-        ),
+        rollups=tuple(_update_rollup(each, sizes.get(each.name, each.state_quota)) for each in old.rollups),
         parameters=override_parameters(old.parameters, parameters),
     )
-    state, system = encode_states(states), states[SYSTEM_NAMESPACE]
-    genesis = continue_genesis(draft, export, state)
-    stake = stake or max(map_genesis_stakes(old).values())
-    own = (int(system.get(make_fee_balance_key(each.account), 0)) for each in genesis.committee.validators)
-    liquid = sum_fee_balances(system) - sum(min(balance, stake) for balance in own)
-    genesis = set_stakes(genesis, allowed, stake, keeps_unit=True, liquid=liquid)
-    return NetworkSpec(genesis, (), (), inherited_state=state)
+    stake, read = stake or max(map_genesis_stakes(old).values()), export.system.get
+    # The stakes of the validators that leave can be bonded again, like fee balances.
+    seated = sum(read_stake(read, each.account).bonded for each in draft.committee.validators)
+    liquid = count_liquid_units(export) + read_amount(read, STAKED_KEY) - seated
+    genesis = set_stakes(continue_genesis(draft, export), allowed, stake, keeps_unit=True, liquid=liquid)
+    verify_continuation(genesis, export)
+    return NetworkSpec(genesis, (), (), snapshot=export.snapshot)
 
 
-def _update_rollup(old: Genesis, rollup: Rollup, members: Sequence[Member], quota: int) -> Rollup:
-    """Return the rollup with its new executors and quota, and with the installed version of its plug-in."""
-    executors = list_genesis_executors(members, rollup.name)
-    if rollup.supports.attestations and not executors:
-        if old.get_first_height(rollup.id):
-            return rollup  # The accounts of a registered rollup keep their seats.
-        raise LocalError(f"the external rollup {rollup.name} needs at least one executor among the members")
+def _update_rollup(rollup: Rollup, quota: int) -> Rollup:
+    """Return the rollup with its new quota, and with the installed version of its plug-in."""
     plugin = rollup.plugin and load_vm(rollup.vm).describe()
-    return replace(rollup, executors=executors, plugin=plugin, state_quota=quota)
+    if rollup.plugin is not None and rollup.supports.steps and plugin != rollup.plugin:
+        raise LocalError(
+            f"the secured rollup {rollup.name} keeps its rules; install {rollup.vm} {rollup.plugin.version}"
+        )
+    return replace(rollup, plugin=plugin, state_quota=quota)
 
 
 def _parse_quota(entry: str, genesis: Genesis) -> tuple[str, int]:

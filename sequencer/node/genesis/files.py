@@ -11,7 +11,6 @@ from sequencer.node.genesis.network import NetworkSpec
 from sequencer.node.home.config import ExecutionConfig, NodeConfig, P2pConfig
 from sequencer.node.home.home import (
     GENESIS_FILE,
-    STATE_FILE,
     HomeError,
     get_validator_hosts,
     write_home,
@@ -63,8 +62,8 @@ def write_homes(
     accounts = network.accounts if is_devnet else None
     all_keys = (*network.keys, *(executor.keys for executor in network.executors))
     for keys, config in zip(all_keys, configs, strict=True):
-        path, state = directory / config.name, network.inherited_state
-        write_home(path, config, keys, network.genesis, accounts, passphrase=passphrase, inherited_state=state)
+        path = directory / config.name
+        write_home(path, config, keys, network.genesis, accounts, passphrase=passphrase, snapshot=network.snapshot)
 
 
 def prepare_directory(directory: Path) -> None:
@@ -91,9 +90,7 @@ def write_network(
 
 
 def write_public_files(directory: Path, network: NetworkSpec, configs: Sequence[NodeConfig]) -> None:
-    """Write what a new node needs: the genesis, the state that it inherits, and the validators' addresses."""
+    """Write what a new node needs: the genesis and the validators' addresses."""
     peers = get_public_addresses(configs)
     (directory / PEERS_FILE).write_text("".join(f"{name}={address}\n" for name, address in peers.items()))
     (directory / GENESIS_FILE).write_bytes(network.genesis.to_bytes())
-    if network.inherited_state is not None:
-        (directory / STATE_FILE).write_bytes(network.inherited_state)

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 
 from sequencer.api.results.state import DevAccount
+from sequencer.execution.engine.snapshot import EngineSnapshot
 from sequencer.node.genesis.accounts import make_accounts, make_fee_balances, make_rollup_state, make_stake_accounts
 from sequencer.node.genesis.allocations import allocate
 from sequencer.node.genesis.evm_accounts import make_standard_contracts
@@ -72,8 +73,8 @@ class NetworkSpec:
     """Executors of all external rollups, sorted by name."""
     stake_accounts: tuple[DevAccount, ...] = ()
     """The account that owns each validator's stake, in genesis order."""
-    inherited_state: bytes | None = None
-    """The initial state of a continuation."""
+    snapshot: EngineSnapshot | None = None
+    """The state from which a continuation resumes."""
 
 
 def create_network(

@@ -36,7 +36,7 @@ def set_stakes(
         allowed: The other stake accounts that may validate, or None if every account may.
         stake: The fee units that each validator has bonded, or None for the default.
         keeps_unit: Whether to keep the parameter `stake_unit`, instead of deriving it from the stake.
-        liquid: The total of the fee balances, if they are inherited instead of listed in the genesis.
+        liquid: The total of the fee balances, if it is no longer that of the genesis.
 
     Raises:
         LocalError: The stake is out of range, or staking is open and the fee balances could buy a third of the power.

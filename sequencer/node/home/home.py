@@ -2,10 +2,9 @@
 
     config.toml           `NodeConfig`, read at startup
     genesis.bin           the canonical encoding of the genesis
-    state.bin             the state that the genesis inherits, if it continues another network
     member.json           the public keys of a node whose operator generated them before the genesis
     seat.bin              the `SeatFile` of an executor whose key is not in the genesis
-    network_id              the network that the keys and data belong to, which exposes a replaced genesis
+    genesis_hash          that of the genesis to which the data belongs, which exposes a replaced file
     keys/consensus.pem    signs proposals, votes and batches (validators only)
     keys/l1.pem           signs checkpoints for the L1 contract (validators only)
     keys/encryption.pem   the key to which clients encrypt (validators only)
@@ -26,8 +25,8 @@ import json
 import os
 import stat
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
-from dataclasses import asdict, dataclass, field
+from contextlib import closing, contextmanager
+from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 from typing import Annotated
 
@@ -38,23 +37,23 @@ from p2p.errors import ConfigurationError
 from sequencer.api.genesis_file import read_genesis
 from sequencer.api.keys import read_key, write_key
 from sequencer.api.results.state import DevAccount
+from sequencer.execution.engine.snapshot import EngineSnapshot
 from sequencer.node.home.config import NodeConfig, Role
 from sequencer.node.home.config_file import CONFIG_FILE, ConfigError, edit_config, parse_config, render_config
 from sequencer.node.home.key_sets import KeySet, add_key_set, list_key_sets, read_key_set, write_key_set
 from sequencer.node.store.disk import Disk
-from sequencer.node.store.node_store import initialize_store
+from sequencer.node.store.node_store import NodeStore, initialize_store
 from sequencer.protocol.chain.directory import Listing, amend_genesis, list_entries
 from sequencer.protocol.chain.genesis import Genesis
-from sequencer.protocol.chain.inherited_state import MAX_EXPORT_BYTES, compute_state_hash
 from sequencer.protocol.chain.kinds import MAX_EXECUTORS
 from sequencer.protocol.codec import WireStruct, decode, encode
 from sequencer.protocol.crypto.signatures import Ed25519Signer
 from sequencer.protocol.errors import DecodeError, LocalError
+from sequencer.protocol.host.effects import SaveSnapshot
 from sequencer.protocol.primitives import RollupId
 
-NETWORK_ID_FILE = "network_id"
+GENESIS_HASH_FILE = "genesis_hash"
 GENESIS_FILE = "genesis.bin"
-STATE_FILE = "state.bin"
 MEMBER_FILE = "member.json"
 SEAT_FILE = "seat.bin"
 ACCOUNTS_FILE = "accounts.json"
@@ -136,7 +135,7 @@ def write_home(
     accounts: Sequence[DevAccount] | None = None,
     *,
     passphrase: bytes | None = None,
-    inherited_state: bytes | None = None,
+    snapshot: EngineSnapshot | None = None,
     seat: SeatFile | None = None,
 ) -> None:
     """Create a home by `write_keys` and `complete_home`. Nothing is written if the settings are invalid."""
@@ -146,7 +145,7 @@ def write_home(
     write_keys(path, keys, passphrase)
     if seat is not None:
         Disk().replace(path / SEAT_FILE, encode(seat))
-    complete_home(path, config, genesis, accounts, inherited_state)
+    complete_home(path, config, genesis, accounts, snapshot)
 
 
 def write_keys(path: Path, keys: NodeKeys, passphrase: bytes | None) -> None:
@@ -173,21 +172,25 @@ def complete_home(
     config: NodeConfig,
     genesis: Genesis,
     accounts: Sequence[DevAccount] | None = None,
-    inherited_state: bytes | None = None,
+    snapshot: EngineSnapshot | None = None,
 ) -> None:
     """Add the genesis and the settings to a home that has only keys.
+
+    In a continuation, the node resumes from `snapshot`. Without one, it starts with state sync (U4).
 
     Raises:
         LocalError: The settings are invalid, or the keys already belong to a network.
     """
     role = get_role(path)
     text = _render_checked(config, role, genesis, is_devnet=accounts is not None)
-    if (path / NETWORK_ID_FILE).exists():
+    if (path / GENESIS_HASH_FILE).exists():
         raise LocalError(f"{path} already belongs to a network; generate new keys in another directory")
     Disk().replace(path / GENESIS_FILE, genesis.to_bytes())
-    if inherited_state is not None:
-        Disk().replace(path / STATE_FILE, inherited_state)
-    Disk().replace(path / NETWORK_ID_FILE, f"0x{genesis.network_id.hex()}\n".encode())
+    if snapshot is not None:
+        last = snapshot.decided[-1].commitment
+        with closing(NodeStore(path, Disk(), is_validator=False)) as store:
+            store.save_snapshot(SaveSnapshot(replace(genesis.header, height=last.height), snapshot, last))
+    Disk().replace(path / GENESIS_HASH_FILE, f"0x{genesis.hash.hex()}\n".encode())
     if accounts is not None:
         _write_json(path / ACCOUNTS_FILE, [{"name": account.name, "seed": account.seed.hex()} for account in accounts])
     if role == "validator":
@@ -200,22 +203,6 @@ def _render_checked(config: NodeConfig, role: Role, genesis: Genesis, *, is_devn
     text = render_config(config, role).encode(errors="surrogateescape")
     _parse_config(text, role, genesis, is_devnet=is_devnet)
     return text
-
-
-def read_state_file(directory: Path, genesis: Genesis) -> bytes | None:
-    """Return the inherited state in a directory, or None if the genesis has none.
-
-    Raises:
-        HomeError: The file is missing or is not the one that the genesis names.
-    """
-    if genesis.predecessor is None:
-        return None
-    path = directory / STATE_FILE
-    data = path.read_bytes() if path.is_file() and path.stat().st_size <= MAX_EXPORT_BYTES else None
-    if data is None or compute_state_hash(data) != genesis.predecessor.state_hash:
-        problem = "the state that this genesis inherits is missing or altered; copy it from another node's home"
-        raise HomeError(path, problem, "no_inherited_state")
-    return data
 
 
 def read_seat_file(home: Path) -> SeatFile | None:
@@ -276,7 +263,7 @@ def get_role(home: Path) -> Role:
 def check_storage(home: Path) -> None:
     """Raise `HomeError` if a node could not keep its data in this home."""
     _check_path_length(home)
-    read_only = (CONFIG_FILE, GENESIS_FILE, NETWORK_ID_FILE, ACCOUNTS_FILE, KEY_DIRECTORY, "lost+found")
+    read_only = (CONFIG_FILE, GENESIS_FILE, GENESIS_HASH_FILE, ACCOUNTS_FILE, KEY_DIRECTORY, "lost+found")
     for path in (home, *(entry for entry in home.iterdir() if entry.name not in read_only and entry.is_dir())):
         if not os.access(path, os.W_OK):
             raise HomeError(path, "the directory is read-only; check its owner, mode and mount options", "read_only")
@@ -327,8 +314,8 @@ def read_config(home: Path) -> tuple[NodeConfig, Genesis]:
 
 
 def _read_config_file(home: Path) -> bytes:
-    if (home / "node.json").exists():
-        problem = f"node.json belongs to an older, incompatible version; create a home with {CONFIG_FILE} elsewhere"
+    if old := next((name for name in ("node.json", "chain_id", "network_id") if (home / name).exists()), None):
+        problem = f"{old} belongs to an older, incompatible version; create a home with {CONFIG_FILE} elsewhere"
         raise HomeError(home, f"{problem} with `sequencer init` or `sequencer devnet`", "old_home")
     if not (home / CONFIG_FILE).exists():
         if (home / KEY_DIRECTORY).is_dir() and (home / MEMBER_FILE).exists():
@@ -342,7 +329,7 @@ def _read_config_file(home: Path) -> bytes:
 def _load_config(home: Path, text: bytes) -> tuple[NodeConfig, Genesis]:
     with _reading(home / GENESIS_FILE):
         genesis = read_genesis(home / GENESIS_FILE)
-    found, expected = f"0x{genesis.network_id.hex()}", _read(home / NETWORK_ID_FILE).decode(errors="replace").strip()
+    found, expected = f"0x{genesis.hash.hex()}", _read(home / GENESIS_HASH_FILE).decode(errors="replace").strip()
     if found != expected:
         problem = f"this is the genesis of another network ({found}); restore that of {expected} or create a new home"
         raise HomeError(home / GENESIS_FILE, problem, "foreign_genesis")

@@ -83,7 +83,7 @@ def make_network_config(home: Home, validators: Sequence[Validator] | None = Non
     peers = PeerDirectory(home).select_peers(validators or genesis.committee.validators)
     return NetworkConfig(
         name=config.name,
-        network_id=genesis.network_id,
+        genesis_hash=genesis.hash,
         open=hosts["open"],
         votes=hosts.get("votes"),
         data=hosts.get("data"),

@@ -25,7 +25,7 @@ class PeerDirectory:
 
     def __init__(self, home: Home) -> None:
         self._config = home.config.p2p
-        self._genesis_names = [validator.name for validator in home.genesis.validators]
+        self._genesis_names = {each.id: each.name for each in home.genesis.committee.validators}
         self._own_ids = compute_peer_ids(home.keys)
         self._is_validator = home.keys.is_validator
 
@@ -71,9 +71,7 @@ class PeerDirectory:
         return {}
 
     def _get_name(self, validator: Validator) -> str:
-        if validator.id < len(self._genesis_names):
-            return self._genesis_names[validator.id]
-        return f"{validator.name}#{validator.id}"
+        return self._genesis_names.get(validator.id, f"{validator.name}#{validator.id}")
 
 
 def get_peer_ids(validator: Validator) -> dict[str, str]:

@@ -41,8 +41,8 @@ ROWS_PER_INSERT = 200
 """Rows are inserted together, because `executemany` would compete for the GIL after each."""
 
 _SCHEMA = """
-CREATE TABLE periods (first INTEGER PRIMARY KEY, last INTEGER NOT NULL, network_id BLOB NOT NULL, digest BLOB NOT NULL);
-CREATE TABLE entries (
+CREATE TABLE periods (first INTEGER PRIMARY KEY, last INTEGER NOT NULL, genesis_hash BLOB NOT NULL, digest BLOB NOT
+NULL); CREATE TABLE entries (
     namespace INTEGER, key TEXT, height INTEGER, value BLOB, PRIMARY KEY (namespace, key, height)) WITHOUT ROWID;
 CREATE TABLE unresolved (
     height INTEGER, namespace INTEGER, resolved_height INTEGER NOT NULL, PRIMARY KEY (height, namespace)) WITHOUT ROWID;
@@ -136,7 +136,7 @@ class Archive:
             self._opened = opened.pop_all()
         self.heights = range(0) if newest is None else range(newest[0], newest[1] + 1)
         """The newest period, without the backlog."""
-        self._network_id: Digest | None = newest and newest[2]
+        self._genesis_hash: Digest | None = newest and newest[2]
         self._digest: Digest | None = newest and newest[3]
         """That of the commitment at the last archived height."""
 
@@ -148,7 +148,7 @@ class Archive:
         """
         commitment, earlier, self._added = states.commitment, self._added, states
         is_last = commitment.height == self.heights.stop - 1
-        if self._network_id not in (None, commitment.network_id) or (is_last and commitment.digest != self._digest):
+        if self._genesis_hash not in (None, states.genesis_hash) or (is_last and commitment.digest != self._digest):
             raise StoreError(f"{ARCHIVE_FILE} does not match this node's blocks; {_REMEDY}", check="archive.mismatch")
         if commitment.height < self.heights.stop:
             self._previous = states if is_last else None
@@ -174,7 +174,7 @@ class Archive:
                     if previous is None or previous.commitment.height + 1 != commitment.height:
                         previous, first = None, commitment.height
                     self._write(previous, states)
-                    period = first, commitment.height, commitment.network_id, commitment.digest
+                    period = first, commitment.height, states.genesis_hash, commitment.digest
                     self._db.execute("INSERT OR REPLACE INTO periods VALUES (?, ?, ?, ?)", period)
                     previous = states
             self._previous, self._digest, self._flushed_bytes = previous, commitment.digest, added_bytes

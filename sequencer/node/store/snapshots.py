@@ -235,8 +235,8 @@ def find_provable_snapshot(snapshots: SnapshotStore, reader: BlockReader, above:
 def prove_snapshot(snapshots: SnapshotStore, reader: BlockReader, height: Height) -> SnapshotManifest | None:
     """Build a manifest with the commitments from `height` to the next certificate, or None if that is impossible."""
     metadata, certificate = snapshots.get_metadata(height), reader.get_certificate_covering(height)
-    # An oversized snapshot can only be used locally.
-    if metadata is None or len(metadata.chunks) > MAX_SNAPSHOT_CHUNKS:
+    # A snapshot that is oversized, or has the header of a genesis (U4), can only be used locally.
+    if metadata is None or len(metadata.chunks) > MAX_SNAPSHOT_CHUNKS or not metadata.header.view:
         return None
     if certificate is None or certificate.epoch != metadata.header.epoch:
         return None

@@ -60,7 +60,7 @@ class Consensus:
 
     def __init__(
         self,
-        network_id: Digest,
+        genesis_hash: Digest,
         committee: Committee,
         parameters: Parameters,
         own_index: ValidatorIndex | None,
@@ -71,7 +71,7 @@ class Consensus:
         is_interactive: bool = False,
     ) -> None:
         self._state = ConsensusState(
-            network_id, committee, parameters, own_index, signer, verifier, availability, anchor
+            genesis_hash, committee, parameters, own_index, signer, verifier, availability, anchor
         )
         self._state.is_interactive = is_interactive
         self.output = ConsensusOutput(self._state.effects, self._state.finality.output, self._state.unverified_evidence)
@@ -230,7 +230,7 @@ class Consensus:
         # mutant: non_leader_proposal.1
         if peer != state.committee.get_leader(header.view):
             raise PeerError(f"validator {peer} proposed in view {header.view}, which it does not lead")
-        rules.verify_proposal(proposal, state.network_id, state.committee, state.verifier)
+        rules.verify_proposal(proposal, state.genesis_hash, state.committee, state.verifier)
         state.activity.record_verified((peer,))
         self._accept_justification(proposal, now)
         if len(proposal.justification) >= state.parameters.max_justification_certificates:

@@ -71,7 +71,7 @@ class ConsensusState:
 
     def __init__(
         self,
-        network_id: Digest,
+        genesis_hash: Digest,
         committee: Committee,
         parameters: Parameters,
         own_index: ValidatorIndex | None,
@@ -80,7 +80,7 @@ class ConsensusState:
         availability: Availability,
         anchor: Anchor,
     ) -> None:
-        self.network_id = network_id
+        self.genesis_hash = genesis_hash
         self.committee = committee
         self.parameters = parameters
         self.own_index = own_index
@@ -150,7 +150,7 @@ class ConsensusState:
 
     def verify_vote(self, signer: ValidatorIndex, vote: Vote) -> bool:
         """Return whether the vote has a valid signature from `signer`."""
-        message = compute_signing_bytes(self.network_id, vote.epoch, SignatureKind(vote.kind), vote.view, vote.digest)
+        message = compute_signing_bytes(self.genesis_hash, vote.epoch, SignatureKind(vote.kind), vote.view, vote.digest)
         return self.verifier(self.committee.validators[signer].public_key, message, vote.signature)
 
     def find_uncertified_view(self) -> View:

@@ -73,7 +73,7 @@ class ViewChange:
         """Form and apply a certificate if possible. Return whether one formed or a signer was banned."""
         state = self._state
         certificate, invalid_signers = record.assemble_certificate(
-            kind, digest, state.network_id, state.committee, state.verifier
+            kind, digest, state.genesis_hash, state.committee, state.verifier
         )
         for signer in invalid_signers:
             state.effects.append(BanPeer(signer, f"invalid signature on a vote for view {record.view}"))
@@ -100,7 +100,7 @@ class ViewChange:
         if record is not None and record.has_certificate(certificate):
             return False
         # mutant: certificate_unverified
-        certificate.verify(state.network_id, state.committee, state.verifier)
+        certificate.verify(state.genesis_hash, state.committee, state.verifier)
         self.apply(certificate, now)
         return True
 

@@ -112,7 +112,7 @@ class ViewRecord:
         signer: ValidatorIndex,
         kind: VoteKind,
         digest: Digest,
-        network_id: Digest,
+        genesis_hash: Digest,
         committee: Committee,
         verifier: Verifier,
     ) -> bool:
@@ -122,14 +122,14 @@ class ViewRecord:
         stored = self._votes[kind, digest][signer]
         if not stored.is_verified:
             key = committee.validators[signer].public_key
-            message = compute_signing_bytes(network_id, committee.epoch, SignatureKind(kind), self.view, digest)
+            message = compute_signing_bytes(genesis_hash, committee.epoch, SignatureKind(kind), self.view, digest)
             stored.is_verified = verifier(key, message, stored.signature)
         if not stored.is_verified:
             self._votes[kind, digest].remove(signer)
         return stored.is_verified
 
     def assemble_certificate(
-        self, kind: VoteKind, digest: Digest, network_id: Digest, committee: Committee, verifier: Verifier
+        self, kind: VoteKind, digest: Digest, genesis_hash: Digest, committee: Committee, verifier: Verifier
     ) -> tuple[Certificate | None, tuple[ValidatorIndex, ...]]:
         """Verify the votes for `digest` if they reach a quorum, and discard the invalid ones (C1).
 
@@ -138,7 +138,7 @@ class ViewRecord:
         votes = self._votes.get((kind, digest))
         if votes is None or not votes.is_quorum():
             return None, ()
-        message = compute_signing_bytes(network_id, committee.epoch, SignatureKind(kind), self.view, digest)
+        message = compute_signing_bytes(genesis_hash, committee.epoch, SignatureKind(kind), self.view, digest)
         invalid_signers = []
         for signer in sorted(votes):
             stored = votes[signer]

@@ -29,13 +29,13 @@ class VoteSigner:
 
     def __init__(
         self,
-        network_id: Digest,
+        genesis_hash: Digest,
         epoch: Epoch,
         signer: Signer | None,
         log: Iterable[VoteRecord],
         certificates: Iterable[Certificate] = (),
     ) -> None:
-        self._network_id = network_id
+        self._genesis_hash = genesis_hash
         self._epoch = epoch
         self._signer = signer
         self.can_sign = signer is not None
@@ -151,7 +151,7 @@ class VoteSigner:
 
     def _sign(self, kind: SignatureKind, view: View, digest: Digest) -> bytes:
         assert self._signer is not None  # Callers check `can_sign`.
-        return self._signer.sign(compute_signing_bytes(self._network_id, self._epoch, kind, view, digest))
+        return self._signer.sign(compute_signing_bytes(self._genesis_hash, self._epoch, kind, view, digest))
 
 
 def attach_entry_certificate(vote: Vote, entry: Certificate | None, is_resend: bool) -> Vote:

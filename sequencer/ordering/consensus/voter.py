@@ -138,7 +138,9 @@ class Voter:
         is_abandoned = not state.signer.can_sign or state.clock.retry_ms is not None
         if is_abandoned or not record.has_vote(leader, VoteKind.NULLIFY, ZERO_DIGEST):
             return
-        if record.verify_vote(leader, VoteKind.NULLIFY, ZERO_DIGEST, state.network_id, state.committee, state.verifier):
+        if record.verify_vote(
+            leader, VoteKind.NULLIFY, ZERO_DIGEST, state.genesis_hash, state.committee, state.verifier
+        ):
             self.abandon_view(record, now)
         else:
             state.effects.append(BanPeer(leader, f"invalid signature on a nullify vote for view {state.view}"))

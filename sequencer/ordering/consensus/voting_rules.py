@@ -51,7 +51,7 @@ class Reject:
 RuleResult = Accept | Wait | Reject
 
 
-def verify_proposal(proposal: Proposal, network_id: Digest, committee: Committee, verifier: Verifier) -> None:
+def verify_proposal(proposal: Proposal, genesis_hash: Digest, committee: Committee, verifier: Verifier) -> None:
     """Check that the cut has one tip per lane and that the view's leader signed the proposal (V2).
 
     Raises:
@@ -60,7 +60,7 @@ def verify_proposal(proposal: Proposal, network_id: Digest, committee: Committee
     header = proposal.header
     if len(header.cut) != committee.size:
         raise PeerError(f"proposal for view {header.view} has {len(header.cut)} cut entries, expected {committee.size}")
-    message = compute_signing_bytes(network_id, header.epoch, SignatureKind.PROPOSAL, header.view, header.digest)
+    message = compute_signing_bytes(genesis_hash, header.epoch, SignatureKind.PROPOSAL, header.view, header.digest)
     leader = committee.validators[committee.get_leader(header.view)]
     # mutant: non_leader_proposal.2
     if not verifier(leader.public_key, message, proposal.signature):

@@ -53,7 +53,7 @@ class Lanes:
 
     def __init__(
         self,
-        network_id: Digest,
+        genesis_hash: Digest,
         committee: Committee,
         parameters: Parameters,
         own_index: ValidatorIndex | None,
@@ -78,7 +78,7 @@ class Lanes:
         self._spam = spam or make_spam_window(0, parameters, committee.size)
         self._tips = TipSelector(self._state, self._reputation, own_index)
         self._receiver = BatchReceiver(
-            network_id, committee, parameters, verifier, self._state, self._reputation, self._fetcher
+            genesis_hash, committee, parameters, verifier, self._state, self._reputation, self._fetcher
         )
         self.output = self._state.output
         self._haves = HaveSchedule(self._state, self._reputation, parameters, committee.epoch)
@@ -88,7 +88,7 @@ class Lanes:
         """This validator's lane. None on non-signing nodes, with `--disable-lane`, and after a safety violation."""
         if own_index is not None and signer is not None:
             top = own_top or cut[own_index]
-            self.own = OwnLane(network_id, committee.epoch, own_index, signer, parameters, top)
+            self.own = OwnLane(genesis_hash, committee.epoch, own_index, signer, parameters, top)
 
     # Queries
 

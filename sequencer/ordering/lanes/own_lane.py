@@ -41,14 +41,14 @@ class OwnLane:
 
     def __init__(
         self,
-        network_id: Digest,
+        genesis_hash: Digest,
         epoch: Epoch,
         index: ValidatorIndex,
         signer: Signer,
         parameters: Parameters,
         top: Tip,
     ) -> None:
-        self._network_id = network_id
+        self._genesis_hash = genesis_hash
         self._epoch = epoch
         self._index = index
         self._signer = signer
@@ -157,7 +157,7 @@ class OwnLane:
             len(taken),
         )
         signing_bytes = compute_signing_bytes(
-            self._network_id, self._epoch, SignatureKind.BATCH_HEADER, header.position, header.digest
+            self._genesis_hash, self._epoch, SignatureKind.BATCH_HEADER, header.position, header.digest
         )
         self.top = Tip(header.position, header.digest)
         self._dirty = dict.fromkeys(self._receivers)

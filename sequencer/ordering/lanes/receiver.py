@@ -27,7 +27,7 @@ class BatchReceiver:
 
     def __init__(
         self,
-        network_id: Digest,
+        genesis_hash: Digest,
         committee: Committee,
         parameters: Parameters,
         verifier: Verifier,
@@ -35,7 +35,7 @@ class BatchReceiver:
         reputation: LaneReputation,
         fetcher: BatchFetcher,
     ) -> None:
-        self._network_id = network_id
+        self._genesis_hash = genesis_hash
         self._committee = committee
         self._parameters = parameters
         self._verifier = verifier
@@ -142,7 +142,7 @@ class BatchReceiver:
                 f"batch {header.position} of lane {header.lane} has an invalid payload", check="batch.payload"
             )
         key = self._committee.validators[header.lane].public_key
-        if not self._verifier(key, header.compute_signing_bytes(self._network_id), batch.signature):
+        if not self._verifier(key, header.compute_signing_bytes(self._genesis_hash), batch.signature):
             raise PeerError(
                 f"batch {header.position} of lane {header.lane} has an invalid signature", check="batch.signature"
             )

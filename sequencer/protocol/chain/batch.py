@@ -42,9 +42,9 @@ class BatchHeader(WireStruct, frozen=True, dict=True):
         """The hash that identifies the batch."""
         return hash_tagged(Tag.BATCH_HEADER, encode(self))
 
-    def compute_signing_bytes(self, network_id: Digest) -> bytes:
+    def compute_signing_bytes(self, genesis_hash: Digest) -> bytes:
         """Return the bytes that the lane's owner signs."""
-        return compute_signing_bytes(network_id, self.epoch, SignatureKind.BATCH_HEADER, self.position, self.digest)
+        return compute_signing_bytes(genesis_hash, self.epoch, SignatureKind.BATCH_HEADER, self.position, self.digest)
 
 
 class Batch(WireStruct, frozen=True, dict=True):

@@ -86,9 +86,9 @@ class FinalizedBlock(WireStruct, frozen=True):
     """Enough shares to decrypt the block's encrypted bundles. Nodes may hold different sets (H10)."""
 
 
-def make_genesis_header(epoch: Epoch, network_id: Digest, time_ms: int, lanes: int) -> BlockHeader:
+def make_genesis_header(epoch: Epoch, genesis_hash: Digest, time_ms: int, lanes: int) -> BlockHeader:
     """Return the header at view 0 and height 0, which is final by definition."""
-    parent = hash_tagged(Tag.GENESIS_BLOCK, network_id)
+    parent = hash_tagged(Tag.GENESIS_BLOCK, genesis_hash)
     return BlockHeader(epoch, 0, 0, 0, parent, time_ms, 0, _make_empty_cut(lanes))
 
 

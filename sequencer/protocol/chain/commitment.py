@@ -37,7 +37,7 @@ MAX_CHAIN_LENGTH = 4_096
 class Commitment(WireStruct, frozen=True, dict=True):
     """The result of executing the chain up to and including the block at `height`."""
 
-    network_id: Digest
+    genesis_hash: Digest
     epoch: Epoch
     height: Height
     block_digest: Digest
@@ -92,9 +92,9 @@ class CommitmentVote(WireStruct, frozen=True):
     digest: Digest
     signature: Signature
 
-    def compute_signing_bytes(self, network_id: Digest) -> bytes:
+    def compute_signing_bytes(self, genesis_hash: Digest) -> bytes:
         """Return the bytes that `signature` covers."""
-        return compute_signing_bytes(network_id, self.epoch, SignatureKind.COMMITMENT, self.height, self.digest)
+        return compute_signing_bytes(genesis_hash, self.epoch, SignatureKind.COMMITMENT, self.height, self.digest)
 
 
 class CommitmentCertificate(WireStruct, frozen=True, dict=True):
@@ -115,9 +115,9 @@ class CommitmentCertificate(WireStruct, frozen=True, dict=True):
         if len(self.signers) != len(self.signatures):
             raise DecodeError("signatures", f"must have {len(self.signers)} elements, one per signer")
 
-    def verify(self, network_id: Digest, committee: Committee, verifier: Verifier) -> None:
+    def verify(self, genesis_hash: Digest, committee: Committee, verifier: Verifier) -> None:
         """Raise `PeerError` unless the signers are a quorum of `committee` and every signature is valid."""
-        message = compute_signing_bytes(network_id, self.epoch, SignatureKind.COMMITMENT, self.height, self.digest)
+        message = compute_signing_bytes(genesis_hash, self.epoch, SignatureKind.COMMITMENT, self.height, self.digest)
         verify_signer_set(self.epoch, self.signers, self.signatures, message, committee, verifier)
 
 
@@ -127,15 +127,15 @@ class CertifiedChain(WireStruct, frozen=True):
     commitments: Annotated[tuple[Commitment, ...], Meta(min_length=1, max_length=MAX_CHAIN_LENGTH)]
     certificate: CommitmentCertificate
 
-    def verify(self, network_id: Digest, committee: Committee, verifier: Verifier) -> None:
+    def verify(self, genesis_hash: Digest, committee: Committee, verifier: Verifier) -> None:
         """Raise `VerificationError` unless the certificate authenticates every commitment for the given network.
 
         The chain of a receipt can start in an earlier epoch. The hashes then authenticate those commitments (E8).
         """
         for commitment in self.commitments:
-            if commitment.network_id != network_id:
+            if commitment.genesis_hash != genesis_hash:
                 message = f"chain: commitment {commitment.height} belongs to another network"
-                raise VerificationError(message, check="chain.network_id")
+                raise VerificationError(message, check="chain.genesis_hash")
             is_earlier = commitment.epoch < committee.epoch and commitment is not self.commitments[-1]
             if not is_earlier and (commitment.epoch, commitment.validators_hash) != (committee.epoch, committee.digest):
                 message = f"chain: commitment {commitment.height} names another committee"
@@ -148,6 +148,6 @@ class CertifiedChain(WireStruct, frozen=True):
         if (self.certificate.height, self.certificate.digest) != (last.height, last.digest):
             raise VerificationError(f"certificate: does not match commitment {last.height}", check="certificate.digest")
         try:
-            self.certificate.verify(network_id, committee, verifier)
+            self.certificate.verify(genesis_hash, committee, verifier)
         except PeerError as error:
             raise VerificationError(f"certificate: {error}", check=error.check) from None

@@ -239,7 +239,7 @@ def decode_directory(data: bytes) -> Directory:
 
 
 class AmendedGenesis(Genesis, frozen=True, kw_only=True):
-    """A genesis whose `rollups` are those of a later directory. Its bytes and its network id are the original ones."""
+    """A genesis whose `rollups` are those of a later directory. Its bytes and its hash are the original ones."""
 
     base: Genesis
     directory: Directory
@@ -252,8 +252,8 @@ class AmendedGenesis(Genesis, frozen=True, kw_only=True):
         return self.base.to_bytes()
 
     @cached_property
-    def network_id(self) -> Digest:
-        return self.base.network_id
+    def hash(self) -> Digest:
+        return self.base.hash
 
     @cached_property
     def committee(self) -> Committee:

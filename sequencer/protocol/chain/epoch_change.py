@@ -55,12 +55,12 @@ class EpochChange(WireStruct, frozen=True):
 
     def get_next_committee(self) -> Committee:
         """Return the committee of the following epoch. It is authentic only if `verify` has passed."""
-        return make_committee(self.commitment.network_id, self.epoch + 1, self.next_validators)
+        return make_committee(self.commitment.genesis_hash, self.epoch + 1, self.next_validators)
 
-    def verify(self, network_id: Digest, l1: L1Config | None, committee: Committee, verifier: Verifier) -> None:
+    def verify(self, genesis_hash: Digest, l1: L1Config | None, committee: Committee, verifier: Verifier) -> None:
         """Raise `PeerError` unless `committee` has certified that its epoch ended with this commitment."""
         try:
-            CertifiedChain((self.commitment,), self.certificate).verify(network_id, committee, verifier)
+            CertifiedChain((self.commitment,), self.certificate).verify(genesis_hash, committee, verifier)
         except VerificationError as error:
             raise self._invalid(error.check, str(error)) from None
         if not self.commitment.is_closing:

@@ -78,11 +78,11 @@ class SignedDigest(WireStruct, frozen=True):
         if self.kind is SignatureKind.NULLIFY and self.digest != ZERO_DIGEST:
             raise DecodeError("digest", "must be zero for a nullify vote")
 
-    def has_valid_signature(self, network_id: Digest, committee: Committee, verifier: Verifier) -> bool:
+    def has_valid_signature(self, genesis_hash: Digest, committee: Committee, verifier: Verifier) -> bool:
         """Return whether `signer` is a member of `committee` and made this signature."""
         if self.epoch != committee.epoch or self.signer >= committee.size:
             return False
-        message = compute_signing_bytes(network_id, self.epoch, self.kind, self.number, self.digest)
+        message = compute_signing_bytes(genesis_hash, self.epoch, self.kind, self.number, self.digest)
         return verifier(committee.validators[self.signer].public_key, message, self.signature)
 
 
@@ -121,7 +121,7 @@ class _Offence:
             raise _invalid("signer", f"validator {signer} is not in the committee")
         self._verify_content(genesis, committee)
         for index, signed in enumerate(self.signed_digests):
-            if not signed.has_valid_signature(genesis.network_id, committee, verifier):
+            if not signed.has_valid_signature(genesis.hash, committee, verifier):
                 raise _invalid(f"signatures[{index}]", f"signature {index + 1} is not valid for validator {signer}")
 
     def _verify_content(self, genesis: Genesis, committee: Committee) -> None:

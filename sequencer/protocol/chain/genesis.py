@@ -1,4 +1,4 @@
-"""The genesis, which defines a network's validators, rollups, balances and parameters. Its hash is the network id."""
+"""The genesis, which defines a network's validators, rollups, balances and parameters."""
 
 from __future__ import annotations
 
@@ -6,11 +6,12 @@ import enum
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import Annotated, NamedTuple, TypeAlias, TypeVar
+from typing import Annotated, TypeAlias, TypeVar
 
 from msgspec import Meta, structs
 
 from sequencer.protocol.chain.block import BlockHeader, make_genesis_header
+from sequencer.protocol.chain.commitment import Commitment
 from sequencer.protocol.chain.kinds import (
     MAX_CALL_GROUP,
     MAX_CHAIN_ID,
@@ -22,7 +23,7 @@ from sequencer.protocol.chain.kinds import (
     find_kind,
 )
 from sequencer.protocol.chain.l1 import L1Config
-from sequencer.protocol.codec import MAX_ARRAY_LENGTH, U32_MAX, U64, WireStruct, check_size, convert, decode, encode
+from sequencer.protocol.codec import U32_MAX, U64, WireStruct, check_size, convert, decode, encode
 from sequencer.protocol.committee import Committee, EncryptionKey, OptionalL1Address, PeerId, Validator, make_committee
 from sequencer.protocol.crypto.hashing import Tag, hash_tagged
 from sequencer.protocol.crypto.signatures import SCHEME, is_valid_public_key
@@ -216,26 +217,17 @@ class Rollup(WireStruct, frozen=True):
         return self.executor_set.threshold
 
 
-class Supply(NamedTuple):
-    """The amount of an asset on all rollups together."""
-
-    asset: Annotated[str, Meta(max_length=16)]
-    amount: U64
-
-
 class Predecessor(WireStruct, frozen=True):
-    """The block of another network after which a continuation takes over its state (U3)."""
+    """The block after which a continuation takes over, and what it must know about the time before (U3)."""
 
+    commitment: Commitment
+    validators: Annotated[tuple[Validator, ...], Meta(max_length=2 * MAX_COMMITTEE_SIZE)]
+    """The last committee, followed by the one that was elected to succeed it. The continuation retires them."""
+    next_validator_id: Annotated[int, Meta(ge=0, lt=2**31)]
     network_id: Digest
-    height: Height
-    commitment: Digest
-    state_hash: Digest
-    """The hash of the inherited state, which replaces the fee balances and rollup states of the genesis."""
-    supplies: Annotated[tuple[Supply, ...], Meta(max_length=MAX_ARRAY_LENGTH)]
-    """The supply of each asset apart from deposits, which verifiers of solvency need without that state (S6)."""
-
-    def validate(self) -> None:
-        _check_ascending("supplies", [asset for asset, _ in self.supplies])
+    first_time_ms: U64
+    first_parameters: Parameters
+    """The time and the parameters of the network's first genesis. They determine block 0 of each Ethereum rollup."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -243,6 +235,7 @@ class ItemRules:
     """The part of the genesis and of an epoch's directory that the stateless checks of items need."""
 
     network_id: Digest
+    genesis_hash: Digest
     embedded_rollups: frozenset[RollupId]
     executor_sets: Mapping[RollupId, ExecutorSet]
     """One entry per external rollup."""
@@ -295,7 +288,7 @@ class Genesis(WireStruct, frozen=True, dict=True):
     allowed_validators: Annotated[tuple[Address, ...], Meta(max_length=MAX_ALLOWED_VALIDATORS)] | None = ()
     """The stake accounts that may validate besides those of `validators`. None opens staking to all accounts (K1)."""
     predecessor: Predecessor | None = None
-    """Set if the network continues another one."""
+    """Set in a continuation, whose rollups and fee balances still describe height 0."""
     is_development: bool = False
     """Whether the EVM rollups follow the rules of a development chain, on which anyone can do anything (A43)."""
     ethereum_state: Annotated[tuple[tuple[StateKey, StoredValue], ...], Meta(max_length=MAX_STANDARD_ENTRIES)] = ()
@@ -322,15 +315,11 @@ class Genesis(WireStruct, frozen=True, dict=True):
         _check_ascending("ethereum_state", [key for key, _ in self.ethereum_state])
         if not all(key.startswith(("a/", "c/", "s/")) and type(value) is bytes for key, value in self.ethereum_state):
             raise DecodeError("ethereum_state", "must hold only the bytes of accounts, code and storage")
-        if self.predecessor is not None and (self.fee_balances or any(rollup.state for rollup in self.rollups)):
-            raise DecodeError("predecessor", "must be nil in a genesis that has fee balances or state of its own")
+        if self.predecessor is not None and self.time_ms < self.predecessor.commitment.time_ms:
+            raise DecodeError("time_ms", "must not precede the predecessor's last block")
         seats = {account for rollup in self.rollups if rollup.supports.steps for account in rollup.seat_accounts}
-        if seats and self.predecessor is not None:
-            raise DecodeError("rollups.security", "must be attested in a continuation, which inherits no open steps")
         if not seats.isdisjoint(each.account or each.public_key for each in self.validators):
             raise DecodeError("rollups.executors.account", "must not be a validator's account on a secured rollup")
-        if self.predecessor is None and self.l1 is not None and self.l1.first_epoch:
-            raise DecodeError("l1.first_epoch", "must be 0 in a genesis without a predecessor")
         if (total := sum(self.state_quotas.values())) > MAX_STATE_BYTES:
             detail = f"must add up to at most {MAX_STATE_BYTES} with system_state_quota, not {total}; lower a quota"
             raise DecodeError("rollups.state_quota", detail)
@@ -356,9 +345,30 @@ class Genesis(WireStruct, frozen=True, dict=True):
         return decode(data, cls, "genesis")
 
     @cached_property
-    def network_id(self) -> Digest:
-        """The hash of the genesis. Every signature covers it, which prevents replay on other networks."""
+    def hash(self) -> Digest:
+        """The genesis hash. The signatures of validators and executors cover it, so they count under no other one."""
         return hash_tagged(Tag.GENESIS, self.to_bytes())
+
+    @cached_property
+    def network_id(self) -> Digest:
+        """The hash of the network's first genesis. Clients' signatures cover it, so they outlast an upgrade."""
+        return self.hash if self.predecessor is None else self.predecessor.network_id
+
+    @cached_property
+    def first_epoch(self) -> Epoch:
+        """The first epoch of `validators`. A continuation repeats an epoch that its predecessor has not closed."""
+        last = self.predecessor and self.predecessor.commitment
+        return last.epoch + last.is_closing if last else 0
+
+    @property
+    def first_time_ms(self) -> int:
+        """The time of the network's first genesis."""
+        return self.time_ms if self.predecessor is None else self.predecessor.first_time_ms
+
+    @property
+    def first_parameters(self) -> Parameters:
+        """The parameters of the network's first genesis."""
+        return self.parameters if self.predecessor is None else self.predecessor.first_parameters
 
     @property
     def original(self) -> Genesis:
@@ -380,22 +390,25 @@ class Genesis(WireStruct, frozen=True, dict=True):
 
     @cached_property
     def committee(self) -> Committee:
-        """The validators of epoch 0."""
-        return make_committee(self.network_id, 0, tuple(each.to_validator(i) for i, each in enumerate(self.validators)))
+        """The validators of the first epoch."""
+        numbered = enumerate(self.validators, self.predecessor.next_validator_id if self.predecessor else 0)
+        return make_committee(self.hash, self.first_epoch, tuple(each.to_validator(i) for i, each in numbered))
 
     @cached_property
     def header(self) -> BlockHeader:
-        """The block at height 0, which is final by definition."""
-        return make_genesis_header(0, self.network_id, self.time_ms, len(self.validators))
+        """The parent of the first block, which is final by definition. It has the predecessor's last height, or 0."""
+        header = make_genesis_header(self.first_epoch, self.hash, self.time_ms, len(self.validators))
+        return structs.replace(header, height=self.predecessor.commitment.height) if self.predecessor else header
 
     def __hash__(self) -> int:
-        return int.from_bytes(self.network_id[:7])
+        return int.from_bytes(self.hash[:7])
 
     @cached_property
     def item_rules(self) -> ItemRules:
         """The inputs of the stateless item checks."""
         return ItemRules(
             self.network_id,
+            self.hash,
             frozenset(rollup.id for rollup in self.rollups if not rollup.supports.attestations),
             {rollup.id: rollup.executor_set for rollup in self.rollups if rollup.supports.attestations},
             min(MAX_DECIDE_WITHIN, self.committee.max_faulty_leader_run + MIN_DECISION_HEIGHTS),
@@ -422,16 +435,19 @@ class Genesis(WireStruct, frozen=True, dict=True):
         return max(self.parameters.max_blocking_heights, self.item_rules.min_decide_within)
 
     def get_committee(self, epoch: Epoch) -> Committee:
-        """Return the committee of epoch 0 or 1, which the genesis fixes (E1). A light client knows the later ones.
+        """Return the committee of one of the first two epochs (E1). A light client knows the later ones.
 
         Raises:
-            UnknownEpochError: The epoch is later.
+            UnknownEpochError: The epoch is another one.
         """
-        if epoch == 1:
-            return make_committee(self.network_id, 1, self.committee.validators)
-        if epoch != 0:
-            message = f"epoch: no committee is known for epoch {epoch}; the genesis defines only epochs 0 and 1"
-            raise UnknownEpochError(message, epoch)
+        first = self.first_epoch
+        if epoch == first + 1:
+            return make_committee(self.hash, epoch, self.committee.validators)
+        if epoch < first:
+            raise UnknownEpochError(f"epoch: {epoch} precedes the last upgrade; use the genesis of that time", epoch)
+        if epoch != first:
+            reason = f"the genesis defines only epochs {first} and {first + 1}"
+            raise UnknownEpochError(f"epoch: no committee is known for epoch {epoch}; {reason}", epoch)
         return self.committee
 
     def get_rollup(self, rollup: RollupId) -> Rollup:

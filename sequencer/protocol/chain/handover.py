@@ -17,10 +17,8 @@ def compute_approval_digest(continuation: Genesis) -> Digest:
     """Return the hash that an L1 key signs. Its five words cannot be mistaken for the ten of a checkpoint."""
     l1 = continuation.l1
     assert l1 is not None
-    words = (l1.chain_id.to_bytes(32), l1.contract.rjust(32, b"\0"), l1.first_epoch.to_bytes(32))
-    return keccak(
-        b"".join((*words, continuation.network_id, compute_l1_committee_hash(continuation.committee.validators)))
-    )
+    words = (l1.chain_id.to_bytes(32), l1.contract.rjust(32, b"\0"), continuation.first_epoch.to_bytes(32))
+    return keccak(b"".join((*words, continuation.hash, compute_l1_committee_hash(continuation.committee.validators))))
 
 
 def verify_approvals(

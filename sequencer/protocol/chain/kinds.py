@@ -46,11 +46,10 @@ class Security(str, enum.Enum):
     """Value leaves only after validators have verified a proof of execution."""
 
 
-Feature: TypeAlias = Literal["registration", "export", "encryption", "bridge", "calls", "controls", "escapes"]
+Feature: TypeAlias = Literal["registration", "encryption", "bridge", "calls", "controls", "escapes"]
 
 REFUSALS: dict[Feature, str] = {
     "registration": "cannot register, because only the genesis can make validators run an EVM, a plug-in or proofs",
-    "export": "cannot be exported, because a continuation inherits neither geth's database nor open steps",
     "encryption": "cannot take encrypted bundles, because anyone could resend their transactions after an abort",
     "bridge": "has no bridge to the L1, because it has no balances that validators can read or check",
     "calls": "cannot join a call group, because validators do not run Ethereum contracts for it",
@@ -70,8 +69,6 @@ class Kind:
     """None if the rollup has no executors."""
     registration: bool = False
     """It can join a running network (A51)."""
-    export: bool = False
-    """A network that has it in its genesis can be exported for a continuation."""
     encryption: bool = False
     """Its legs can be in an encrypted bundle (H5)."""
     bridge: bool = False
@@ -173,13 +170,13 @@ class Kind:
 
 
 KINDS = (
-    Kind("embedded built-in", OPERATION_VMS, None, registration=True, export=True, encryption=True, bridge=True),
-    Kind("embedded plug-in", (PLUGIN,), None, export=True, encryption=True, bridge=True),
-    Kind("embedded EVM", (EVM_VM,), None, export=True, encryption=True, bridge=True, calls=True, controls=True),
-    Kind("data", (DATA_VM,), None, registration=True, export=True, encryption=True),
-    Kind("attested built-in", OPERATION_VMS, Security.ATTESTED, registration=True, export=True, encryption=True),
-    Kind("attested plug-in", (PLUGIN,), Security.ATTESTED, registration=True, export=True, encryption=True),
-    Kind("attested EVM", (EVM_VM,), Security.ATTESTED, registration=True, export=True),
+    Kind("embedded built-in", OPERATION_VMS, None, registration=True, encryption=True, bridge=True),
+    Kind("embedded plug-in", (PLUGIN,), None, encryption=True, bridge=True),
+    Kind("embedded EVM", (EVM_VM,), None, encryption=True, bridge=True, calls=True, controls=True),
+    Kind("data", (DATA_VM,), None, registration=True, encryption=True),
+    Kind("attested built-in", OPERATION_VMS, Security.ATTESTED, registration=True, encryption=True),
+    Kind("attested plug-in", (PLUGIN,), Security.ATTESTED, registration=True, encryption=True),
+    Kind("attested EVM", (EVM_VM,), Security.ATTESTED, registration=True),
     Kind("geth", (GETH_VM,), Security.ATTESTED, registration=True),
     Kind("optimistic built-in", OPERATION_VMS, Security.OPTIMISTIC, encryption=True, bridge=True, escapes=True),
     Kind("optimistic plug-in", (PLUGIN,), Security.OPTIMISTIC, encryption=True, bridge=True, escapes=True),

@@ -11,7 +11,7 @@ from typing import Annotated, TypeAlias
 from msgspec import Meta
 
 from sequencer.protocol.chain.commitment import Commitment
-from sequencer.protocol.codec import U32, U64, WireStruct
+from sequencer.protocol.codec import U64, WireStruct
 from sequencer.protocol.committee import Validator
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.signatures import SIGNATURE_BYTES
@@ -27,8 +27,6 @@ class L1Config(WireStruct, frozen=True):
     chain_id: U64
     """The EIP-155 chain id of the L1."""
     contract: L1Address
-    first_epoch: U32 = 0
-    """The contract's number for this network's epoch 0. It counts the checkpoints of all predecessors (U5)."""
 
 
 class BridgeState(WireStruct, frozen=True):
@@ -68,7 +66,7 @@ def encode_l1_checkpoint(
     fields: tuple[int | bytes, ...] = (
         l1.chain_id,
         l1.contract,
-        l1.first_epoch + commitment.epoch,
+        commitment.epoch,
         commitment.height,
         commitment.digest,
         bridge.ether_root,

@@ -30,8 +30,8 @@ class StateOffer(NamedTuple):
     signature: bytes
 
     @staticmethod
-    def sign(network_id: Digest, rollup: RollupId, height: Height, root: Digest, signer: Signer) -> StateOffer:
-        signature = signer.sign(_compute_signing_bytes(network_id, rollup, height, root))
+    def sign(genesis_hash: Digest, rollup: RollupId, height: Height, root: Digest, signer: Signer) -> StateOffer:
+        signature = signer.sign(_compute_signing_bytes(genesis_hash, rollup, height, root))
         return StateOffer(height, root, signer.public_key, signature)
 
 
@@ -39,7 +39,7 @@ class StateOffer(NamedTuple):
 class StateRequirement:
     """The conditions under which an offered state is the rollup's state at the height of a snapshot."""
 
-    network_id: Digest
+    genesis_hash: Digest
     rollup: RollupId
     first_height: Height
     """The state has not changed after this height."""
@@ -59,9 +59,9 @@ class StateRequirement:
         return [each for each in offers if each.root in roots] or (timely if is_trusting else [])
 
     def _is_signed(self, offer: StateOffer, verifier: Verifier) -> bool:
-        message = _compute_signing_bytes(self.network_id, self.rollup, offer.height, offer.root)
+        message = _compute_signing_bytes(self.genesis_hash, self.rollup, offer.height, offer.root)
         return offer.public_key in self.executors.public_keys and verifier(offer.public_key, message, offer.signature)
 
 
-def _compute_signing_bytes(network_id: Digest, rollup: RollupId, height: Height, root: Digest) -> bytes:
-    return hash_tagged(Tag.ROLLUP_STATE, network_id + encode((rollup, height, root)))
+def _compute_signing_bytes(genesis_hash: Digest, rollup: RollupId, height: Height, root: Digest) -> bytes:
+    return hash_tagged(Tag.ROLLUP_STATE, genesis_hash + encode((rollup, height, root)))

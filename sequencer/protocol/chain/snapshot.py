@@ -48,7 +48,7 @@ class SnapshotManifest(WireStruct, frozen=True):
         """The commitment whose roots the snapshot must match."""
         return self.chain.commitments[0]
 
-    def verify(self, network_id: Digest, committee: Committee, verifier: Verifier) -> None:
+    def verify(self, genesis_hash: Digest, committee: Committee, verifier: Verifier) -> None:
         """Raise `PeerError` unless the manifest is consistent and its commitment is certified."""
         name = f"snapshot {self.height}"
         if len(self.chunks) != count_chunks(self.size):
@@ -60,7 +60,7 @@ class SnapshotManifest(WireStruct, frozen=True):
         if (self.commitment.height, self.commitment.block_digest) != (self.height, self.header.digest):
             raise PeerError(f"{name} has the commitment of another block", check="snapshot.block")
         try:
-            self.chain.verify(network_id, committee, verifier)
+            self.chain.verify(genesis_hash, committee, verifier)
         except VerificationError as error:
             raise PeerError(f"{name}: {error}", check=error.check) from None
 

@@ -56,9 +56,9 @@ class Certificate(WireStruct, frozen=True, dict=True):
         if self.kind is VoteKind.NULLIFY and self.digest != ZERO_DIGEST:
             raise DecodeError("digest", "must be zero for a nullification")
 
-    def verify(self, network_id: Digest, committee: Committee, verifier: Verifier) -> None:
+    def verify(self, genesis_hash: Digest, committee: Committee, verifier: Verifier) -> None:
         """Raise `PeerError` unless the signers are a quorum of `committee` and every signature is valid (C2, I7)."""
-        message = compute_signing_bytes(network_id, self.epoch, SignatureKind(self.kind), self.view, self.digest)
+        message = compute_signing_bytes(genesis_hash, self.epoch, SignatureKind(self.kind), self.view, self.digest)
         verify_signer_set(self.epoch, self.signers, self.signatures, message, committee, verifier)
 
 
@@ -82,6 +82,6 @@ class Vote(WireStruct, frozen=True):
         if self.kind is not VoteKind.NULLIFY and self.entry_certificate is not None:
             raise DecodeError("entry_certificate", "is allowed only in a nullify vote")
 
-    def compute_signing_bytes(self, network_id: Digest) -> bytes:
+    def compute_signing_bytes(self, genesis_hash: Digest) -> bytes:
         """Return the bytes that `signature` covers."""
-        return compute_signing_bytes(network_id, self.epoch, SignatureKind(self.kind), self.view, self.digest)
+        return compute_signing_bytes(genesis_hash, self.epoch, SignatureKind(self.kind), self.view, self.digest)

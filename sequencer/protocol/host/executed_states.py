@@ -27,3 +27,5 @@ class ExecutedStates:
     """For the EVM rollup that this node executes alone, the state and the inputs of each block that the height sealed.
     If it sealed none, the only element is the latest state without inputs.
     """
+    genesis_hash: bytes = b""
+    """That of the node. The commitment from which a continuation resumes has another."""

@@ -29,7 +29,7 @@ from sequencer.protocol.parameters import MAX_COMMITTEE_SIZE
 from sequencer.protocol.primitives import Digest, Epoch, Height, Position, ValidatorIndex, View
 from sequencer.protocol.share_allocation import MAX_BLOCK_SHARE_BYTES, ValidatorShares
 
-PROTOCOL_VERSION = 12
+PROTOCOL_VERSION = 13
 MAX_MESSAGE_BYTES = 4 << 20
 MAX_VOTES_MESSAGE_BYTES = 1 << 20
 MAX_FIXED_SIZE_MESSAGE_BYTES = 256
@@ -81,7 +81,7 @@ class Hello(WireStruct, frozen=True):
     """The first message on the votes stream, and again in each epoch. It replaces lost messages (F5, E6)."""
 
     version: U16
-    network_id: Digest
+    genesis_hash: Digest
     epoch: Epoch
     view: View
     finalized_height: Height

@@ -95,8 +95,6 @@ class RecoveredState:
     """The newest stored proofs in order of epoch, at most `MAX_RECENT_EPOCHS`."""
     vote_log_epoch: Epoch = 0
     """The epoch of the latest `PersistEpoch`. The validator must not sign in an earlier one."""
-    inherited_state: bytes | None = None
-    """The initial state of a continuation. It is needed only if there is no snapshot (U4)."""
     archive_states: Callable[[ExecutedStates], None] | None = None
     """If set, it receives the states from which replay starts, and then those after each replayed block."""
 

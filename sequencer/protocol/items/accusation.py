@@ -60,7 +60,7 @@ class ConsensusOffence(WireStruct, frozen=True, tag=1, tag_field="type"):
     def check(self, path: str, rules: ItemRules, verifier: Verifier) -> Rejection | None:
         """Return a rejection unless `key` made both signatures on this network."""
         for kind, signed in zip(SIGNATURE_KINDS[EvidenceKind(self.kind)], (self.first, self.second), strict=True):
-            message = compute_signing_bytes(rules.network_id, self.epoch, kind, self.number, signed.digest)
+            message = compute_signing_bytes(rules.genesis_hash, self.epoch, kind, self.number, signed.digest)
             if not verifier(self.key, message, signed.signature):
                 return Rejection(Reason.BAD_SIGNATURE, path, f"has a signature that is not valid for {self.key.hex()}")
         return None
@@ -94,8 +94,7 @@ class L1Offence(WireStruct, frozen=True, tag=2, tag_field="type"):
         """Return a rejection unless `key` signed both checkpoints for `epoch` and this network's contract."""
         if rules.l1 is None:
             return Rejection(Reason.WRONG_CHAIN, path, "concerns an L1, but this network has none")
-        number = rules.l1.first_epoch + self.epoch
-        prefix = rules.l1.chain_id.to_bytes(32) + rules.l1.contract.rjust(32, b"\0") + number.to_bytes(32)
+        prefix = rules.l1.chain_id.to_bytes(32) + rules.l1.contract.rjust(32, b"\0") + self.epoch.to_bytes(32)
         if not (self.first.checkpoint.startswith(prefix) and self.second.checkpoint.startswith(prefix)):
             return Rejection(Reason.WRONG_CHAIN, path, "has a checkpoint for another contract or epoch")
         if any(recover_address(keccak(data), signature) != self.key for data, signature in (self.first, self.second)):
@@ -126,15 +125,12 @@ def make_consensus_offence(evidence: Equivocation, key: PublicKey) -> ConsensusO
     return ConsensusOffence(key, evidence.kind.value, evidence.epoch, evidence.number, first, second)
 
 
-def make_l1_offence(one: SignedCheckpoint, other: SignedCheckpoint, first_epoch: int = 0) -> L1Offence:
-    """Combine two signed checkpoints, or raise `LocalError` unless they differ and have the same signer and epoch.
-
-    `first_epoch` is that of the network's `L1Config`.
-    """
+def make_l1_offence(one: SignedCheckpoint, other: SignedCheckpoint) -> L1Offence:
+    """Combine two signed checkpoints, or raise `LocalError` unless they differ and have the same signer and epoch."""
     first, second = sorted((one, other))
     key, other_key = (recover_address(keccak(data), signature) for data, signature in (first, second))
     if key is None or key != other_key:
         raise LocalError("signature: both checkpoints must be signed by the same L1 key")
     if first.checkpoint == second.checkpoint or first.checkpoint[:96] != second.checkpoint[:96]:
         raise LocalError("checkpoint: the checkpoints must differ, but have the same contract and epoch")
-    return L1Offence(key, int.from_bytes(first.checkpoint[64:96]) - first_epoch, first, second)
+    return L1Offence(key, int.from_bytes(first.checkpoint[64:96]), first, second)

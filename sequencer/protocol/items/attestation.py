@@ -149,10 +149,10 @@ def attestation_from_fields(kind: int, fields: tuple[object, ...], path: str) ->
     return attestation
 
 
-def compute_attestation_signing_bytes(network_id: Digest, attestation: Attestation) -> bytes:
+def compute_attestation_signing_bytes(genesis_hash: Digest, attestation: Attestation) -> bytes:
     """Return the 85 bytes that an executor signs (G2, A9)."""
     return compute_signing_bytes(
-        network_id, EXECUTOR_EPOCH, SignatureKind.EXECUTOR, attestation.number, attestation.digest
+        genesis_hash, EXECUTOR_EPOCH, SignatureKind.EXECUTOR, attestation.number, attestation.digest
     )
 
 
@@ -172,7 +172,7 @@ class ExecutorVote(WireStruct, frozen=True):
             raise PeerError(f"vote: rollup {rollup} has no executor set", check="vote.rollup")
         if self.executor >= len(executors.public_keys):
             raise PeerError(f"vote: rollup {rollup} has no executor {self.executor}", check="vote.executor")
-        message = compute_attestation_signing_bytes(genesis.network_id, self.attestation)
+        message = compute_attestation_signing_bytes(genesis.hash, self.attestation)
         if not verifier(executors.public_keys[self.executor], message, self.signature):
             raise PeerError(f"vote: invalid signature from executor {self.executor}", check="vote.signature")
 

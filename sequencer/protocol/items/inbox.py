@@ -191,9 +191,9 @@ class InboxRange:
         """The inbox hash after the last entry."""
         return extend_inbox_hash(self.previous_hash, self.entries)
 
-    def compute_signing_bytes(self, network_id: Digest, epoch: Epoch) -> bytes:
+    def compute_signing_bytes(self, genesis_hash: Digest, epoch: Epoch) -> bytes:
         """Return the bytes that a validator of `epoch` signs. They hold for every range with the same end."""
-        return compute_signing_bytes(network_id, epoch, SignatureKind.INBOX_RANGE, self.end_index, self.inbox_hash)
+        return compute_signing_bytes(genesis_hash, epoch, SignatureKind.INBOX_RANGE, self.end_index, self.inbox_hash)
 
 
 def _fits_range(entries: tuple[bytes, ...]) -> bool:

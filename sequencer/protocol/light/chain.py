@@ -57,7 +57,7 @@ def verify_chain(
     chain: CertifiedChain, genesis: Genesis, verifier: Verifier, committees: CommitteeSource | None = None
 ) -> Commitment:
     """Return the chain's first commitment, or raise `VerificationError` if this network has not certified it."""
-    chain.verify(genesis.network_id, (committees or genesis).get_committee(chain.certificate.epoch), verifier)
+    chain.verify(genesis.hash, (committees or genesis).get_committee(chain.certificate.epoch), verifier)
     return chain.commitments[0]
 
 

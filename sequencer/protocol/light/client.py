@@ -116,17 +116,22 @@ class LightClient:
         self._newest_time_ms = 0
 
     @property
+    def epoch(self) -> Epoch:
+        """The newest epoch that is known to have begun."""
+        return max(self.archive.end, self.genesis.first_epoch)
+
+    @property
     def next_epoch(self) -> Epoch:
         """The epoch whose proof `apply` expects."""
-        return self.archive.end if self.trust is None else self.trust.epoch
+        return self.epoch if self.trust is None else self.trust.epoch
 
     def is_behind(self, epoch: Epoch) -> bool:
         """Return whether further proofs can reveal the committee of `epoch`."""
-        return self.trust is not None or epoch > max(1, self.archive.end)
+        return self.trust is not None or epoch > max(self.genesis.first_epoch + 1, self.epoch)
 
     def get_committee(self, epoch: Epoch) -> Committee:
         """Return the committee of an epoch, or raise `UnknownEpochError`."""
-        if epoch < 2:
+        if epoch < self.genesis.first_epoch + 2:
             return self.genesis.get_committee(epoch)
         if epoch != self._committee.epoch:
             if (change := self.archive.get(epoch - 1)) is None:
@@ -141,9 +146,9 @@ class LightClient:
 
     def check_trust(self, now_ms: int) -> None:
         """Raise `TrustExpiredError` if the client can no longer learn anything without a newer starting point."""
-        if self.trust is None and now_ms >= (expiry := self.get_expiry(self.archive.end)):
+        if self.trust is None and now_ms >= (expiry := self.get_expiry(self.epoch)):
             raise TrustExpiredError(
-                f"trust in the committee of epoch {self.archive.end} expired {_describe_age(now_ms - expiry)}, so it "
+                f"trust in the committee of epoch {self.epoch} expired {_describe_age(now_ms - expiry)}, so it "
                 "may have withdrawn its stake; get a recent EPOCH:0xDIGEST from a source that you trust, such as "
                 "`sequencer proof sync` on your own node, and pass it as --trust or as the SDK's `trust`",
                 check="trust.expired",
@@ -169,7 +174,7 @@ class LightClient:
                 message = f"expected the end of epoch {self.next_epoch}, got {change.epoch}"
                 raise VerificationError(message, check="epoch_change.epoch")
             try:
-                change.verify(self.genesis.network_id, self.genesis.l1, self.get_committee(change.epoch), self.verifier)
+                change.verify(self.genesis.hash, self.genesis.l1, self.get_committee(change.epoch), self.verifier)
             except PeerError as error:
                 raise VerificationError(str(error), check=error.check) from None
             if known is not None:
@@ -237,11 +242,9 @@ def _check_trusted(change: EpochChange, trust: TrustedEpoch, genesis: Genesis) -
     commitment = change.commitment
     if (change.epoch, commitment.digest) != trust or not commitment.is_closing:
         raise VerificationError(f"trust: the end of epoch {change.epoch} is not {trust}", check="trust.digest")
-    if (
-        commitment.network_id != genesis.network_id
-    ):  # A genesis from a node could name any committee for epochs 0 and 1.
-        message = f"trust: belongs to the network {commitment.network_id.hex()}, not to {genesis.network_id.hex()}"
-        raise VerificationError(message, check="trust.network_id")
+    if commitment.genesis_hash != genesis.hash:  # A genesis from a node could name any first committee.
+        message = f"trust: belongs to the genesis {commitment.genesis_hash.hex()}, not to {genesis.hash.hex()}"
+        raise VerificationError(message, check="trust.genesis_hash")
     if change.get_next_committee().digest != commitment.next_validators_hash:
         message = f"end of epoch {change.epoch}: the validators do not match next_validators_hash"
         raise VerificationError(message, check="epoch_change.next_validators")

@@ -26,7 +26,7 @@ class VerifiedCommittees(VerifiedBlock):
 
     def is_current(self, light: LightClient, now_ms: int) -> bool:
         """Return whether a bundle that is encrypted now has at least one whole epoch in which to be ordered."""
-        return now_ms < self.refresh_at_ms and light.archive.end <= self.certificate.epoch
+        return now_ms < self.refresh_at_ms and light.epoch <= self.certificate.epoch
 
 
 def verify_committees(
@@ -41,10 +41,10 @@ def verify_committees(
     commitment = verify_chain(chain, genesis, light.verifier, light)
     light.accept(chain.certificate, commitment.time_ms, now_ms)
     epoch = commitment.epoch
-    following = make_committee(genesis.network_id, epoch + 1, next_validators)
+    following = make_committee(genesis.hash, epoch + 1, next_validators)
     if following.digest != commitment.next_validators_hash:
         raise VerificationError("next_validators: do not match next_validators_hash", check="committees.next")
-    if light.archive.end > following.epoch or chain.certificate.epoch != epoch:
+    if light.epoch > following.epoch or chain.certificate.epoch != epoch:
         raise VerificationError(f"committees: epoch {epoch} has ended; ask another node", check="committees.epoch")
     block = describe_block(chain)
     try:
@@ -52,7 +52,7 @@ def verify_committees(
     except VerificationError:
         message = f"committees: height {commitment.height} is over {max_age_seconds:g} s old; ask another node"
         raise VerificationError(message, check="committees.age") from None
-    if commitment.is_closing or light.archive.end > epoch:
+    if commitment.is_closing or light.epoch > epoch:
         return VerifiedCommittees(*block, (following,), 0)
     start = light.archive.get(epoch - 1)
     start_ms = genesis.time_ms if start is None else start.commitment.time_ms

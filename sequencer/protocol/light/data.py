@@ -30,7 +30,9 @@ class Publication:
     entries: tuple[bytes, ...]
 
 
-def verify_data(proof: DataProof, rollup: RollupId, commitment: Commitment) -> tuple[Publication, ...]:
+def verify_data(
+    proof: DataProof, rollup: RollupId, commitment: Commitment, network_id: Digest
+) -> tuple[Publication, ...]:
     """Return the rollup's publications under a trusted commitment, in order, or raise `VerificationError`."""
     if proof.roots.namespace != rollup:
         raise VerificationError(f"data: is for rollup {proof.roots.namespace}, not {rollup}", check="data.rollup")
@@ -42,7 +44,7 @@ def verify_data(proof: DataProof, rollup: RollupId, commitment: Commitment) -> t
         if isinstance(bundle, AbortedBundle):
             receipts += [_encode_receipt(bundle.id, index, Status.ABORT) for index in bundle.leg_indices]
             continue
-        bundle_id = bundle.compute_id(commitment.network_id)
+        bundle_id = bundle.compute_id(network_id)
         for index, leg in enumerate(bundle.legs):
             if isinstance(leg, Leg):
                 receipts.append(_encode_receipt(bundle_id, index, Status.COMMIT))

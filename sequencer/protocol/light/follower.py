@@ -30,6 +30,8 @@ class CommitteeFollower:
 
         The history must include `trust` (E10). If a `trusted` change contradicts it, this raises `LocalError`.
         """
+        if trust is not None and trust.epoch < genesis.first_epoch:
+            raise LocalError(f"trust: {trust} precedes the last upgrade; use a later one, or none", check="trust.epoch")
         self._trust = trust
         self.trusted_change: EpochChange | None = None
         """The end of the epoch that `trust` names, once it is known."""
@@ -73,12 +75,12 @@ class CommitteeFollower:
         if self._contradicts_trust(change):
             raise PeerError(f"the end of epoch {change.epoch} contradicts the setting sync.trust", check="trust.digest")
         # mutant: epoch_change_unverified
-        change.verify(self._genesis.network_id, self._genesis.l1, self.committee, self._verifier)
+        change.verify(self._genesis.hash, self._genesis.l1, self.committee, self._verifier)
         self._add(change)
 
     def get_committee(self, epoch: Epoch) -> Committee:
         """Return the committee of a recent epoch or of the genesis, or raise `UnknownEpochError`."""
-        committee = self._committees.get(epoch) if epoch else self._genesis.committee
+        committee = self._genesis.committee if epoch == self._genesis.first_epoch else self._committees.get(epoch)
         if committee is None:
             message = f"epoch: no committee is known for epoch {epoch}; the newest known epoch is {self.epoch}"
             raise UnknownEpochError(message, epoch)

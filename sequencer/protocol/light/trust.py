@@ -59,5 +59,5 @@ def compute_trust_expiry(genesis: Genesis, epoch: Epoch, get_change: Callable[[E
     elif epoch > 0 and (start := get_change(epoch - 1)) is not None:
         end_ms = start.commitment.time_ms + epoch_ms
     else:
-        end_ms = genesis.time_ms + (epoch + 1) * epoch_ms
+        end_ms = genesis.time_ms + (epoch + 1 - genesis.first_epoch) * epoch_ms
     return end_ms + get_trusting_period_ms(genesis)

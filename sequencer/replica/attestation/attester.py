@@ -278,7 +278,7 @@ class Attester:
                     yield signed.vote
 
     def _sign(self, attestation: Attestation) -> ExecutorVote:
-        message = compute_attestation_signing_bytes(self._genesis.network_id, attestation)
+        message = compute_attestation_signing_bytes(self._genesis.hash, attestation)
         return ExecutorVote(attestation, self._identity.index, self._identity.signer.sign(message))
 
 

@@ -69,7 +69,7 @@ class CommitmentCertifier:
 
     def __init__(
         self,
-        network_id: Digest,
+        genesis_hash: Digest,
         committee: Committee,
         parameters: Parameters,
         own_index: ValidatorIndex | None,
@@ -78,7 +78,7 @@ class CommitmentCertifier:
         certificate: CommitmentCertificate | None,
         logged: dict[Height, Digest],
     ) -> None:
-        self._network_id = network_id
+        self._genesis_hash = genesis_hash
         self._committee = committee
         self._parameters = parameters
         self._own_index = own_index
@@ -212,7 +212,7 @@ class CommitmentCertifier:
         if certificate.height <= self.certified_height:
             return
         # mutant: commitment_certificate_unverified
-        certificate.verify(self._network_id, self._committee, self._verifier)
+        certificate.verify(self._genesis_hash, self._committee, self._verifier)
         self._accept(certificate)
 
     def on_verified(self, certificate: CommitmentCertificate) -> None:
@@ -299,7 +299,7 @@ class CommitmentCertifier:
     def _sign(self, height: Height, digest: Digest) -> CommitmentVote:
         assert self._signer is not None
         message = compute_signing_bytes(
-            self._network_id, self._committee.epoch, SignatureKind.COMMITMENT, height, digest
+            self._genesis_hash, self._committee.epoch, SignatureKind.COMMITMENT, height, digest
         )
         return CommitmentVote(self._committee.epoch, height, digest, self._signer.sign(message))
 
@@ -325,7 +325,7 @@ class CommitmentCertifier:
 
     def _assemble(self, height: Height, digest: Digest, tally: Tally[Signature]) -> None:
         message = compute_signing_bytes(
-            self._network_id, self._committee.epoch, SignatureKind.COMMITMENT, height, digest
+            self._genesis_hash, self._committee.epoch, SignatureKind.COMMITMENT, height, digest
         )
         valid = []
         for signer in sorted(tally):

@@ -77,7 +77,7 @@ class EpochEnd:
                 self._follower.apply(change)
                 self.output.append(PersistEpochChange(change))
             elif is_awaited:
-                change.verify(genesis.network_id, genesis.l1, self._committee, self._config.verifier)
+                change.verify(genesis.hash, genesis.l1, self._committee, self._config.verifier)
             else:
                 continue
             is_useful = True

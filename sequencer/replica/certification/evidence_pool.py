@@ -180,7 +180,7 @@ class EvidencePool:
             committee = self._committees.get_committee(signed.epoch)
         except UnknownEpochError:
             return False
-        return signed.has_valid_signature(self._genesis.network_id, committee, self._verifier)
+        return signed.has_valid_signature(self._genesis.hash, committee, self._verifier)
 
     def _restore(self, evidence: Evidence, is_verified: bool) -> None:
         if self._find_new_key(evidence) is None or not (is_verified or self._is_wanted(evidence)):

@@ -38,9 +38,9 @@ class InboxRelay:
     """Holds the ranges that this node has read and the votes of the current committee."""
 
     def __init__(
-        self, network_id: Digest, committee: Committee, verifier: Verifier, executed: tuple[int, Digest]
+        self, genesis_hash: Digest, committee: Committee, verifier: Verifier, executed: tuple[int, Digest]
     ) -> None:
-        self._network_id = network_id
+        self._genesis_hash = genesis_hash
         self._verifier = verifier
         self._committee = committee
         self._own_index: ValidatorIndex | None = None
@@ -170,7 +170,7 @@ class InboxRelay:
         epoch = self._committee.epoch
         for inbox_range in self._ranges:
             if inbox_range.end_index not in votes:
-                signature = sign(inbox_range.compute_signing_bytes(self._network_id, epoch))
+                signature = sign(inbox_range.compute_signing_bytes(self._genesis_hash, epoch))
                 votes[inbox_range.end_index] = RangeVote(
                     epoch, inbox_range.end_index, inbox_range.inbox_hash, signature
                 )
@@ -195,7 +195,7 @@ class InboxRelay:
         for peer, votes in self._votes.items():
             if peer in verified or (vote := votes.get(end)) is None or vote.inbox_hash != inbox_range.inbox_hash:
                 continue
-            message = inbox_range.compute_signing_bytes(self._network_id, self._committee.epoch)
+            message = inbox_range.compute_signing_bytes(self._genesis_hash, self._committee.epoch)
             if self._verifier(validators[peer].public_key, message, vote.signature):
                 verified[peer] = vote.signature
             else:

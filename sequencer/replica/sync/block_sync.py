@@ -48,14 +48,14 @@ class BlockSync:
 
     def __init__(
         self,
-        network_id: Digest,
+        genesis_hash: Digest,
         committee: Committee,
         verifier: Verifier,
         rotation: PeerRotation | None = None,
         l1: L1Config | None = None,
     ) -> None:
         """A full node passes `rotation` in order to sync continuously."""
-        self._network_id = network_id
+        self._genesis_hash = genesis_hash
         self._committee = committee
         self.peer_committee = committee
         """The newest known committee, by whose powers the claims of peers are weighed."""
@@ -352,7 +352,7 @@ class BlockSync:
         """Verify each batch's signature, because peers would ban this node for serving an invalid one (L6)."""
         for batch in block.batches:
             key = self._committee.validators[batch.header.lane].public_key
-            if not self._verifier(key, batch.header.compute_signing_bytes(self._network_id), batch.signature):
+            if not self._verifier(key, batch.header.compute_signing_bytes(self._genesis_hash), batch.signature):
                 raise PeerError(
                     f"synced block {block.header.height} carries a batch with an invalid signature",
                     check="sync.batch_signature",
@@ -361,7 +361,7 @@ class BlockSync:
     def _verify_finalization(self, last: FinalizedBlock, change: EpochChange | None) -> None:
         certificate = last.finalization
         if certificate is None and change is not None and change.commitment.block_digest == last.header.digest:
-            change.verify(self._network_id, self._l1, self._committee, self._verifier)
+            change.verify(self._genesis_hash, self._l1, self._committee, self._verifier)
             return
         if certificate is None or certificate.kind is not VoteKind.FINALIZE:
             raise PeerError(f"synced block {last.header.height} carries no finalization", check="sync.no_finalization")
@@ -370,7 +370,7 @@ class BlockSync:
                 f"the finalization of synced block {last.header.height} refers to a different block",
                 check="sync.finalized_block",
             )
-        certificate.verify(self._network_id, self._committee, self._verifier)
+        certificate.verify(self._genesis_hash, self._committee, self._verifier)
 
 
 def _verify_batches(blocks: tuple[FinalizedBlock, ...], head: BlockHeader) -> None:

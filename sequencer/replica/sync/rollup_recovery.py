@@ -53,7 +53,7 @@ class RollupRecovery:
             return None
         is_certified = restored.get_certified_height(rollup.id) >= first_height
         root = restored.get_committed_entry(rollup.id).state_root if is_certified else None
-        return StateRequirement(genesis.network_id, rollup.id, first_height, restored.height, root, rollup.executor_set)
+        return StateRequirement(genesis.hash, rollup.id, first_height, restored.height, root, rollup.executor_set)
 
     def make_snapshot(self, downloaded: StateTree | None) -> bytes:
         """Return the snapshot to install. It keeps the executor's disputes, and its steps if it has missed none."""

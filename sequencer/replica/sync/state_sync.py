@@ -120,7 +120,7 @@ class StateSync:
 
     def __init__(
         self,
-        network_id: Digest,
+        genesis_hash: Digest,
         committee: Committee,
         verifier: Verifier,
         retain_heights: int,
@@ -128,7 +128,7 @@ class StateSync:
         committees: CommitteeSource | None = None,
     ) -> None:
         """`committee` is the newest known one. Without `committees`, only snapshots of its epoch can be verified."""
-        self._network_id = network_id
+        self._genesis_hash = genesis_hash
         self.committee = committee
         """The newest known committee, by whose powers offers are ranked."""
         self._committees = committees
@@ -228,7 +228,7 @@ class StateSync:
             return
         state.has_responded, state.unverified = True, None
         try:
-            manifest.verify(self._network_id, committee, self._verifier)
+            manifest.verify(self._genesis_hash, committee, self._verifier)
         except PeerError as error:
             self.counters.snapshots_invalid += 1
             self._record_fault(peer, str(error), now)

@@ -165,8 +165,8 @@ class SettlementContract:
         return await self.l1.retry(attempt)
 
     async def count_anchored(self, block: int | None = None) -> int:
-        """Return the number of this network's epochs that are anchored. Those of its predecessors do not count."""
-        return max(0, int(await self.read("anchoredEpochs()(uint64)", block=block)) - self.config.first_epoch)
+        """Return the number of anchored epochs."""
+        return int(await self.read("anchoredEpochs()(uint64)", block=block))
 
     async def get_status(self) -> ContractStatus:
         """Return the state in the latest block."""
@@ -233,7 +233,7 @@ class SettlementContract:
             raise LocalError(f"the end of epoch {change.epoch} has no L1 certificate")
         commitment, bridge = change.commitment, certificate.bridge
         checkpoint = (
-            *(self.config.first_epoch + commitment.epoch, commitment.height, commitment.digest),
+            *(commitment.epoch, commitment.height, commitment.digest),
             *(bridge.ether_root, bridge.ether_total, bridge.inbox_count, bridge.inbox_hash),
             compute_l1_committee_hash(change.next_validators),
         )
@@ -257,7 +257,7 @@ class SettlementContract:
         """
         signatures = verify_approvals(genesis, committee, approvals)
         arguments = (
-            *(genesis.network_id, compute_l1_committee_hash(genesis.committee.validators)),
+            *(genesis.hash, compute_l1_committee_hash(genesis.committee.validators)),
             *(encode_l1_committee(committee.validators), sum(1 << index for index in signatures)),
             b"".join(signatures.values()),
         )

@@ -17,7 +17,7 @@ import anyio
 from sequencer.api import methods
 from sequencer.protocol.chain.epoch_change import EpochChange
 from sequencer.protocol.codec import decode
-from sequencer.protocol.committee import Validator
+from sequencer.protocol.committee import Committee, Validator
 from sequencer.protocol.errors import LocalError, SequencerError
 from sequencer.protocol.ethereum.transaction import Transaction, get_address
 from sequencer.protocol.items.inbox import WEI_PER_GWEI
@@ -93,7 +93,7 @@ class Relayer:
         self,
         contract: SettlementContract,
         key: bytes,
-        genesis_validators: Sequence[Validator],
+        first_committee: Committee,
         source: EpochChangeSource,
         *,
         replace_seconds: float = DEFAULT_REPLACE_SECONDS,
@@ -103,7 +103,7 @@ class Relayer:
         """A transaction that is not mined within `replace_seconds` is replaced, as far as the budget allows."""
         self._contract = contract
         self._key = key
-        self._genesis_validators = genesis_validators
+        self._first_committee = first_committee
         self._source = source
         self._replace_seconds = replace_seconds
         self._budget = budget
@@ -133,8 +133,7 @@ class Relayer:
                 client.switch_endpoint()  # Taking turns keeps one node from withholding a change.
             return decode(found[0].bytes, EpochChange, "epoch_change") if found else None
 
-        validators = client.genesis.get_committee(0).validators
-        return cls(contract, key, validators, fetch, replace_seconds=replace_seconds, budget=budget)
+        return cls(contract, key, client.genesis.committee, fetch, replace_seconds=replace_seconds, budget=budget)
 
     async def step(self) -> PostedCheckpoint | None:
         """Post the next checkpoint and wait until it is mined. Return None if there is nothing to post yet.
@@ -146,8 +145,8 @@ class Relayer:
         epoch = await self._get_epoch()
         if (change := await self._source(epoch)) is None:
             return None
-        validators = self._genesis_validators
-        if epoch > 0:
+        validators = self._first_committee.validators
+        if epoch > self._first_committee.epoch:
             if (previous := await self._source(epoch - 1)) is None:
                 return None
             validators = previous.next_validators

@@ -121,7 +121,7 @@ class Behaviour:
         """Sign a digest for the view, height or lane position `number` with this validator's key."""
         assert self.signer is not None
         return self.signer.sign(
-            compute_signing_bytes(self.node.config.genesis.network_id, self.committee.epoch, kind, number, digest)
+            compute_signing_bytes(self.node.config.genesis.hash, self.committee.epoch, kind, number, digest)
         )
 
     def make_vote(self, kind: VoteKind, view: View, digest: Digest, entry: Certificate | None = None) -> Vote:

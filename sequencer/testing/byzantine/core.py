@@ -37,7 +37,7 @@ class ByzantineCore:
         self.config = config
         self.adversary = Adversary(accomplices)
         self.behaviours = tuple(
-            make(self, random.Random(f"{config.genesis.network_id.hex()}/{own_key}/{position}"))
+            make(self, random.Random(f"{config.genesis.hash.hex()}/{own_key}/{position}"))
             for position, make in enumerate(behaviours)
         )
         self._calls: list[tuple[int, int, Callable[[], None]]] = []

@@ -61,15 +61,15 @@ FORGERIES = {"false-attestations": falsify, "forged-transfers": forge_transfers}
 
 
 def falsify_votes(
-    network_id: Digest,
+    genesis_hash: Digest,
     identity: ExecutorIdentity,
     votes: Sequence[ExecutorVote],
     forge: Callable[[Attestation], Attestation] = falsify,
 ) -> tuple[ExecutorVote, ...]:
     """Return correctly signed votes for the attestations that `forge` substitutes."""
-    return tuple(_sign(network_id, identity, forge(vote.attestation)) for vote in votes)
+    return tuple(_sign(genesis_hash, identity, forge(vote.attestation)) for vote in votes)
 
 
-def _sign(network_id: Digest, identity: ExecutorIdentity, attestation: Attestation) -> ExecutorVote:
-    signature = identity.signer.sign(compute_attestation_signing_bytes(network_id, attestation))
+def _sign(genesis_hash: Digest, identity: ExecutorIdentity, attestation: Attestation) -> ExecutorVote:
+    signature = identity.signer.sign(compute_attestation_signing_bytes(genesis_hash, attestation))
     return ExecutorVote(attestation, identity.index, signature)

@@ -162,7 +162,7 @@ class FieldMutator(RewritingLeader):
         if self.signer is None or len(signed[3]) != 32:
             return message
         return replace(
-            message, signature=self.signer.sign(compute_signing_bytes(self.node.config.genesis.network_id, *signed))
+            message, signature=self.signer.sign(compute_signing_bytes(self.node.config.genesis.hash, *signed))
         )
 
 

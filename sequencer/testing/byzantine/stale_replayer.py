@@ -1,6 +1,6 @@
 """A validator that replays old messages, including those of other validators and of earlier epochs (G4, E6).
 
-Some replayed votes and handshakes are changed to another epoch or network id, which tests domain separation (G2).
+Some replayed votes and handshakes are changed to another epoch or genesis hash, which tests domain separation (G2).
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ class StaleReplayer(Behaviour):
         if choice < 0.7 or not isinstance(message, Vote | Hello):
             return replace(message)
         if isinstance(message, Hello):
-            return replace(message, network_id=self.draw_digest())
+            return replace(message, genesis_hash=self.draw_digest())
         if choice < 0.85:
             return replace(message, epoch=message.epoch + 1)
         kind = SignatureKind(message.kind)

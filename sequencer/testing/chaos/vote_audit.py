@@ -98,7 +98,7 @@ class VoteAudit:
     def _verify(self, record: SignedRecord, signature: bytes) -> bool:
         genesis, epoch, committee = self._light.genesis, record.epoch, self._light.get_committee(record.epoch)
         kind = SignatureKind.BATCH_HEADER if record.kind is RecordKind.OWN_BATCH else SignatureKind(record.kind)
-        message = compute_signing_bytes(genesis.network_id, epoch, kind, record.number, record.digest)
+        message = compute_signing_bytes(genesis.hash, epoch, kind, record.number, record.digest)
         return verify_ed25519(
             committee.validators[committee.get_index(record.validator)].public_key, message, signature
         )

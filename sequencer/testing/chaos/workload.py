@@ -165,7 +165,7 @@ class Workload:
             with suppress(CallError):
                 found = call(url, "seq_getNextCommittee")
                 validators = decode(bytes.fromhex(found["validators"][2:]), Validators, "validators")
-                self._add_recipients(make_committee(self.genesis.network_id, found["epoch"], validators))
+                self._add_recipients(make_committee(self.genesis.hash, found["epoch"], validators))
 
     def _add_recipients(self, committee: Committee) -> None:
         with self._lock:

@@ -260,7 +260,7 @@ def late_notarization(harness: ScenarioHarness) -> bool:
         harness.nodes[0].store.append_vote(PersistVote(record))
     harness.nodes[0].store.sync()
     harness.nodes[0].boot()
-    message = compute_signing_bytes(harness.simulation.genesis.network_id, 0, SignatureKind.NOTARIZE, 3, digest)
+    message = compute_signing_bytes(harness.simulation.genesis.hash, 0, SignatureKind.NOTARIZE, 3, digest)
     signers = [peer.config.keys[0].signer for peer in harness.nodes[1:]]
     signatures = tuple(signer.sign(message) for signer in signers if signer is not None)
     harness.nodes[0].on_message(1, Certificate(VoteKind.NOTARIZE, 0, 3, digest, encode_signers((1, 2, 3)), signatures))
@@ -368,7 +368,7 @@ def malformed_evidence(harness: ScenarioHarness) -> bool:
     signer = harness.nodes[byzantine].config.keys[0].signer
     assert signer is not None
     finalize, nullify = (
-        signer.sign(compute_signing_bytes(harness.simulation.genesis.network_id, 0, kind, view, digest))
+        signer.sign(compute_signing_bytes(harness.simulation.genesis.hash, 0, kind, view, digest))
         for kind in (SignatureKind.FINALIZE, SignatureKind.NULLIFY)
     )
     harness.advance(0.1)
@@ -402,7 +402,7 @@ def skipped_view(harness: ScenarioHarness) -> bool:
         signer = harness.nodes[byzantine].config.keys[0].signer
         assert signer is not None
         message = compute_signing_bytes(
-            harness.simulation.genesis.network_id, 0, SignatureKind.PROPOSAL, forged_header.view, forged_header.digest
+            harness.simulation.genesis.hash, 0, SignatureKind.PROPOSAL, forged_header.view, forged_header.digest
         )
         forged = Proposal(forged_header, proposal.justification, signer.sign(message))
         harness.simulation.observers.on_sent(harness.nodes[byzantine], None, forged)
@@ -604,7 +604,7 @@ def make_batch(harness: ScenarioHarness, lane: int, position: int, parent: Diges
     assert config.keys[0].signer is not None
     payload = encode_payload((make_item(harness, 0, nonce_key=label),))
     header = BatchHeader(0, lane, position, parent, compute_payload_hash(payload), len(payload), 1)
-    signature = config.keys[0].signer.sign(header.compute_signing_bytes(config.genesis.network_id))
+    signature = config.keys[0].signer.sign(header.compute_signing_bytes(config.genesis.hash))
     return Batch(header, signature, payload)
 
 

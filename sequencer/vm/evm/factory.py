@@ -8,7 +8,7 @@ from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.native import require_engine
 from sequencer.vm.evm.engine import Engine
 from sequencer.vm.evm.external import ExternalEvmVM
-from sequencer.vm.evm.vm import EvmVM
+from sequencer.vm.evm.vm import EvmVM, compute_gas_limit
 from sequencer.vm.interface import VMFactory
 
 
@@ -22,7 +22,9 @@ def make_evm_factory(rollup: Rollup, genesis: Genesis, wait_seconds: float | Non
         wait_seconds=wait_seconds, shares_code=not rollup.supports.steps, records_console=genesis.is_development
     )
     parameters = rollup.apply_gas_rate(genesis.parameters)
-    return partial(EvmVM, rollup, parameters, engine, has_controls=genesis.has_controls(rollup))
+    # An upgrade must not change the results of an external rollup's steps, which can be executed again later.
+    limit = 0 if rollup.supports.attestations else compute_gas_limit(rollup, genesis, genesis.parameters)
+    return partial(EvmVM, rollup, parameters, engine, has_controls=genesis.has_controls(rollup), gas_limit=limit)
 
 
 def make_rollup_factory(rollup: Rollup, genesis: Genesis, wait_seconds: float | None = None) -> VMFactory:

@@ -42,25 +42,25 @@ ChainFinder: TypeAlias = Callable[[int], "tuple[EvmVM, Environment] | None"]
 """Returns the VM and the open block of the embedded EVM rollup with this chain id, or None if there is none."""
 
 
-def seal_genesis(state: StateTree, rollup: Rollup, genesis: Genesis) -> StateTree:
-    """Return a rollup's initial state with an empty block.
-
-    That is block 0, whose extra data makes its hash unique to the rollup, or the child of an inherited head (U4).
-    """
+def compute_gas_limit(rollup: Rollup, genesis: Genesis, parameters: Parameters) -> int:
+    """Return the gas limit of a rollup's blocks (A33)."""
+    if genesis.has_controls(rollup):  # Tools such as Ape give each transaction the block's gas limit.
+        return parameters.evm_max_item_gas
     forced_gas = 0 if genesis.l1 is None else MAX_RANGE_FORCED_ITEMS * MAX_FORCED_GAS
+    return rollup.apply_gas_rate(parameters).evm_block_gas_limit + forced_gas
+
+
+def seal_genesis(state: StateTree, rollup: Rollup, genesis: Genesis) -> StateTree:
+    """Return a rollup's initial state with block 0, whose extra data makes its hash unique to the rollup."""
     header = Header(
         state_root=state.root,
-        gas_limit=rollup.apply_gas_rate(genesis.parameters).evm_block_gas_limit + forced_gas,
-        timestamp=genesis.time_ms // 1_000,
+        gas_limit=compute_gas_limit(rollup, genesis, genesis.first_parameters),
+        timestamp=genesis.first_time_ms // 1_000,
         extra_data=genesis.network_id[:24] + rollup.chain_id.to_bytes(8),
     )
-    if genesis.has_controls(rollup):  # Tools such as Ape give each transaction the block's gas limit.
+    if genesis.has_controls(rollup):
         _, base_fee = read_chain_settings(state, True).base_fee or (0, header.base_fee_per_gas)
-        header = header._replace(gas_limit=genesis.parameters.evm_max_item_gas, base_fee_per_gas=base_fee)
-    if genesis.predecessor is not None and any(each.id == rollup.id for each in genesis.original.rollups):
-        parent = layout.read_head(state)
-        timestamp = max(header.timestamp, parent.timestamp)
-        header = header._replace(parent_hash=parent.hash, number=parent.number + 1, timestamp=timestamp, extra_data=b"")
+        header = header._replace(base_fee_per_gas=base_fee)
     return state.update(dict(layout.list_head_entries(header)))
 
 
@@ -68,9 +68,17 @@ class EvmVM(JournalVM):
     """Runs transactions on a journal, and collects them in an open block."""
 
     def __init__(
-        self, rollup: Rollup, parameters: Parameters, engine: Engine, state: StateTree, has_controls: bool = False
+        self,
+        rollup: Rollup,
+        parameters: Parameters,
+        engine: Engine,
+        state: StateTree,
+        has_controls: bool = False,
+        gas_limit: int = 0,
     ) -> None:
+        """Without a `gas_limit`, each block has that of its parent."""
         super().__init__(state)
+        self._gas_limit = gas_limit
         self._has_controls = has_controls
         self.rollup = rollup
         self.console = ConsoleRecorder()
@@ -101,7 +109,7 @@ class EvmVM(JournalVM):
         """What the parent determines about the next block."""
         parent = layout.read_head(self.state)
         base_fee = self.settings.compute_base_fee(parent, self._parameters)
-        gas_limit = self.settings.gas_limit or parent.gas_limit
+        gas_limit = self.settings.gas_limit or self._gas_limit or parent.gas_limit
         randomness = keccak(layout.read_bytes(self.state, layout.make_block_hash_key(parent.number)))
         fields = parent.number + 1, parent.timestamp, gas_limit, base_fee, self.settings.coinbase, randomness
         return Environment(self.rollup.chain_id, *fields)

@@ -22,7 +22,7 @@ from sequencer.api.contracts import CREATE2_DEPLOYER, compute_create2_address, l
 from sequencer.node.executor import execution_client, geth_process
 from sequencer.node.executor.execution_client import ExecutionClient
 from sequencer.node.executor.geth import Geth, format_call, list_required_flags
-from sequencer.node.executor.geth_genesis import compute_genesis_hash, make_geth_genesis
+from sequencer.node.executor.geth_genesis import compute_first_block_hash, make_geth_genesis
 from sequencer.node.executor.geth_process import PID_FILE, GethProcess
 from sequencer.node.executor.payload_transfer import PageSource, download_payloads
 from sequencer.node.executor.payloads import PayloadStore, read_page
@@ -77,7 +77,7 @@ class Client:
 @asynccontextmanager
 async def run_geth(path: Path, rollup: RollupId = GAMMA) -> AsyncIterator[Client]:
     genesis = make_geth_genesis(GENESIS, GENESIS.get_rollup(rollup))
-    with closing(PayloadStore(path.with_suffix(".sqlite"), compute_genesis_hash(genesis))) as store:
+    with closing(PayloadStore(path.with_suffix(".sqlite"), compute_first_block_hash(genesis))) as store:
         async with Geth(GAS_LIMIT) as geth, trio.open_nursery() as nursery:
             yield Client(nursery, path, genesis, geth, store)
             nursery.cancel_scope.cancel()

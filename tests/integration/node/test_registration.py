@@ -17,9 +17,9 @@ from sequencer.api import methods
 from sequencer.cli.main import main
 from sequencer.execution.continuation.export import verify_exports
 from sequencer.execution.engine.engine import ExecutionEngine
-from sequencer.node.exporter import export_home
 from sequencer.node.genesis.continuation import Continuation, generate_continuation
 from sequencer.node.home.home import read_home
+from sequencer.node.upgrade import export_home
 from sequencer.ordering.consensus.core import Consensus
 from sequencer.protocol.chain.directory import RollupRequest, decode_directory
 from sequencer.protocol.codec import encode

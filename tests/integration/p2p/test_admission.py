@@ -158,7 +158,7 @@ async def test_full_node_exchanges_messages_on_the_open_stream() -> None:
 async def test_nodes_with_different_network_ids_never_come_up() -> None:
     async with run_node(make_config(1, 2, {})) as node:
         addresses = node.network.get_listen_addresses()
-        other = replace(make_config(0, 2, {1: addresses}), network_id=b"other-net")
+        other = replace(make_config(0, 2, {1: addresses}), genesis_hash=b"other-net")
         async with run_node(other) as untrusted:
             await node.wait_for_count("votes_connection_lost", 2)
             assert node.log == untrusted.log == []

@@ -54,7 +54,9 @@ class DataHarness(ExternalHarness):
 
     def verify(self, proof: DataProof, rollup: int = FEED) -> tuple[Publication, ...]:
         """Encode and decode a proof, and verify it against the latest commitment."""
-        return verify_data(convert(proof, DataProof, "data"), rollup, self.blocks[-1].commitment)
+        return verify_data(
+            convert(proof, DataProof, "data"), rollup, self.blocks[-1].commitment, self.genesis.network_id
+        )
 
     def publish(self, *items: Item) -> list[bytes]:
         """Execute a block and return the verified entries that it published on feed."""

@@ -8,12 +8,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from sequencer.protocol.chain.inherited_state import MAX_EXPORT_BYTES
 
 from sequencer.api.genesis_file import read_genesis
 from sequencer.cli.commands.exports import read_exports
 from sequencer.cli.common import CommandError
 from sequencer.protocol.chain.genesis import GenesisExecutor
-from sequencer.protocol.chain.inherited_state import MAX_EXPORT_BYTES
 from sequencer.protocol.chain.l1 import L1Config
 from sequencer.protocol.crypto.signatures import Ed25519Signer
 from tests.support.cli import JsonCli

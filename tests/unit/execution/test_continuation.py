@@ -7,13 +7,13 @@ from collections.abc import Callable
 from dataclasses import replace
 
 import pytest
+from sequencer.execution.continuation.inheritance import continue_genesis, derive_states, verify_continuation
+from sequencer.protocol.chain.inherited_state import compute_state_hash, encode_states
 
 from sequencer.execution.continuation.export import Export, VerifiedExport, make_export, verify_exports
-from sequencer.execution.continuation.inheritance import continue_genesis, derive_states, verify_continuation
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.chain.block import FLAG_CLOSING
 from sequencer.protocol.chain.genesis import Genesis
-from sequencer.protocol.chain.inherited_state import compute_state_hash, encode_states
 from sequencer.protocol.chain.l1 import L1Config
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import LocalError, VerificationError

@@ -43,7 +43,7 @@ from sequencer.protocol.primitives import Epoch, ReadState, RollupId
 from sequencer.protocol.state.journal import Journal
 from sequencer.vm.builtin.context import LegContext, OperationTable, Revert, Value
 
-_COUNT_KEY, _QUOTAS_KEY, _CHANGED_KEY = "rollups", "rollup_quotas", "directory_epoch"
+_COUNT_KEY, QUOTAS_KEY, _CHANGED_KEY = "rollups", "rollup_quotas", "directory_epoch"
 
 
 def make_directory_operations(genesis: Genesis) -> OperationTable:
@@ -74,7 +74,7 @@ class _Operations:
             raise Revert("DIRECTORY_FULL", f"fewer than {MAX_ROLLUPS} rollups and a free id", "a full directory")
         if request.name in self._names or system.get(make_rollup_name_key(request.name)):
             raise Revert("NAME_TAKEN", "a name that no rollup has", request.name)
-        if request.state_quota > (free := self._free_bytes - system.get_amount(_QUOTAS_KEY)):
+        if request.state_quota > (free := self._free_bytes - system.get_amount(QUOTAS_KEY)):
             raise Revert("QUOTA_FULL", f"a state quota of at most {free} bytes, or seats", str(request.state_quota))
         chain_id = derive_chain_id(self._genesis.network_id, rollup, context.signer) if request.supports.ethereum else 0
         if chain_id:
@@ -84,7 +84,7 @@ class _Operations:
         system.add(balance_key, -deposit)
         system.add(BURNED_KEY, deposit)
         system.add(_COUNT_KEY, 1)
-        system.add(_QUOTAS_KEY, request.state_quota)
+        system.add(QUOTAS_KEY, request.state_quota)
         system.set(make_rollup_name_key(request.name), rollup)
         system.set(make_listing_key(rollup), encode(Listing(request, chain_id)))
         system.set(_CHANGED_KEY, system.get_amount(ledger.EPOCH_KEY) + 1)
@@ -98,7 +98,7 @@ class _Operations:
             raise Revert("UNKNOWN_SEAT", "a seat of an external rollup", f"seat {new.seat} of rollup {new.rollup}")
         if (owner := rollup.executors[new.seat].account or b"") != context.signer:
             raise Revert("NOT_ALLOWED", f"the seat's account 0x{owner.hex()}", f"0x{context.signer.hex()}")
-        record_key = f"key/executor/{new.public_key.hex()}"
+        record_key = make_executor_record_key(new.public_key)
         consensus_key = ledger.make_record_key(KeyRole.CONSENSUS, new.public_key)
         if new.public_key in self._keys or system.get(record_key) or system.get(consensus_key):
             raise Revert("KEY_TAKEN", "a key that no executor or validator has ever had", f"0x{new.public_key.hex()}")
@@ -107,6 +107,11 @@ class _Operations:
         system.set(make_seat_key(new.rollup, new.seat), SeatKeys(current, new.public_key, epoch + 1).to_bytes())
         system.set(record_key, context.signer)
         system.set(_CHANGED_KEY, epoch + 1)
+
+
+def make_executor_record_key(public_key: bytes) -> str:
+    """Return the system key of the account that has set an executor's key."""
+    return f"key/executor/{public_key.hex()}"
 
 
 def _read_registered(read: ReadState, rollup: RollupId) -> DirectoryEntry | None:

@@ -74,7 +74,7 @@ def make_missing_peer_error(peer: Chain) -> RpcError:
 def _name_remedy(genesis: Genesis) -> str:
     if genesis.predecessor is None:
         return "ask an archive node that has this block"
-    return "ask an archive node, or for a block from before the genesis, a node of the network that this one continues"
+    return "ask an archive node, or for a block from before the last upgrade, a node of that time"
 
 
 def _accept_all(bloom: int) -> bool:
@@ -187,7 +187,7 @@ class Chain:
 
     def _derive_block(self, number: int) -> EvmBlock | None:
         """Return an empty block from the header in its state. This also covers block 0 and a snapshot's head."""
-        if self._is_in_genesis(number):
+        if number == 0:
             return self._make_empty_block(read_head(self._genesis_state))
         return self._make_empty_block(self.backend.get_recent_header(self.rollup.id, number))
 
@@ -196,13 +196,10 @@ class Chain:
             return None
         return EvmBlock(self.rollup.id, header.to_bytes(), ())
 
-    def _is_in_genesis(self, number: int) -> bool:
-        return number == 0 and self.genesis.predecessor is None
-
     async def read_state(self, number: int) -> StateTree | None:
         """Return the state after a block up to the head, or None if the node does not have it."""
         state = await self.backend.read_state(self.rollup.id, number)  # A test control can edit block 0.
-        return self._genesis_state if state is None and self._is_in_genesis(number) else state
+        return self._genesis_state if state is None and number == 0 else state
 
     async def get_state(self, block: BlockId | None) -> StateTree:
         """Return the state after a block, or raise `RpcError` with geth's message."""
@@ -226,7 +223,7 @@ class Chain:
             return {}
         if (height := await self.backend.find_height(self.rollup.id, number)) is not None:
             return await self.read_peer_states_at(height)
-        is_genesis = self._is_in_genesis(number)
+        is_genesis = number == 0
         return {chain_id: peer._genesis_state if is_genesis else None for chain_id, peer in self.peers.items()}
 
     async def read_peer_states_at(self, height: Height) -> PeerStates:

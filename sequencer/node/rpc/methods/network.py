@@ -139,7 +139,7 @@ async def get_genesis(call: CallContext, params: NoParams) -> GenesisResponse:
     if 2 * len(data) > call.limits.max_response_bytes:
         message = f"the genesis is too large to send ({len(data)} bytes); copy the file instead"
         raise RpcError(ErrorCode.LIMIT_EXCEEDED, message, {"limit": "max_response_bytes"})
-    return GenesisResponse(call.backend.genesis.network_id, data, bool(call.backend.genesis.directory_digest))
+    return GenesisResponse(call.backend.genesis.hash, data, bool(call.backend.genesis.directory_digest))
 
 
 @handles(methods.GET_EVIDENCE)

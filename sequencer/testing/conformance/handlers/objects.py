@@ -177,7 +177,10 @@ def _describe_position(item_id: bytes, proven: light.VerifiedInclusion | light.V
 
 def _verify_data(given: Json) -> Json:
     publications = verify_data(
-        _read(given, "proof", DataProof), given["rollup"], _read(given, "commitment", Commitment)
+        _read(given, "proof", DataProof),
+        given["rollup"],
+        _read(given, "commitment", Commitment),
+        from_hex(given["network_id"]),
     )
     published = [
         {"bundle_id": to_hex(each.bundle_id), "leg": each.leg_index, "entries": [*map(to_hex, each.entries)]}

@@ -93,7 +93,7 @@ def _make_executed(height: int, items: Json) -> ExecutedBlock:
 def _run_commitment_steps(given: Json) -> Json:
     genesis, signer = Genesis.from_bytes(from_hex(given["genesis"])), Ed25519Signer(from_hex(given["secret_key"]))
     certifier = CommitmentCertifier(
-        genesis.network_id, genesis.committee, genesis.parameters, given["validator"], signer, verify_ed25519, None, {}
+        genesis.hash, genesis.committee, genesis.parameters, given["validator"], signer, verify_ed25519, None, {}
     )
     logged, results = set(), []
     for step in given["steps"]:

@@ -204,7 +204,7 @@ class Supervisor:
             home = read_home(self.directory / name)
         except (SequencerError, OSError) as error:
             raise DevnetError(f"node: {error}", "usage") from error
-        if home.config.name != name or home.genesis.network_id != self.homes[0].genesis.network_id:
+        if home.config.name != name or home.genesis.hash != self.homes[0].genesis.hash:
             raise DevnetError(f"node: {home.path} is not the home of a node {name} with this genesis", "usage")
         child = spawn_node(name, home.path, self.restart_command, NodeFaults())
         await _wait_or_kill(child)

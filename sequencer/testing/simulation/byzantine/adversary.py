@@ -58,8 +58,8 @@ class RecordingSigner:
         return self._signer.public_key
 
     def sign(self, message: bytes) -> bytes:
-        # The layout is a 4-byte tag, network id, epoch, kind, number and digest (see `compute_signing_bytes`).
-        if len(message) == SIGNING_BYTES and message[4:36] == self._history.genesis.network_id:
+        # The layout is a 4-byte tag, genesis hash, epoch, kind, number and digest (see `compute_signing_bytes`).
+        if len(message) == SIGNING_BYTES and message[4:36] == self._history.genesis.hash:
             epoch = self._history.epochs.get(int.from_bytes(message[36:44], "big"))
             if epoch is not None and self.public_key in epoch.public_keys:
                 kind, number = SignatureKind(message[44]), int.from_bytes(message[45:53], "big")

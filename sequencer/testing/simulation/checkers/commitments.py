@@ -55,7 +55,7 @@ class CommitmentChecker(Observer):
         if not epoch.is_quorum(set(certificate.signers)):
             self._history.report("E2", certificate.height, node.index, "commitment certificate lacks a quorum")
         message = compute_signing_bytes(
-            self._genesis.network_id,
+            self._genesis.hash,
             certificate.epoch,
             SignatureKind.COMMITMENT,
             certificate.height,

@@ -83,7 +83,7 @@ class EpochHistory(Observer):
         self.node_committee = committee
         """The committee as the nodes represent it."""
         validators = tuple(translate(each, spec.Validator) for each in committee.validators)
-        self.committee = spec.make_committee(run.genesis.network_id, committee.epoch, validators)
+        self.committee = spec.make_committee(run.genesis.hash, committee.epoch, validators)
         """The specification's thresholds and leader schedule, which are independent of the node's."""
         self.public_keys = tuple(each.public_key for each in committee.validators)
         self.nodes = tuple(run.owners[key] for key in self.public_keys)
@@ -150,11 +150,11 @@ class EpochHistory(Observer):
     def is_signed(self, signer: int, vote: Vote) -> bool:
         """Return whether `signer` signed the vote. Votes from honest validators are not verified."""
         is_honest = signer not in self.faulty
-        return is_honest or self.verify(signer, vote.compute_signing_bytes(self.genesis.network_id), vote.signature)
+        return is_honest or self.verify(signer, vote.compute_signing_bytes(self.genesis.hash), vote.signature)
 
     def is_signed_by_any(self, vote: Vote) -> bool:
         """Return whether any validator signed the vote."""
-        message = vote.compute_signing_bytes(self.genesis.network_id)
+        message = vote.compute_signing_bytes(self.genesis.hash)
         return any(self.verify(signer, message, vote.signature) for signer in range(len(self.nodes)))
 
     def is_valid_certificate(self, certificate: Certificate) -> bool:
@@ -162,7 +162,7 @@ class EpochHistory(Observer):
         known = self._verified.get(id(certificate))
         if known is None:
             message = compute_signing_bytes(
-                self.genesis.network_id,
+                self.genesis.hash,
                 certificate.epoch,
                 SignatureKind(certificate.kind),
                 certificate.view,

@@ -136,7 +136,7 @@ class EquivocationChecker(Observer):
 
     def _is_signed(self, signer: int, message: SignedMessage) -> bool:
         genesis = self._history.genesis
-        signed = compute_signing_bytes(genesis.network_id, self._history.number, *_get_signed_fields(message))
+        signed = compute_signing_bytes(genesis.hash, self._history.number, *_get_signed_fields(message))
         return self._history.verify(signer, signed, message.signature)
 
 

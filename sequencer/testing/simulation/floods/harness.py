@@ -82,7 +82,7 @@ class FloodHarness:
 
     def receive_attestation(self, attestation: Attestation, executor: int) -> None:
         """Sign an attestation as the given executor and deliver it to the victim."""
-        message = compute_attestation_signing_bytes(self.simulation.genesis.network_id, attestation)
+        message = compute_attestation_signing_bytes(self.simulation.genesis.hash, attestation)
         signature = SimulatedScheme().make_signer(f"delta-{executor}").sign(message)
         self.victim.handle(ExecutorVotesReceived((ExecutorVote(attestation, executor, signature),)))
 

@@ -47,7 +47,7 @@ EMPTY_ROOT = compute_root(())
 def test_genesis_commitment_has_no_parent_and_empty_roots() -> None:
     commitment = ExecutionEngine(GENESIS).commitment
     assert (commitment.height, commitment.block_digest) == (0, GENESIS.header.digest)
-    assert (commitment.parent, commitment.network_id) == (ZERO_DIGEST, GENESIS.network_id)
+    assert (commitment.parent, commitment.genesis_hash) == (ZERO_DIGEST, GENESIS.network_id)
     assert commitment.batch_root == commitment.outcome_root == commitment.pending_root == EMPTY_ROOT
 
 

@@ -71,7 +71,7 @@ export class Chain {
   /** Reads the status and the next page of blocks. */
   async update() {
     const status = await call("seq_status");
-    if (this.status && this.status.network_id !== status.network_id) location.reload();
+    if (this.status && this.status.genesis_hash !== status.genesis_hash) location.reload();
     // The epoch can end between these calls, and views and indices mean something only within one.
     if (this.committee?.epoch !== status.epoch) this.committee = await call("seq_validators", { epoch: status.epoch });
     this.views = (await call("seq_votes")).filter(({ epoch }) => epoch === status.epoch);

@@ -436,7 +436,7 @@ class ModelTracker(Observer):
             return True
         header = proposal.header
         message = compute_signing_bytes(
-            self._history.genesis.network_id, header.epoch, SignatureKind.PROPOSAL, header.view, header.digest
+            self._history.genesis.hash, header.epoch, SignatureKind.PROPOSAL, header.view, header.digest
         )
         return len(header.cut) == len(self.models) and self._history.verify(peer, message, proposal.signature)
 

@@ -112,7 +112,7 @@ class LaneMonitor(DecisionMonitor):
         limit = self._get_floor(model, header.lane) + self._parameters.lane_window + self._parameters.lane_window_slack
         is_intact = batch.is_payload_intact and header.payload_bytes <= self._parameters.max_batch_bytes
         is_signed = self._history.verify(
-            header.lane, header.compute_signing_bytes(self._history.genesis.network_id), batch.signature
+            header.lane, header.compute_signing_bytes(self._history.genesis.hash), batch.signature
         )
         if not (is_intact and is_signed and header.position <= limit):
             self._history.report(

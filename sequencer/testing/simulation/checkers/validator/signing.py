@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from sequencer.testing.simulation.runtime.node import SimulatedNode
 
 _LAYOUT = struct.Struct(">4s32sQBQ32s")
-"""The signed bytes: magic, network id, epoch, signature kind, view or height or position, and digest."""
+"""The signed bytes: magic, genesis hash, epoch, signature kind, view or height or position, and digest."""
 PROPOSAL, BATCH_HEADER, COMMITMENT = 1, 5, 6
 
 
@@ -64,7 +64,7 @@ class SignatureValidityChecker(Observer):
             self._history.report("G2", number, signer, "signature does not cover the specified bytes", "number")
 
     def _is_signature(self, signer: int, epoch: int, kind: int, number: int, digest: Digest, signature: bytes) -> bool:
-        message = _LAYOUT.pack(b"SSQ1", self._history.genesis.network_id, epoch, kind, number, digest)
+        message = _LAYOUT.pack(b"SSQ1", self._history.genesis.hash, epoch, kind, number, digest)
         return self._history.verify(signer, message, signature)
 
     def _check_certificates(self, node: int, certificates: tuple[Certificate, ...]) -> None:
