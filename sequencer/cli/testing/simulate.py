@@ -57,6 +57,7 @@ def simulate(
     executor_recovery: Annotated[_Selection, _feature("Executors that fall behind pruning.")] = None,
     backward_sync: Annotated[_Selection, _feature("A long gap between finalizations.")] = None,
     light_client: Annotated[_Selection, _feature("A light client that verifies receipts.")] = None,
+    upgrades: Annotated[_Selection, _feature("Two upgrades with work in flight.")] = None,
     init_economics: Annotated[_Selection, _feature("The gas budgets and deposits of `init`.")] = None,
     unreliable: Annotated[
         _Selection, _feature("A faulty disk and clock, if need be in place of a Byzantine validator.")

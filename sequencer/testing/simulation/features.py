@@ -33,6 +33,7 @@ FEATURES = {
     "backward_sync": Feature(0.2),
     "light_client": Feature(0.5),
     "init_economics": Feature(0.25),
+    "upgrades": Feature(0.3),
     "unreliable": Feature(0.17),
 }
 """By the name of its field in `SimulationOptions`. The rarest pair occurs about nine times in 300 seeds."""

@@ -108,6 +108,8 @@ class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
     light_client: Selection = "never"
     init_economics: Selection = "never"
     """The gas budgets, deposits, bonds and unbonding period of `sequencer init`."""
+    upgrades: Selection = "never"
+    """Two upgrades of a copy of the network, which run after it."""
     unreliable: Selection = "never"
     """A validator with unreliable hardware, even if it has to take the place of a Byzantine one."""
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 import random
 from collections import Counter
 from collections.abc import Callable, Iterator
-from contextlib import nullcontext
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, replace
 from functools import partial
 
@@ -85,6 +85,7 @@ from sequencer.testing.simulation.runtime.peers import find_route
 from sequencer.testing.simulation.runtime.scheduler import HEAL_US, MILLISECOND, SECOND, Scheduler
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme, SimulatedSigner
 from sequencer.testing.simulation.trace import Recorder, Trace
+from sequencer.testing.simulation.upgrades import Upgrades
 from sequencer.testing.simulation.validity.allocation import RHO, draw_validity_behaviour
 from sequencer.testing.simulation.validity.checkers import ValidityChecker
 from sequencer.testing.simulation.validity.clients import ValidityClients
@@ -273,6 +274,7 @@ class Simulation:
             rng = random.Random(f"{seed}/gap")
             self.gap = FinalizationGap(self.scheduler, rng, self.network, rng.choice(self.correct).index)
             self.observers.add(self.gap)
+        self.upgrades = Upgrades(seed, self.history, scheme)
         options.verify_targets(self._size, len(self.executors.nodes))
         self.injector = FaultInjector(seed, self.scheduler, self.network, self._all_nodes, self.history.faulty)
         self.plan = self._draw_plan() if options.plan is None else options.plan
@@ -445,6 +447,10 @@ class Simulation:
         self.executors.recovery.start(self.correct)
         if self.correct:
             self._check_bounds(0)
+        if self.options.has("upgrades", self.seed):
+            self._run_until(self.upgrades.rng.randrange(2 * SECOND, HEAL_US))
+            with self._accept_proofs():
+                self.upgrades.read_disks(self.correct, self.executors.nodes)
         self._run_until(HEAL_US)
         self.progress.record_heal()
         if self.decryption is not None:
@@ -458,6 +464,9 @@ class Simulation:
                 break
         if not self.history.has_failed:
             self._check_end()
+        if not self.history.has_failed:
+            with self._accept_proofs():
+                self.upgrades.run()
         return self._make_result()
 
     def _is_short_of_gas(self) -> bool:
@@ -486,11 +495,14 @@ class Simulation:
         self.history.report(rule, 0, -1, detail)
         return self._make_result()
 
+    def _accept_proofs(self) -> AbstractContextManager[object]:
+        return nullcontext() if self.validity is None else accept_simulated_proofs()
+
     def _run_until(self, time_us: int) -> None:
         max_count = compute_event_limit(self._size)
         if not self.history.has_failed:
             with (
-                nullcontext() if self.validity is None else accept_simulated_proofs(),
+                self._accept_proofs(),
                 nullcontext() if self.gap is None else lower_sync_limits(),
             ):
                 self.scheduler.run_until(time_us, max_count)
@@ -523,6 +535,7 @@ class Simulation:
         )
         if self.light_client is not None:
             rare += self.light_client.counts
+        rare += self.upgrades.counts
         rare += self.staking.count_changes() + self.team.count_changes() + self.l1.fired + self.inbox.counts
         return dict(sorted((self.injector.fired + self.adversary.fired + self.executors.fired + rare).items()))
 

@@ -182,7 +182,7 @@ class SimulatedNode:
 
     def __init__(self, environment: Environment, config: ReplicaConfig, index: int, wall_offset_ms: int) -> None:
         self.index = index
-        self.store = SimulatedStore()
+        self.store = SimulatedStore(config.genesis.first_epoch)
         self.replica: Replica | None = None
         self.is_running = False
         self.clock = NodeClock(environment.scheduler, environment.wall_base_ms + wall_offset_ms)

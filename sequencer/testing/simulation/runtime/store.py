@@ -74,7 +74,7 @@ class DurableIndex:
     """The two newest snapshots and the newest certified one, in ascending order."""
     evidence: list[Evidence] = field(default_factory=list)
     epoch_changes: list[EpochChange] = field(default_factory=list)
-    """The proof of each epoch's end, indexed by epoch."""
+    """The proof of each epoch's end, from the first epoch of the genesis on."""
     epoch: Epoch = 0
     """The epoch of the vote log."""
     unordered: dict[Digest, Batch] = field(default_factory=dict)
@@ -99,7 +99,8 @@ class DurableIndex:
 class SimulatedStore:
     """The disk of one node, which outlives the node's crashes."""
 
-    def __init__(self) -> None:
+    def __init__(self, first_epoch: Epoch = 0) -> None:
+        self._first_epoch = first_epoch
         self.vote_log: list[VoteRecord] = []
         self.durable = DurableIndex()
         self.lost_count = 0
@@ -288,7 +289,7 @@ class SimulatedStore:
                 durable.batches.update((batch.digest, batch) for batch in record.batches)
                 for batch in record.batches:
                     durable.unordered.pop(batch.digest, None)
-            case EpochChange() if record.epoch == len(durable.epoch_changes):
+            case EpochChange() if record.epoch == self._first_epoch + len(durable.epoch_changes):
                 durable.epoch_changes.append(record)
             case PersistEpoch(epoch) if epoch > durable.epoch:
                 self._start_vote_log(epoch)
@@ -338,7 +339,9 @@ class SimulatedStore:
             for batch in durable.blocks.pop(height).batches:
                 durable.batches.pop(batch.digest, None)
         ended = sum(change.commitment.height < floor for change in durable.epoch_changes) if pruned else 0
-        for digest in [digest for digest, batch in durable.unordered.items() if batch.header.epoch < ended]:
+        for digest in [
+            digest for digest, batch in durable.unordered.items() if batch.header.epoch < self._first_epoch + ended
+        ]:
             del durable.unordered[digest]
             durable.batches.pop(digest, None)
         for height in [height for height in durable.commitments if height < floor]:
@@ -357,7 +360,7 @@ class SimulatedStore:
         certificate, height = self.durable.certificate, snapshot.header.height
         if (change := self._get_change(snapshot.header.epoch)) is not None:
             certificate = change.certificate  # Only the snapshot's own committee can certify it.
-        if certificate is None or certificate.height < height:
+        if certificate is None or certificate.height < height or not snapshot.header.view:
             return None
         above = [self.durable.commitments.get(number) for number in range(height + 1, certificate.height + 1)]
         commitments = tuple(commitment for commitment in above if commitment is not None)
@@ -392,11 +395,14 @@ class SimulatedStore:
 
     def load_epoch_changes(self, request: GetEpochChanges) -> EpochChanges:
         """Return the stored proofs from the requested epoch on (E6)."""
-        changes = self.durable.epoch_changes[request.first : request.first + MAX_EPOCH_CHANGES_PER_RESPONSE]
+        changes = filter(
+            None, map(self._get_change, range(request.first, request.first + MAX_EPOCH_CHANGES_PER_RESPONSE))
+        )
         return EpochChanges(tuple(changes))
 
     def _get_change(self, epoch: Epoch) -> EpochChange | None:
-        return self.durable.epoch_changes[epoch] if epoch < len(self.durable.epoch_changes) else None
+        changes, index = self.durable.epoch_changes, epoch - self._first_epoch
+        return changes[index] if 0 <= index < len(changes) else None
 
     def load_provable(self, from_height: Height, count: int) -> tuple[FinalizedBlock, ...]:
         """Return `count` blocks. If none has a finalization, append the descendants that lead to one (R2).

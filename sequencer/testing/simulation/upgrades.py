@@ -1,0 +1,322 @@
+"""Upgrade a copy of a simulated network twice, with work in flight, and check that nothing is lost (I30).
+
+At a random time, `Upgrades` reads the disks of all nodes as if they had stopped. The original network runs on. Each
+continuation then runs with new validators, and its clients submit the items that the original network has ordered,
+both before and after that time. All its nodes are honest, but they crash, and one validator starts without a state.
+"""
+
+from __future__ import annotations
+
+import random
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import NamedTuple
+
+from p2p.addresses import encode_peer_id
+from sequencer.execution.continuation.export import VerifiedExport, make_export, verify_export
+from sequencer.execution.continuation.genesis import continue_genesis, verify_continuation
+from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.snapshot import EngineSnapshot
+from sequencer.execution.staking import ledger
+from sequencer.protocol.chain.batch import decode_payload
+from sequencer.protocol.chain.block import FinalizedBlock
+from sequencer.protocol.chain.commitment import Commitment
+from sequencer.protocol.chain.genesis import Genesis, GenesisValidator, ItemRules
+from sequencer.protocol.crypto.pvss import derive_public_key
+from sequencer.protocol.errors import SequencerError
+from sequencer.protocol.ethereum.transaction import get_address
+from sequencer.protocol.host.events import Event
+from sequencer.protocol.host.recovery import EMPTY_RECOVERY
+from sequencer.protocol.items.item import CheckedItem, ClientItem, check_item, check_plaintext
+from sequencer.protocol.items.outcome import ItemResult, Status
+from sequencer.protocol.items.transfer import Transfer
+from sequencer.protocol.primitives import Digest, Height
+from sequencer.protocol.private_keys import PrivateKeys
+from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.replica.attestation.attester import ExecutorIdentity
+from sequencer.replica.config import ReplicaConfig
+from sequencer.replica.recovery import recover
+from sequencer.testing.simulation.checkers.history import RunHistory
+from sequencer.testing.simulation.encryption import make_decryption_key
+from sequencer.testing.simulation.executors.behaviours import Executor
+from sequencer.testing.simulation.executors.geth import GethBlock
+from sequencer.testing.simulation.l1 import make_l1_key
+from sequencer.testing.simulation.operators import make_hosts
+from sequencer.testing.simulation.reference import ReferenceInterpreter
+from sequencer.testing.simulation.runtime.network import DelayProfile, SimulatedNetwork
+from sequencer.testing.simulation.runtime.node import Environment, Observer, SimulatedNode
+from sequencer.testing.simulation.runtime.peers import find_route
+from sequencer.testing.simulation.runtime.scheduler import MILLISECOND, SECOND, Scheduler
+from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
+from sequencer.testing.simulation.runtime.store import SimulatedSnapshot
+from sequencer.testing.simulation.vms import VMS, replay
+from sequencer.vm.geth.blocks import read_cursor
+
+VALIDATORS = 4
+BUSY_US = 3 * SECOND
+"""For this long, a continuation gets submissions and its nodes crash. The second upgrade happens at its end."""
+MAX_SECONDS = 60
+"""Within this time, every node must have joined and every inherited item must be decided."""
+REPLAYED_HEIGHTS = 20
+"""The items of this many blocks on either side of the export are submitted."""
+DOWNTIMES_MS = (1, 60_000, 86_400_000)
+
+
+class StoppedExecutor(NamedTuple):
+    """What `sequencer node upgrade` keeps of an executor."""
+
+    identity: ExecutorIdentity
+    snapshot: EngineSnapshot
+    geth_blocks: list[GethBlock]
+
+
+class Upgrades(Observer):
+    """Runs the continuations of one seed, and compares their blocks with the reference interpreter's."""
+
+    def __init__(self, seed: int, history: RunHistory, scheme: SimulatedScheme) -> None:
+        self.counts: Counter[str] = Counter()
+        self.rng = random.Random(f"{seed}/upgrades")
+        self._history, self._scheme, self._verifier = history, scheme, scheme.make_verifier()
+        self._export: VerifiedExport | None = None
+        self._executors: list[StoppedExecutor] = []
+        self._corrupt_rollups: set[int] = set()
+        self._blocks: dict[Height, tuple[FinalizedBlock, ExecutedBlock]] = {}
+        self._admitted: set[Digest] = set()
+        self._height = 0
+
+    def read_disks(self, validators: Sequence[SimulatedNode], executors: Sequence[Executor]) -> None:
+        """Export the highest certified block that a validator has, and roll the executors back to it."""
+        self._export, self._executors = None, []
+        for node in sorted(validators, key=lambda each: -each.store.durable.certified_height):
+            durable, genesis = node.store.durable, node.config.genesis
+            if durable.certificate is not None and (engine := _replay(node, durable.certified_height)) is not None:
+                changes = [each for each in durable.epoch_changes if each.commitment.height <= engine.height]
+                if len(changes) + genesis.first_epoch == engine.header.epoch + engine.header.is_closing:
+                    export = make_export(engine, durable.certificate, changes)
+                    self._export = verify_export(export, genesis, None, self._verifier)
+                    break
+        else:
+            return
+        height = self._export.commitment.height
+        for node in executors:
+            rollup, top = node.identity.rollup, node.store.durable.height
+            self._corrupt_rollups |= {rollup} if node.forges else set()
+            if (engine := _replay(node, min(height, top))) is not None and not engine.is_frozen(rollup):
+                blocks = node.geth.blocks[: read_cursor(engine.get_state(rollup)).sealed + 1] if node.geth else []
+                self._executors.append(StoppedExecutor(node.identity, engine.capture_snapshot(), blocks))
+                self.counts += Counter(upgrade_rollback=top > height, upgrade_executor_behind=top < height)
+
+    def run(self) -> None:
+        """Run both continuations, unless no block was certified at the time of `read_disks`."""
+        if self._export is None:
+            return
+        self._reference = reference = ReferenceInterpreter(
+            self._history.genesis,
+            lambda item, bundle: check_plaintext(item, bundle, reference.network.item_rules, self._verifier),
+            replay,
+        )
+        for height in range(1, self._export.commitment.height + 1):
+            self._apply(self._history.log[height])
+        for number in (1, 2):
+            if self._export is not None and not self._history.has_failed:
+                self._continue(self._export, number)
+
+    def _check_item(self, item: bytes, rules: ItemRules) -> CheckedItem:
+        return check_item(item, rules, self._verifier)
+
+    def _apply(self, block: FinalizedBlock) -> tuple[ItemResult, ...]:
+        rules, self._height = self._reference.network.item_rules, block.header.height
+        items = [
+            (each, self._check_item(each, rules)) for batch in block.batches for each in decode_payload(batch.payload)
+        ]
+        results = self._reference.apply(block.header, items, block.shares)
+        signed = {each.id for _, each in items if isinstance(each, ClientItem)}
+        admitted = signed.intersection(each.item_id for each in results if each.status is not Status.INADMISSIBLE)
+        if not self._admitted.isdisjoint(admitted):
+            self._report("a transaction has run again")
+        self._admitted |= admitted
+        return results
+
+    def _continue(self, export: VerifiedExport, number: int) -> None:
+        genesis, keys = self._make_genesis(export, number)
+        self._reference.upgrade(genesis)
+        self._blocks.clear()
+        self.counts += Counter(upgrade=1, upgrade_pending_items=len(export.snapshot.pending))
+        scheduler, first = Scheduler(), export.commitment.height
+        validators, executors = self._start_nodes(scheduler, genesis, keys, export)
+        for offset in range(-REPLAYED_HEIGHTS, REPLAYED_HEIGHTS):
+            if first + offset in self._history.log and (items := tuple(self._history.get_items(first + offset))):
+                time_us = max(0, offset) * BUSY_US // REPLAYED_HEIGHTS
+                scheduler.call_at(time_us, self.rng.choice(validators).submit, first + offset, items)
+        # An executor that is behind can join only if enough others of its rollup have the state (A49).
+        current = [each for each in executors if each.store.durable.height == first]
+        expected = [*validators, *(each for each in executors if each in current or _can_download(each, current))]
+        inherited = [each.id for each in export.snapshot.pending if not isinstance(each.body, Transfer)]
+        scheduler.run_until(BUSY_US)
+        self._export = None
+        if number == 1:
+            self.read_disks(validators, executors)
+        while not self._history.has_failed and (problem := self._find_unfinished(expected, first, inherited)):
+            if scheduler.now_us >= MAX_SECONDS * SECOND:
+                self._report(problem)
+            scheduler.run_until(scheduler.now_us + SECOND)
+        for node in executors:
+            if node.replica and node.replica.engine.disputes and node.identity.rollup not in self._corrupt_rollups:
+                self._report(f"the executors of rollup {node.identity.rollup} contradict each other")
+        self._compare(export.commitment)
+
+    def _find_unfinished(
+        self, nodes: Sequence[SimulatedNode], first: Height, inherited: Sequence[Digest]
+    ) -> str | None:
+        for node in nodes:
+            if node.replica is None or node.store.durable.certified_height <= first:
+                return f"node {node.index} has not joined"
+            if node.config.keys and node.replica.observer_reason:
+                return f"node {node.index} does not sign: {node.replica.observer_reason}"
+            if any(map(node.replica.engine.get_pending, inherited)):
+                return "a bundle from before it is still undecided"
+        return None
+
+    def _compare(self, parent: Commitment) -> None:
+        """Apply the blocks up to the next export. Hashing the whole state is slow, so only two commitments count."""
+        last = max(self._blocks, default=0) if self._export is None else self._export.commitment.height
+        for height in range(first := parent.height + 1, last + 1):
+            block, executed = self._blocks[height]
+            if self._apply(block) != executed.results:
+                return self._report("the results differ from the reference interpreter's")
+            if (
+                height in (first, last)
+                and self._reference.compute_commitment_digest(parent.digest) != executed.commitment.digest
+            ):
+                return self._report("the state differs from the reference interpreter's")
+            parent = executed.commitment
+        return None
+
+    def _make_genesis(self, export: VerifiedExport, number: int) -> tuple[Genesis, list[PrivateKeys]]:
+        """Keep some of the stake accounts, and change parameters on which waiting items depend."""
+        old, validators, keys = export.genesis, [], []
+        staying = [
+            each
+            for each in export.committee.validators
+            if not ledger.read_stake(export.system.get, each.account).is_slashed
+        ]
+        for index in range(100 * number, 100 * number + VALIDATORS):
+            signer, l1_key, secret = (
+                self._scheme.make_signer(f"val{index}"),
+                make_l1_key(index),
+                make_decryption_key(index),
+            )
+            votes, data, public = (encode_peer_id(host.public_key) for host in make_hosts(self._scheme, index))
+            new = GenesisValidator(
+                f"val{index}",
+                signer.public_key,
+                2,
+                votes,
+                data,
+                public,
+                None,
+                get_address(l1_key),
+                derive_public_key(secret),
+            )
+            if staying and self.rng.random() < 0.5:
+                previous = staying.pop()
+                new = replace(new, name=previous.name, account=previous.account)
+            validators.append(new)
+            keys.append(PrivateKeys(signer, l1_key, secret))
+        doubled = self.rng.sample(("fee_base", "fee_per_key_height", "fee_per_state_byte", "evm_gas_burst"), 2)
+        parameters = replace(old.parameters, **{name: 2 * getattr(old.parameters, name) for name in doubled})
+        rollups = tuple(replace(each, state_quota=each.state_quota + 1) for each in old.rollups)
+        draft = replace(
+            old, time_ms=export.commitment.time_ms, validators=tuple(validators), rollups=rollups, parameters=parameters
+        )
+        genesis = continue_genesis(draft, export)
+        verify_continuation(genesis, export)
+        return genesis, keys
+
+    def _start_nodes(
+        self, scheduler: Scheduler, genesis: Genesis, keys: Sequence[PrivateKeys], export: VerifiedExport
+    ) -> tuple[list[SimulatedNode], list[Executor]]:
+        def gossip(origin: int, event: Event) -> None:
+            for node in nodes:
+                if node.index != origin:
+                    scheduler.call_after(self.rng.randint(1, 50) * MILLISECOND, node.handle, event)
+
+        def restart(node: SimulatedNode) -> None:
+            node.crash()
+            network.drop_node(node.index)
+            node.boot()
+            network.reconnect_node(node.index)
+
+        seed, now_ms = genesis.hash.hex(), genesis.time_ms + self.rng.choice(DOWNTIMES_MS)
+        network = SimulatedNetwork(
+            scheduler, seed, VALIDATORS, DelayProfile(5_000, 10_000, 100_000), len(self._executors)
+        )
+        owners = {each.public_key: index for index, each in enumerate(genesis.validators)}
+        environment = Environment(scheduler, seed, network, self, gossip, now_ms, self._check_item, owners)
+        config = ReplicaConfig(genesis, (), self._verifier, vms=VMS)
+        validators = [SimulatedNode(environment, replace(config, keys=(each,)), i, 0) for i, each in enumerate(keys)]
+        for validator in validators[1:]:
+            _save(validator, export.snapshot)
+        executors = []
+        for index, (identity, snapshot, geth_blocks) in enumerate(self._executors, VALIDATORS):
+            executors.append(executor := Executor(environment, replace(config, executor=identity), index, 0))
+            _save(executor, snapshot)
+            if executor.geth is not None:
+                executor.geth.blocks = geth_blocks
+        for executor in executors:
+            executor.others = [
+                each for each in executors if each is not executor and each.identity.rollup == executor.identity.rollup
+            ]
+        nodes = [*validators, *executors]
+        network.find_route = lambda one, other: find_route(one, nodes[one].directory, other, nodes[other].directory)
+        for node in nodes:
+            node.boot()
+        network.attach(list(nodes))
+        for node in self.rng.sample(nodes, 2):
+            scheduler.call_at(self.rng.randrange(BUSY_US), restart, node)
+        return validators, executors
+
+    def _report(self, problem: str) -> None:
+        self._history.report_shared("I30", self._height, f"after upgrade {self.counts['upgrade']}, {problem}")
+        self._history.has_failed = True
+
+    def on_executed(self, node: SimulatedNode, block: ExecutedBlock) -> None:
+        if (height := block.header.height) not in self._blocks:
+            self._blocks[height] = node.store.durable.blocks[height], block
+        elif self._blocks[height][1].commitment != block.commitment:
+            self._report(f"the nodes disagree on height {height}")
+
+    def on_banned(self, node: SimulatedNode, peer: int, reason: str) -> None:
+        self._report(f"node {node.index} has banned node {peer}: {reason}")
+
+    def on_alarm(self, node: SimulatedNode, reason: str) -> None:
+        self._report(f"node {node.index} has raised an alarm: {reason}")
+
+    def on_error(self, node: SimulatedNode, error: SequencerError) -> None:
+        self._report(f"node {node.index} has stopped: {error}")
+
+
+def _replay(node: SimulatedNode, height: Height) -> ExecutionEngine | None:
+    """Return a node's state after a block, or None if its disk lacks the data."""
+    snapshots = node.store.durable.snapshots
+    base = max((each for each in snapshots if each <= height), default=0)
+    stored = replace(EMPTY_RECOVERY, blocks=node.store.read_blocks(base + 1, height - base))
+    if base:
+        stored = replace(stored, snapshot=snapshots[base].state, snapshot_header=snapshots[base].header)
+    engine = recover(node.config, stored, lambda block, executed: None).engine
+    return engine if engine.height == height else None
+
+
+def _save(node: SimulatedNode, snapshot: EngineSnapshot) -> None:
+    if (last := snapshot.decided[-1].commitment).height:
+        node.store.append(
+            SimulatedSnapshot(replace(node.config.genesis.header, height=last.height), bytes(snapshot), last)
+        )
+        node.store.sync()
+
+
+def _can_download(node: Executor, current: Sequence[Executor]) -> bool:
+    seats = node.config.genesis.item_rules.executor_sets.get(node.identity.rollup)
+    keys = {each.identity.signer.public_key for each in current}
+    return seats is not None and len(keys.intersection(seats.public_keys)) >= seats.threshold
