@@ -53,7 +53,7 @@ def list_final_blocks(
     final_count = 0
     for height, message in enumerate(messages, first_height):
         commitment, certificate = message.commitment, message.certificate
-        require(commitment.network_id == light.genesis.network_id, "the commitment must belong to this network")
+        require(commitment.genesis_hash == light.genesis.hash, "the commitment must belong to this network")
         require(commitment.validators_hash == light.get_committee(commitment.epoch).digest, "the committee is wrong")
         require(commitment.height == height, "the commitment must have the next height")
         require(not blocks or commitment.parent == blocks[-1].message.commitment.digest, "the parent is wrong")

@@ -100,7 +100,7 @@ def list_recipient_committees(light: LightClient, chain: CertifiedChain, validat
     """Return the committees to encrypt for, given the result of `seq_getNextCommittee` (H11)."""
     commitment = chain.verify(light.genesis)
     chain.authenticate(light)
-    following = make_committee(light.genesis.network_id, commitment.epoch + 1, validators)
+    following = make_committee(light.genesis.hash, commitment.epoch + 1, validators)
     require(following.digest == commitment.next_validators_hash, "the commitment must name the next committee")
     require(commitment.epoch == chain.certificate.epoch and light.epoch <= following.epoch, "both epochs have ended")
     assert light.now_ms is not None

@@ -33,7 +33,7 @@ class SignedDigest:
     def verify(self, genesis: Genesis) -> None:
         require(self.epoch <= 1, "the genesis must define the epoch's committee")
         require(self.signer < len(genesis.validators), "the signer must be in the committee")
-        message = compute_signing_bytes(genesis.network_id, self.epoch, self.kind, self.number, self.digest)
+        message = compute_signing_bytes(genesis.hash, self.epoch, self.kind, self.number, self.digest)
         require(verify(genesis.validators[self.signer].public_key, message, self.signature), "invalid signature")
 
 

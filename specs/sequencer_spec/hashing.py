@@ -11,7 +11,6 @@ class Tag(bytes, enum.Enum):
 
     GENESIS = b"ssq-gene"
     GENESIS_BLOCK = b"ssq-gblk"
-    INHERITED_STATE = b"ssq-stat"
     DIRECTORY = b"ssq-dirs"
     ROLLUP_CHAIN_ID = b"ssq-chid"
     BLOCK = b"ssq-blck"

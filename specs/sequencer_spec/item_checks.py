@@ -112,7 +112,7 @@ def _check_system_argument(bundle: Bundle, genesis: Genesis) -> None:
 
 def _check_offence(offence: Offence, genesis: Genesis) -> None:
     check(not isinstance(offence, L1Offence) or offence.is_for(genesis.l1), Reason.WRONG_CHAIN)
-    _check_verifies(partial(offence.verify, genesis.network_id))
+    _check_verifies(partial(offence.verify, genesis.hash))
 
 
 def _check_verifies(verify_signatures: Callable[[], None]) -> None:
@@ -128,7 +128,7 @@ def _check_inbox_item(item: inbox.InboxItem, genesis: Genesis) -> CertifiedRange
     check(genesis.l1 is not None, Reason.UNKNOWN_KIND)
     for entry in body.entries:
         inbox.check_entry(entry)
-    _check_signatures(body.signers, body.compute_signing_bytes(genesis.network_id), item.signatures)
+    _check_signatures(body.signers, body.compute_signing_bytes(genesis.hash), item.signatures)
     items: list[tuple[bytes, CheckedEntry]] = []
     for index, entry in enumerate(body.entries, body.first_index):
         if entry[0] == inbox.FORCED_ITEM:
@@ -193,7 +193,7 @@ def check_certificate(certificate: ExecutorCertificate, genesis: Genesis) -> Non
     check(certificate.attestation.rollup in _get_external_rollups(genesis), Reason.UNKNOWN_ROLLUP)
     rollup, signers = genesis.get_rollup(certificate.attestation.rollup), certificate.signers
     check(len(signers) >= rollup.executor_threshold and max(signers) < len(rollup.executors), Reason.BAD_SIGNATURE)
-    message = compute_attestation_signing_bytes(genesis.network_id, certificate.attestation)
+    message = compute_attestation_signing_bytes(genesis.hash, certificate.attestation)
     _check_signatures([rollup.executors[signer].public_key for signer in signers], message, certificate.signatures)
 
 

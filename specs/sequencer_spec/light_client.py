@@ -16,11 +16,9 @@ class LightClient:
     def __init__(self, genesis: Genesis, now_ms: int | None = None) -> None:
         self.genesis = genesis
         self.now_ms = now_ms
-        self.epoch: Epoch = 0
+        self.epoch: Epoch = genesis.first_epoch
         """The epoch whose end comes next."""
-        self._committees = {
-            each: make_committee(genesis.network_id, each, genesis.committee.validators) for each in (0, 1)
-        }
+        self._committees = genesis.committees
         self._closing: dict[Epoch, Commitment] = {}
 
     def get_committee(self, epoch: Epoch) -> Committee:
@@ -31,22 +29,22 @@ class LightClient:
         """Continue from the end of an epoch that the user trusts (E10)."""
         commitment = change.commitment
         require((commitment.epoch, commitment.digest) == (epoch, digest), "the commitment must be the trusted one")
-        require(commitment.network_id == self.genesis.network_id, "the commitment must belong to the genesis")
+        require(commitment.genesis_hash == self.genesis.hash, "the commitment must belong to the genesis")
         require(commitment.is_closing, "the commitment must be that of a closing block")
-        following = make_committee(self.genesis.network_id, epoch + 1, change.next_validators)
+        following = make_committee(self.genesis.hash, epoch + 1, change.next_validators)
         require(following.digest == commitment.next_validators_hash, "the commitment must name the next committee")
         self._advance(commitment, following)
 
     def apply(self, change: EpochChange) -> None:
         """Advance by one epoch (E8)."""
-        following = change.verify(self.genesis.network_id, self.genesis.l1, self.get_committee(self.epoch))
+        following = change.verify(self.genesis.hash, self.genesis.l1, self.get_committee(self.epoch))
         self.accept(change.certificate)
         self._advance(change.commitment, following)
 
     def accept(self, certificate: CommitmentCertificate) -> None:
         """Verify a certificate with the committee of its epoch (E8, E9)."""
         epoch, parameters = certificate.epoch, self.genesis.parameters
-        certificate.verify(self.genesis.network_id, self.get_committee(epoch))
+        certificate.verify(self.genesis.hash, self.get_committee(epoch))
         start, end = self._closing.get(epoch - 1), self._closing.get(epoch)
         require(start is None or start.height < certificate.height, "the height must be above the epoch's start")
         require(end is None or certificate.height <= end.height, "the height must not be above the epoch's end")
@@ -57,7 +55,7 @@ class LightClient:
         elif start is not None:
             end_ms = start.time_ms + parameters.epoch_ms
         else:
-            end_ms = self.genesis.time_ms + (epoch + 1) * parameters.epoch_ms
+            end_ms = self.genesis.time_ms + (epoch + 1 - self.genesis.first_epoch) * parameters.epoch_ms
         require(self.now_ms < end_ms + parameters.unbonding_ms * 2 // 3, "the trusting period must not have ended")
 
     def _advance(self, closing: Commitment, following: Committee) -> None:

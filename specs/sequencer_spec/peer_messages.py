@@ -17,7 +17,7 @@ from sequencer_spec.types.l1 import L1Vote
 from sequencer_spec.types.primitives import Digest, Epoch, Height, Position, ValidatorIndex, View
 from sequencer_spec.types.vote import Certificate, Vote
 
-PROTOCOL_VERSION = 12
+PROTOCOL_VERSION = 13
 
 
 @dataclass(frozen=True)
@@ -38,7 +38,7 @@ class Hello:
     """The first message on a connection and in an epoch (F5, E6)."""
 
     version: U16
-    network_id: Digest
+    genesis_hash: Digest
     epoch: Epoch
     view: View
     finalized_height: Height

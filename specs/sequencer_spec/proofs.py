@@ -63,7 +63,7 @@ class CertifiedChain:
         """Return the first commitment, after checking that the chain leads to the certificate's subject."""
         certificate, last = self.certificate, self.commitments[-1]
         for each in self.commitments:
-            require(each.network_id == genesis.network_id, "a commitment belongs to another network")
+            require(each.genesis_hash == genesis.hash, "a commitment belongs to another network")
         for parent, child in pairwise(self.commitments):
             require(child.height == parent.height + 1, "the heights are not consecutive")
             require(child.parent == parent.digest, "a commitment names another parent")
@@ -378,7 +378,7 @@ class DataProof:
     path: MerklePath
     bundles: tuple[CommittedBundle | AbortedBundle, ...]
 
-    def verify(self, rollup: RollupId, commitment: Commitment) -> list[tuple[Digest, int, Leg]]:
+    def verify(self, rollup: RollupId, commitment: Commitment, network_id: Digest) -> list[tuple[Digest, int, Leg]]:
         """Return the bundle id, index and content of each leg that published entries under a trusted commitment."""
         require(self.entry.namespace == rollup, "the entry names another rollup")
         _verify_execution_entry(self.entry, self.path, commitment)
@@ -387,7 +387,7 @@ class DataProof:
             if isinstance(bundle, AbortedBundle):
                 receipts += [encode((bundle.id, index, Status.ABORT, ())) for index in bundle.leg_indices]
                 continue
-            bundle_id = bundle.compute_id(commitment.network_id)
+            bundle_id = bundle.compute_id(network_id)
             for index, leg in enumerate(bundle.legs):
                 if isinstance(leg, Leg):
                     receipts.append(encode((bundle_id, index, Status.COMMIT, ())))

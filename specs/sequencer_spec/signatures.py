@@ -60,9 +60,9 @@ def is_valid_public_key(public_key: bytes) -> bool:
     return crypto_core_ed25519_is_valid_point(public_key)
 
 
-def compute_signing_bytes(network_id: bytes, epoch: int, kind: int, number: int, digest: bytes) -> bytes:
+def compute_signing_bytes(genesis_hash: bytes, epoch: int, kind: int, number: int, digest: bytes) -> bytes:
     """Return the 85 bytes that a validator or executor signs (G2)."""
-    return b"SSQ1" + network_id + epoch.to_bytes(8) + kind.to_bytes(1) + number.to_bytes(8) + digest
+    return b"SSQ1" + genesis_hash + epoch.to_bytes(8) + kind.to_bytes(1) + number.to_bytes(8) + digest
 
 
 def compute_client_signing_bytes(bundle_id: bytes) -> bytes:

@@ -37,6 +37,7 @@ from sequencer_spec.execution.commitment import compute_commitment
 from sequencer_spec.execution.genesis import make_genesis_state
 from sequencer_spec.execution.plugins import PluginVm
 from sequencer_spec.execution.state import ChainState, Environment
+from sequencer_spec.execution.upgrade import resume
 from sequencer_spec.execution.vm import BlockPosition
 from sequencer_spec.generators.evm_programs import run_program
 from sequencer_spec.types import (
@@ -139,10 +140,20 @@ class ReferenceInterpreter(ChainState):
             self, position, translated, [translate(each, encryption.ValidatorShares) for each in shares]
         )
         if self.directory.digest != self.network.directory_digest:
-            self.network = amend_genesis(self.network, decode_directory(encode_spec_object(self.directory.in_force)))
+            self._amend_network()
         return tuple(
             ItemResult(each.index, each.item_id, Status(each.status), each.reason, each.fee) for each in results
         )
+
+    def upgrade(self, network: Genesis) -> None:
+        """Apply the following blocks under the genesis of a continuation of the latest block (U4)."""
+        self.network = network.original
+        resume(self, translate(self.network, genesis.Genesis))
+        if self.directory.digest:
+            self._amend_network()
+
+    def _amend_network(self) -> None:
+        self.network = amend_genesis(self.network, decode_directory(encode_spec_object(self.directory.in_force)))
 
     def compute_commitment_digest(self, parent: Digest) -> Digest:
         """Return the digest of the latest block's commitment, given the previous one. This hashes every state."""

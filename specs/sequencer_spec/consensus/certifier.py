@@ -57,7 +57,7 @@ class Certifier:
     def on_certificate(self, certificate: CommitmentCertificate) -> None:
         """Adopt a newer certificate, unless it contradicts the validator's own result."""
         if certificate.height > self.certified_height:
-            certificate.verify(self.host.genesis.network_id, self.host.genesis.committee)
+            certificate.verify(self.host.genesis.hash, self.host.genesis.committee)
             self.certified[certificate.height] = certificate.digest
             self.compare(certificate.height)
             if not self.host.disk.has_alarm:

@@ -88,12 +88,12 @@ class Host:
     def sign(self, kind: int, number: int, digest: bytes) -> bytes:
         """Log a signature and return it. No signature exists before its record (D1)."""
         self.log(kind, number, digest)
-        message = signatures.compute_signing_bytes(self.genesis.network_id, EPOCH, kind, number, digest)
+        message = signatures.compute_signing_bytes(self.genesis.hash, EPOCH, kind, number, digest)
         return signatures.sign(self.secret_key, message)
 
     def verify(self, signer: int, kind: int, number: int, digest: bytes, signature: bytes) -> bool:
         """Return whether a validator made the signature."""
-        message = signatures.compute_signing_bytes(self.genesis.network_id, EPOCH, kind, number, digest)
+        message = signatures.compute_signing_bytes(self.genesis.hash, EPOCH, kind, number, digest)
         return signatures.verify(self.genesis.validators[signer].public_key, message, signature)
 
     def collect_quorum(

@@ -122,9 +122,26 @@ class Directory:
             if key in started:
                 self.in_force.append(self.rollups[key])
         self.next_keys = {}
+        self.record_digest()
+        return self._amend_genesis()
+
+    def resume(self, genesis: Genesis) -> Genesis:
+        """Adopt a continuation's quotas and plug-in versions, and return it with the rollups in force (U4)."""
+        self._genesis = genesis
+        for new in genesis.rollups:
+            entry = self.rollups[new.id]
+            rollup = replace(entry.rollup, state_quota=new.state_quota, plugin=new.plugin)
+            self.rollups[new.id] = replace(entry, rollup=rollup)
+        self.in_force = [self.rollups[each.rollup.id] for each in self.in_force]
+        return self._amend_genesis() if self.digest else genesis
+
+    def record_digest(self) -> None:
+        """Write the hash of the directory in force to the system state (A50)."""
         self.entries["directory"] = hash_tagged(Tag.DIRECTORY, encode(self.in_force))
+
+    def _amend_genesis(self) -> Genesis:
         amended = replace(self._genesis, rollups=tuple(map(self._add_state, self.in_force)))
-        vars(amended)["network_id"] = self._genesis.network_id  # The network keeps its identity.
+        vars(amended)["hash"] = self._genesis.hash  # The genesis keeps its identity.
         return amended
 
     def _add_state(self, entry: DirectoryEntry) -> Rollup:

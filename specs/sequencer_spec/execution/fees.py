@@ -25,7 +25,7 @@ class FeeAccounts:
         self.sequences: dict[tuple[Address, int], int] = {}
         self.held = 0
         self.burned = 0
-        self._prices = genesis.parameters
+        self.prices = genesis.parameters
 
     @property
     def entries(self) -> State:
@@ -36,7 +36,7 @@ class FeeAccounts:
 
     def compute_fee(self, bundle: Bundle) -> int:
         """Return the fee that is due at admission."""
-        prices = self._prices
+        prices = self.prices
         fee = (
             prices.fee_base + prices.fee_per_byte * count_bytes(bundle) + prices.fee_per_work * (count_work(bundle) - 1)
         )
@@ -44,7 +44,7 @@ class FeeAccounts:
 
     def compute_state_deposit(self, legs: Sequence[Leg], plugins: Container[RollupId]) -> int:
         """Return the amount that is withheld for the state growth of a waiting bundle's embedded legs (A28)."""
-        return self._prices.fee_per_state_byte * sum(compute_max_growth(leg, leg.rollup in plugins) for leg in legs)
+        return self.prices.fee_per_state_byte * sum(compute_max_growth(leg, leg.rollup in plugins) for leg in legs)
 
     def check_admission(self, bundle: Bundle, height: Height, fee: int, is_decrypted: bool = False) -> str:
         """Return the reason why the bundle is inadmissible, or an empty string (A3, H8)."""

@@ -27,16 +27,11 @@ from sequencer_spec.types.genesis import EVM_VM, Genesis, Rollup, Security
 
 def make_genesis_state(genesis: Genesis, environment: Environment) -> ChainState:
     """Return the state at height 0, or raise `InvalidError` if no node may start from it (A19, A27)."""
-    require(genesis.predecessor is None, "a continuation needs its inherited state (U4)")
+    require(genesis.predecessor is None, "a continuation resumes from an export (U4)")
     for rollup in genesis.rollups:
         if rollup.plugin is not None and not rollup.executors:
             plugin = environment.plugins.get(rollup.vm)
             require(plugin and plugin.version == rollup.plugin.version, "the plug-in has this version (A40)")
-    return make_declared_state(genesis, environment)
-
-
-def make_declared_state(genesis: Genesis, environment: Environment) -> ChainState:
-    """Return the state that the genesis itself declares, to which a continuation adds what it inherits."""
     rollups, accounts = make_rollup_table(genesis, environment), FeeAccounts(genesis)
     state = ChainState(
         environment=environment,
@@ -54,7 +49,7 @@ def make_declared_state(genesis: Genesis, environment: Environment) -> ChainStat
         reserves=Reserves(genesis),
         epochs=Epochs(genesis),
         staking=Staking(genesis),
-        inbox=Inbox(genesis.l1.first_epoch if genesis.l1 else 0),
+        inbox=Inbox(),
         directory=Directory(genesis),
         uploads=Uploads(accounts, genesis.parameters.upload_deposit),
     )

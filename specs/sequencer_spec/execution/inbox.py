@@ -14,8 +14,7 @@ WITHDRAWN_BYTES = 82
 class Inbox:
     """The executed prefix of the inbox, and what its entries have reported."""
 
-    def __init__(self, first_epoch: int) -> None:
-        self._first_epoch = first_epoch
+    def __init__(self) -> None:
         self.count, self.hash, self.deposited = 0, ZERO_DIGEST, 0
         self._height = 0
         """The height of the latest block that admitted a range."""
@@ -50,10 +49,8 @@ class Inbox:
         if entry[0] == DEPOSIT:
             return self.withdraw(entry[1:21], listed.transfer.amount)
         if entry[0] == CHECKPOINT:
-            epoch = int.from_bytes(entry[1:9]) - self._first_epoch
-            if epoch >= 0:  # Any other checkpoint is that of a predecessor (U5).
-                self.reported["anchored_epochs"] = min(epoch + 1, U64_MAX)
-                self.reported["anchored_height"] = int.from_bytes(entry[9:])
+            self.reported["anchored_epochs"] = min(int.from_bytes(entry[1:9]) + 1, U64_MAX)
+            self.reported["anchored_height"] = int.from_bytes(entry[9:])
         else:
             self.reported["bridge_frozen"] = 1
         return 0

@@ -67,28 +67,46 @@ class Staking:
     """The staking part of the system state. Methods that move fee units change the `balances` that they receive."""
 
     def __init__(self, genesis: Genesis) -> None:
-        validators, self._genesis = genesis.committee.validators, genesis
+        self.genesis = genesis
         self.epoch: Epoch = 0
-        self.stakes = {each.account: Stake(each.power * genesis.parameters.stake_unit) for each in validators}
-        self.services = {
-            account: Service(each.bonded, each.bonded, each.bonded) for account, each in self.stakes.items()
-        }
-        self.stakes |= dict.fromkeys(sorted(genesis.bonded_accounts), Stake(genesis.parameters.executor_bond))
+        self.services: dict[Address, Service] = {}
+        self.stakes = dict.fromkeys(sorted(genesis.bonded_accounts), Stake(genesis.parameters.executor_bond))
         self.liable: Collection[Address] = ()
         """The accounts whose signatures on a secured rollup keep their stake from being released (W5)."""
-        self.validators = {each.account: replace(each, power=1) for each in validators}
-        self.names = {each.name: each.account for each in validators}
-        self.keys = {key: KeyRecord(each.account) for each in validators for key in list_keys(each) if key}
-        for key in list_signing_keys(validators):
-            self.keys[key] = replace(self.keys[key], end_epoch=2)
-        self.validator_ids = len(validators)
+        self.validators: dict[Address, Validator] = {}
+        self.names: dict[str, Address] = {}
+        self.keys: dict[str, KeyRecord] = {}
+        self.validator_ids = 0
         self.candidates: list[Address] = []
-        self._rank(list(self.stakes))
+        self.register_genesis_validators()
         self.queue: list[Address] = []
         self.queue_head = 0
         self.slashings: list[bytes] = []
         supply = self.staked + sum(amount for _, amount in genesis.fee_balances)
         encoding.require(supply <= U64_MAX, "the total of the fee balances and stakes is a u64")
+
+    def register_genesis_validators(self) -> None:
+        """Register the validators of the genesis for two epochs, and create the stake that they lack (K1, U4)."""
+        validators = self.genesis.committee.validators
+        for each in validators:
+            counted, stake = each.power * self.genesis.parameters.stake_unit, self.stakes.get(each.account, Stake())
+            self.stakes[each.account] = replace(stake, bonded=max(stake.bonded, counted))
+            self.services[each.account] = Service(counted, counted, counted)
+            self.validators[each.account], self.names[each.name] = replace(each, power=1), each.account
+            self.keys |= {key: KeyRecord(each.account) for key in list_keys(each) if key}
+        for key in list_signing_keys(validators):
+            self.keys[key] = replace(self.keys[key], first_epoch=self.epoch, end_epoch=self.epoch + 2)
+        self.validator_ids += len(validators)
+        self._rank([each.account for each in validators])
+
+    def retire(self, validators: Sequence[Validator], time_ms: int) -> None:
+        """Remove the registrations of a predecessor's validators and of all candidates (U4)."""
+        for account in (*self.candidates, *(each.account for each in validators)):
+            self.validators.pop(account, None)
+            self.services.pop(account, None)
+        self.candidates = []
+        for key in list_signing_keys(validators):
+            self.keys[key] = replace(self.keys[key], end_epoch=self.epoch, ended_ms=time_ms)
 
     def copy(self) -> Staking:
         """Return an independent copy."""
@@ -123,7 +141,7 @@ class Staking:
     def _rank(self, applicants: Sequence[Address]) -> None:
         """Keep the largest eligible stakes among the candidates and the applicants (K1)."""
         bonded = {each: self.stakes.get(each, Stake()).bonded for each in (*self.candidates, *applicants)}
-        unit = self._genesis.parameters.stake_unit
+        unit = self.genesis.parameters.stake_unit
         eligible = [account for account in bonded if account in self.validators and bonded[account] >= unit]
         self.candidates = sorted(eligible, key=lambda account: (-bonded[account], account))[:MAX_CANDIDATES]
 
@@ -147,12 +165,12 @@ class Staking:
             return self.slash(Accusation(payer, decode(argument, Offence)), balances, block, bridge)
         amount = argument if isinstance(argument, int) else 0
         require(operation.name == "set_keys" or amount > 0, "BAD_ARGUMENT")
-        is_open = operation.name == "unbond" or (operation.name == "bond" and bool(self._genesis.secured_rollups))
-        require(is_open or self._genesis.may_validate(payer), "NOT_ALLOWED")
+        is_open = operation.name == "unbond" or (operation.name == "bond" and bool(self.genesis.secured_rollups))
+        require(is_open or self.genesis.may_validate(payer), "NOT_ALLOWED")
         require(not stake.is_slashed, "SLASHED")
         if operation.name == "bond":
             require(balances[payer] >= amount, "INSUFFICIENT")
-            require(stake.bonded + amount >= self._genesis.parameters.stake_unit, "BELOW_MINIMUM")
+            require(stake.bonded + amount >= self.genesis.parameters.stake_unit, "BELOW_MINIMUM")
             balances[payer] -= amount
             self.stakes[payer] = replace(stake, bonded=stake.bonded + amount)
         elif operation.name == "unbond":
@@ -234,22 +252,23 @@ class Staking:
         is_anchored = int(bridge.get("anchored_epochs", 0)) >= service.end_epoch
         return (
             service.ended_ms > 0
-            and block.time_ms >= service.ended_ms + self._genesis.parameters.unbonding_ms
+            and block.time_ms >= service.ended_ms + self.genesis.parameters.unbonding_ms
             and self.epoch >= service.end_epoch + UNBONDING_EPOCHS
-            and (is_anchored or self._genesis.l1 is None or bool(bridge.get("bridge_frozen")))
+            and (is_anchored or self.genesis.l1 is None or bool(bridge.get("bridge_frozen")))
         )
 
     def elect(self, ending: Committee, sitting: Committee, block: BlockPosition) -> Sequence[Validator]:
         """Enter the epoch of `sitting`, and return the validators of the one after it (E1, K1)."""
         self.epoch = sitting.epoch
         incumbents = {validator.account: validator for validator in sitting.validators}
-        due = assess(self.services, ending, sitting, block.view, self._genesis.parameters.jail_min_views)
-        jail(self.services, due, sitting, self._list_full(incumbents), election.get_min_size(self._genesis))
+        due = assess(self.services, ending, sitting, block.view, self.genesis.parameters.jail_min_views)
+        jail(self.services, due, sitting, self._list_full(incumbents), election.get_min_size(self.genesis))
         bonded = {
             account: self.stakes[account].bonded
             for account in (*self.candidates, *incumbents)
-            if self.stakes[account].bonded >= self._genesis.parameters.stake_unit
+            if self.stakes[account].bonded >= self.genesis.parameters.stake_unit
             and not self.services.get(account, Service()).is_jailed
+            and self.genesis.may_validate(account)
         }
         self._rank(list(incumbents))
         proven = self._retain(incumbents, bonded)
@@ -263,9 +282,9 @@ class Staking:
             and registrations[account].public_key == incumbents[account].public_key
         ]
         previous = {account: self.services[account].next for account in incumbents}
-        counted = election.count_stakes(self._genesis, bonded, proven, previous, signing)
+        counted = election.count_stakes(self.genesis, bonded, proven, previous, signing)
         members = [
-            replace(registrations[account], power=election.compute_power(self._genesis, stake, counted.values()))
+            replace(registrations[account], power=election.compute_power(self.genesis, stake, counted.values()))
             for account, stake in counted.items()
         ]
         elected = sorted(members, key=lambda validator: validator.id) or sitting.validators
@@ -285,7 +304,7 @@ class Staking:
         return [
             account
             for account in incumbents
-            if self.services[account].proven >= self._genesis.parameters.stake_unit
+            if self.services[account].proven >= self.genesis.parameters.stake_unit
             and not (self.stakes[account].is_slashed or self.services[account].is_jailed)
         ]
 
@@ -294,7 +313,7 @@ class Staking:
         proven = {each: min(bonded[each], self.services[each].proven) for each in incumbents if each in bonded}
         full = self._list_full(incumbents)
         for account in sorted(full, key=lambda each: -self.stakes[each].bonded - self.stakes[each].unbonding):
-            if account not in proven and len(proven.keys() & full) < election.get_min_size(self._genesis):
+            if account not in proven and len(proven.keys() & full) < election.get_min_size(self.genesis):
                 proven[account] = self.services[account].proven
                 self.stakes[account] = replace(self.stakes[account], end_epoch=self.epoch + 2, ended_ms=0)
         return proven

@@ -112,8 +112,6 @@ class ChainState:
     inbox: Inbox
     directory: Directory
     uploads: Uploads
-    inherited: dict[RollupId, State] = field(default_factory=dict)
-    """The first state of each rollup of a continuation (U4)."""
     gas: dict[int, GasDebt] = field(default_factory=dict)
     """The gas budgets that have been used (A34)."""
     bridge: State = field(default_factory=dict)

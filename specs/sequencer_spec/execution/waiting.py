@@ -43,6 +43,13 @@ def bound_blocking(state: ChainState, entry: LogEntry) -> None:
         entry.limit_deadline(limit)
 
 
+def compute_due_key_fee(state: ChainState, entry: LogEntry) -> int:
+    """Return the key fee of a bundle that is decided now. Only an upgrade can raise it above the deposit (A25)."""
+    if not entry.is_deferred:
+        return 0
+    return min(compute_key_fee(state, entry, state.height - entry.block.height - FREE_HEIGHTS), entry.deposit)
+
+
 def compute_key_fee(state: ChainState, entry: LogEntry, heights: int) -> int:
     """Return the fee for holding a bundle's keys for this many heights beyond the free ones (A25)."""
     assert entry.bundle is not None

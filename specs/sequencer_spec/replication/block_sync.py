@@ -77,9 +77,7 @@ def verify_batches(node: Node, block: FinalizedBlock, parent: BlockHeader) -> No
         header, owner = batch.header, node.committee.validators[batch.header.lane].public_key
         require(batch.digest == digests[header.lane], "wrong digest")
         require(compute_payload_hash(batch.payload) == header.payload_hash, "wrong payload")
-        require(
-            verify(owner, header.compute_signing_bytes(node.genesis.network_id), batch.signature), "wrong signature"
-        )
+        require(verify(owner, header.compute_signing_bytes(node.genesis.hash), batch.signature), "wrong signature")
         digests[header.lane] = header.parent
 
 
@@ -89,11 +87,11 @@ def verify_finality(node: Node, last: FinalizedBlock, change: EpochChange | None
     if certificate is not None:
         subject = (certificate.kind, certificate.view, certificate.digest)
         require(subject == (VoteKind.FINALIZE, header.view, header.digest), "the certificate must finalize the block")
-        certificate.verify(node.genesis.network_id, node.committee)
+        certificate.verify(node.genesis.hash, node.committee)
     else:
         require(change and change.commitment.block_digest == header.digest, "the last block must be proven")
         assert change is not None
-        change.verify(node.genesis.network_id, node.genesis.l1, node.committee)
+        change.verify(node.genesis.hash, node.genesis.l1, node.committee)
 
 
 def serve_blocks(node: Node, peer: int, request: SyncRequest) -> None:

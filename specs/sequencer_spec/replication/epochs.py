@@ -20,7 +20,7 @@ TIMEOUT_MS = 500
 def on_certificate(node: Node, certificate: CommitmentCertificate) -> None:
     """Keep the newest commitment certificate (E2)."""
     if certificate.height > (node.certificate.height if node.certificate else 0):
-        certificate.verify(node.genesis.network_id, node.committee)
+        certificate.verify(node.genesis.hash, node.committee)
         node.certificate = certificate
 
 
@@ -99,7 +99,7 @@ def store_changes(node: Node, changes: Iterable[EpochChange]) -> None:
     for change in changes:
         if (epoch := change.commitment.epoch) == len(node.changes):
             require(trust is None or epoch != trust[0] or change.commitment.digest == trust[1], "not the trusted one")
-            node.committees.append(change.verify(node.genesis.network_id, node.genesis.l1, node.committees[-1]))
+            node.committees.append(change.verify(node.genesis.hash, node.genesis.l1, node.committees[-1]))
             node.changes.append(change)
 
 

@@ -32,9 +32,7 @@ def greet(node: Node, peer: int) -> None:
     if index is None:
         return
     consensus = (0, 0, 0, node.genesis.header.digest, (), (), messages.Have((), (), ()))
-    node.send(
-        peer, messages.Hello(PROTOCOL_VERSION, node.genesis.network_id, epoch.number, *consensus, len(node.changes))
-    )
+    node.send(peer, messages.Hello(PROTOCOL_VERSION, node.genesis.hash, epoch.number, *consensus, len(node.changes)))
     node.send(peer, *epoch.released[-shares.RESENT_BLOCKS :], *inbox.list_own_votes(node))
     certified_height = node.certificate.height if node.certificate else 0
     node.send(peer, *(vote for vote in epoch.commitment_votes if vote.height > certified_height))
@@ -46,9 +44,7 @@ def greet(node: Node, peer: int) -> None:
 
 def on_hello(node: Node, peer: int, hello: messages.Hello) -> None:
     """Check a HELLO, and greet a member again when it arrives in the node's epoch (messages.md, E6)."""
-    require(
-        (hello.version, hello.network_id) == (PROTOCOL_VERSION, node.genesis.network_id), "another version or network"
-    )
+    require((hello.version, hello.genesis_hash) == (PROTOCOL_VERSION, node.genesis.hash), "another version or network")
     earlier = node.peers[peer]
     node.peers[peer] = max(hello.epoch, earlier or 0)
     node.claims[peer] = max(hello.newest_epoch, node.claims.get(peer, 0))
@@ -130,9 +126,7 @@ def sign_commitment(node: Node, parent: BlockHeader) -> None:
     """Broadcast a vote on the head's commitment if it is a signed height (E2)."""
     head, digest, interval_ms = node.head, node.commitment.digest, node.genesis.parameters.commitment_interval_ms
     if node.may_sign and is_signed_height(head, parent, bool(node.ledger.outcomes[-1]), interval_ms):
-        message = compute_signing_bytes(
-            node.genesis.network_id, head.epoch, SignatureKind.COMMITMENT, head.height, digest
-        )
+        message = compute_signing_bytes(node.genesis.hash, head.epoch, SignatureKind.COMMITMENT, head.height, digest)
         vote = CommitmentVote(head.epoch, head.height, digest, sign(node.settings.secret_key, message))
         node.epoch.commitment_votes.append(vote)
         node.broadcast(vote)

@@ -87,4 +87,4 @@ def _get_end(inbox_range: InboxBody) -> tuple[int, Digest]:
 
 
 def _compute_signing_bytes(node: Node, inbox_range: InboxBody) -> bytes:
-    return replace(inbox_range, epoch=node.epoch.number).compute_signing_bytes(node.genesis.network_id)
+    return replace(inbox_range, epoch=node.epoch.number).compute_signing_bytes(node.genesis.hash)

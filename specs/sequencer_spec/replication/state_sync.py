@@ -73,7 +73,7 @@ def verify_manifest(node: Node, manifest: SnapshotManifest) -> None:
     require((first.height, first.block_digest) == (header.height, header.digest), "wrong header")
     require(all(parent.epoch == child.epoch for parent, child in pairwise(manifest.chain.commitments)), "wrong epoch")
     require(first.validators_hash == committee.digest, "wrong committee")
-    manifest.chain.certificate.verify(node.genesis.network_id, committee)
+    manifest.chain.certificate.verify(node.genesis.hash, committee)
 
 
 def choose_offer(node: Node) -> None:

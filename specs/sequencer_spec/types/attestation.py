@@ -100,10 +100,10 @@ class Assertion(_Attestation):
 Attestation: TypeAlias = VerdictAttestation | HeartbeatAttestation | RootAttestation | Assertion
 
 
-def compute_attestation_signing_bytes(network_id: Digest, attestation: Attestation) -> bytes:
+def compute_attestation_signing_bytes(genesis_hash: Digest, attestation: Attestation) -> bytes:
     """Return the bytes that an executor signs (G2)."""
     number = 0 if isinstance(attestation, VerdictAttestation) else attestation.height
-    return compute_signing_bytes(network_id, 0, SignatureKind.EXECUTOR, number, attestation.digest)
+    return compute_signing_bytes(genesis_hash, 0, SignatureKind.EXECUTOR, number, attestation.digest)
 
 
 def compute_assumption(ancestors: Iterable[AncestorOutcome], inputs: Iterable[LegOutput]) -> Digest:

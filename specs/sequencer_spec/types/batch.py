@@ -31,8 +31,8 @@ class BatchHeader:
     def digest(self) -> Digest:
         return hash_tagged(Tag.BATCH_HEADER, encode(self))
 
-    def compute_signing_bytes(self, network_id: Digest) -> bytes:
-        return compute_signing_bytes(network_id, self.epoch, SignatureKind.BATCH_HEADER, self.position, self.digest)
+    def compute_signing_bytes(self, genesis_hash: Digest) -> bytes:
+        return compute_signing_bytes(genesis_hash, self.epoch, SignatureKind.BATCH_HEADER, self.position, self.digest)
 
 
 @dataclass(frozen=True)

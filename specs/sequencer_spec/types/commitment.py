@@ -16,7 +16,7 @@ from sequencer_spec.types.primitives import Digest, Epoch, Height, LegIndex, Rol
 class Commitment:
     """The result of executing the chain up to `height`."""
 
-    network_id: Digest
+    genesis_hash: Digest
     epoch: Epoch
     height: Height
     block_digest: Digest
@@ -67,9 +67,9 @@ class CommitmentCertificate:
     def signers(self) -> tuple[int, ...]:
         return decode_signers(self.signer_bitmap)
 
-    def verify(self, network_id: Digest, committee: Committee) -> None:
+    def verify(self, genesis_hash: Digest, committee: Committee) -> None:
         """Raise `InvalidError` unless a quorum of the committee signed the commitment."""
-        message = compute_signing_bytes(network_id, self.epoch, SignatureKind.COMMITMENT, self.height, self.digest)
+        message = compute_signing_bytes(genesis_hash, self.epoch, SignatureKind.COMMITMENT, self.height, self.digest)
         committee.verify_quorum(self.epoch, self.signers, self.signatures, message)
 
 

@@ -116,6 +116,6 @@ class Committee:
         return longest
 
 
-def make_committee(network_id: Digest, epoch: Epoch, validators: Sequence[Validator]) -> Committee:
+def make_committee(genesis_hash: Digest, epoch: Epoch, validators: Sequence[Validator]) -> Committee:
     """Return the committee of an epoch, with the seed that the network id and the epoch determine (E5)."""
-    return Committee(epoch, tuple(validators), hash_tagged(Tag.EPOCH_SEED, network_id, epoch))
+    return Committee(epoch, tuple(validators), hash_tagged(Tag.EPOCH_SEED, genesis_hash, epoch))

@@ -32,17 +32,17 @@ class EpochChange:
     next_validators: Validators
     l1_certificate: L1Certificate | None = None
 
-    def verify(self, network_id: Digest, l1: L1Config | None, committee: Committee) -> Committee:
+    def verify(self, genesis_hash: Digest, l1: L1Config | None, committee: Committee) -> Committee:
         """Return the next committee, or raise `InvalidError` unless this proves the end of the committee's epoch."""
         commitment, certificate = self.commitment, self.certificate
-        require(commitment.network_id == network_id, "the commitment must belong to this network")
+        require(commitment.genesis_hash == genesis_hash, "the commitment must belong to this network")
         require(commitment.epoch == committee.epoch, "the commitment must have the committee's epoch")
         require(commitment.validators_hash == committee.digest, "the commitment must name the committee")
         require(commitment.is_closing, "the commitment must be that of a closing block")
         require(certificate.height == commitment.height, "the certificate must have the commitment's height")
         require(certificate.digest == commitment.digest, "the certificate must have the commitment's digest")
-        certificate.verify(network_id, committee)
-        following = make_committee(network_id, committee.epoch + 1, self.next_validators)
+        certificate.verify(genesis_hash, committee)
+        following = make_committee(genesis_hash, committee.epoch + 1, self.next_validators)
         require(following.digest == commitment.next_validators_hash, "the commitment must name the next committee")
         require((l1 is None) == (self.l1_certificate is None), "exactly the networks with an L1 have L1 certificates")
         if l1 is not None and self.l1_certificate is not None:

@@ -2,7 +2,7 @@
 
 import enum
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Annotated, TypeAlias
 
@@ -11,6 +11,7 @@ from sequencer_spec.hashing import ZERO_DIGEST, Tag, hash_tagged
 from sequencer_spec.signatures import SCHEME, is_valid_public_key
 from sequencer_spec.types.block import BlockHeader, Tip
 from sequencer_spec.types.bundle import MAX_DECIDE_WITHIN
+from sequencer_spec.types.commitment import Commitment
 from sequencer_spec.types.committee import Committee, Validator, make_committee
 from sequencer_spec.types.l1 import L1Config
 from sequencer_spec.types.parameters import Parameters
@@ -21,6 +22,7 @@ from sequencer_spec.types.primitives import (
     Address,
     Digest,
     EncryptionKey,
+    Epoch,
     OptionalL1Address,
     PeerId,
     PublicKey,
@@ -53,7 +55,7 @@ class GenesisValidator:
     encryption_key: EncryptionKey = b""
 
     def to_validator(self, index: int) -> Validator:
-        """Return the member of the committees of epochs 0 and 1 (E1)."""
+        """Return the member of the first two committees (E1)."""
         keys = (self.account or self.public_key, self.l1_address, self.encryption_key)
         return Validator(self.name, self.public_key, self.power, index, *keys, self.votes, self.data, self.open)
 
@@ -141,16 +143,15 @@ class Rollup:
 
 @dataclass(frozen=True)
 class Predecessor:
-    """The block of another network whose state a continuation inherits (U3)."""
+    """The block after which a continuation resumes (U3)."""
 
+    commitment: Commitment
+    validators: Annotated[tuple[Validator, ...], Range(0, 2 * MAX_COMMITTEE_SIZE)]
+    """The two committees that would have served next."""
+    next_validator_id: Annotated[int, Range(0, 2**31 - 1)]
     network_id: Digest
-    height: U64
-    commitment: Digest
-    state_hash: Digest
-    supplies: Annotated[tuple[tuple[Annotated[str, Range(0, 16)], U64], ...], Range(0, 65_536)]
-
-    def validate(self) -> None:
-        require(is_ascending(asset for asset, _ in self.supplies), "supplies must be strictly ascending")
+    first_time_ms: U64
+    first_parameters: Parameters
 
 
 @dataclass(frozen=True)
@@ -188,26 +189,56 @@ class Genesis:
         accounts = [validator.account or validator.public_key for validator in self.validators]
         require(_are_distinct(accounts), "the validators' stake accounts must be distinct")
         require(self.bonded_accounts.isdisjoint(accounts), "no validator's account owns a seat of a secured rollup")
-        require(self.predecessor is None or not self.secured_rollups, "a continuation has no secured rollup")
         require(sum(self.state_quotas.values()) <= MAX_STATE_BYTES, "the state quotas must fit in a snapshot (A28)")
         lane_share = (64 << 20) // len(self.validators)
         require(self.parameters.max_batch_bytes + 1_024 <= lane_share, "a batch must fit in its lane's memory (L3)")
-        has_state = bool(self.fee_balances) or any(rollup.state for rollup in self.rollups)
-        require(self.predecessor is None or not has_state, "a continuation has only inherited state")
+        if self.predecessor is not None:
+            require(self.time_ms >= self.predecessor.commitment.time_ms, "a continuation follows its predecessor")
         if self.l1 is not None:
-            require(self.predecessor is not None or not self.l1.first_epoch, "only predecessors have earlier epochs")
             addresses = [validator.l1_address for validator in self.validators]
             require(all(len(address) == 20 for address in addresses), "every validator needs an L1 address")
             require(_are_distinct(addresses), "L1 addresses must be distinct")
 
     @cached_property
-    def network_id(self) -> Digest:
+    def hash(self) -> Digest:
+        """The genesis hash, which the signatures of validators and executors cover."""
         return hash_tagged(Tag.GENESIS, encode(self))
+
+    @property
+    def network_id(self) -> Digest:
+        """The hash of the network's first genesis, which the signatures of clients cover."""
+        return self.hash if self.predecessor is None else self.predecessor.network_id
+
+    @property
+    def first_time_ms(self) -> int:
+        """The time of the network's first genesis."""
+        return self.time_ms if self.predecessor is None else self.predecessor.first_time_ms
+
+    @property
+    def first_parameters(self) -> Parameters:
+        """The parameters of the network's first genesis."""
+        return self.parameters if self.predecessor is None else self.predecessor.first_parameters
+
+    @property
+    def first_epoch(self) -> Epoch:
+        """The epoch of the block that follows the genesis block (U3)."""
+        if self.predecessor is None:
+            return 0
+        last = self.predecessor.commitment
+        return last.epoch + 1 if last.is_closing else last.epoch
 
     @cached_property
     def committee(self) -> Committee:
-        """The validators of epoch 0."""
-        return make_committee(self.network_id, 0, [each.to_validator(i) for i, each in enumerate(self.validators)])
+        """The validators of the first epoch."""
+        first_id = 0 if self.predecessor is None else self.predecessor.next_validator_id
+        validators = [each.to_validator(i) for i, each in enumerate(self.validators, first_id)]
+        return make_committee(self.hash, self.first_epoch, validators)
+
+    @property
+    def committees(self) -> dict[Epoch, Committee]:
+        """The committees of the first two epochs (E1)."""
+        epochs = self.first_epoch, self.first_epoch + 1
+        return {epoch: make_committee(self.hash, epoch, self.committee.validators) for epoch in epochs}
 
     @cached_property
     def secured_rollups(self) -> frozenset[RollupId]:
@@ -222,7 +253,9 @@ class Genesis:
     def header(self) -> BlockHeader:
         """The genesis block."""
         cut = (Tip(0, ZERO_DIGEST),) * len(self.validators)
-        return BlockHeader(0, 0, 0, 0, hash_tagged(Tag.GENESIS_BLOCK, self.network_id), self.time_ms, 0, cut)
+        header = BlockHeader(0, 0, 0, 0, hash_tagged(Tag.GENESIS_BLOCK, self.hash), self.time_ms, 0, cut)
+        height = 0 if self.predecessor is None else self.predecessor.commitment.height
+        return replace(header, epoch=self.first_epoch, height=height)
 
     @property
     def min_decide_within(self) -> int:

@@ -99,9 +99,9 @@ class InboxBody:
     def inbox_hash(self) -> Digest:
         return extend_hash(self.previous_hash, self.entries)
 
-    def compute_signing_bytes(self, network_id: Digest) -> bytes:
+    def compute_signing_bytes(self, genesis_hash: Digest) -> bytes:
         end_index = self.first_index + len(self.entries)
-        return compute_signing_bytes(network_id, self.epoch, SignatureKind.INBOX_RANGE, end_index, self.inbox_hash)
+        return compute_signing_bytes(genesis_hash, self.epoch, SignatureKind.INBOX_RANGE, end_index, self.inbox_hash)
 
 
 @dataclass(frozen=True)

@@ -9,7 +9,7 @@ from eth_keys.constants import SECPK1_N
 from eth_keys.datatypes import PrivateKey, Signature
 from eth_keys.exceptions import BadSignature
 
-from sequencer_spec.encoding import U32, U64, InvalidError, require
+from sequencer_spec.encoding import U64, InvalidError, require
 from sequencer_spec.types.commitment import Commitment
 from sequencer_spec.types.committee import Validator
 from sequencer_spec.types.primitives import Digest, Epoch, L1Address, L1Signature
@@ -21,7 +21,6 @@ class L1Config:
 
     chain_id: U64
     contract: L1Address
-    first_epoch: U32 = 0
 
 
 @dataclass(frozen=True)
@@ -54,7 +53,7 @@ def compute_l1_checkpoint_digest(
     fields = [
         ("uint256", l1.chain_id),
         ("address", l1.contract),
-        ("uint256", l1.first_epoch + commitment.epoch),
+        ("uint256", commitment.epoch),
         ("uint64", commitment.height),
         ("bytes32", commitment.digest),
         ("bytes32", bridge.ether_root),

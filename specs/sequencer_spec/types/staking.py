@@ -82,9 +82,9 @@ class ConsensusOffence:
         else:
             require(self.first[0] < self.second[0], "the first digest must be less than the second")
 
-    def verify(self, network_id: Digest) -> None:
+    def verify(self, genesis_hash: Digest) -> None:
         for kind, (digest, signature) in zip(EQUIVOCATIONS[self.rule], (self.first, self.second), strict=True):
-            message = compute_signing_bytes(network_id, self.epoch, kind, self.number, digest)
+            message = compute_signing_bytes(genesis_hash, self.epoch, kind, self.number, digest)
             require(verify(self.key, message, signature), "invalid signature")
 
 
@@ -103,11 +103,11 @@ class L1Offence:
 
     def is_for(self, l1: L1Config | None) -> bool:
         """Return whether both checkpoints begin with the words for this contract and `epoch`."""
-        words = None if l1 is None else [l1.chain_id, int.from_bytes(l1.contract), l1.first_epoch + self.epoch]
+        words = None if l1 is None else [l1.chain_id, int.from_bytes(l1.contract), self.epoch]
         checkpoints = (self.first[0], self.second[0])
         return all([int.from_bytes(each[at : at + 32]) for at in (0, 32, 64)] == words for each in checkpoints)
 
-    def verify(self, network_id: Digest) -> None:
+    def verify(self, genesis_hash: Digest) -> None:
         for checkpoint, signature in (self.first, self.second):
             require(recover_l1_signer(keccak(checkpoint), signature) == self.key, "invalid signature")
 

@@ -37,9 +37,9 @@ class Certificate:
     def signers(self) -> tuple[int, ...]:
         return decode_signers(self.signer_bitmap)
 
-    def verify(self, network_id: Digest, committee: Committee) -> None:
+    def verify(self, genesis_hash: Digest, committee: Committee) -> None:
         """Raise `InvalidError` unless a quorum of the committee signed the vote (C2)."""
-        message = compute_signing_bytes(network_id, self.epoch, self.kind, self.view, self.digest)
+        message = compute_signing_bytes(genesis_hash, self.epoch, self.kind, self.view, self.digest)
         committee.verify_quorum(self.epoch, self.signers, self.signatures, message)
 
 
@@ -61,5 +61,5 @@ class Vote:
         else:
             require(self.entry_certificate is None, "only a nullify vote has an entry certificate")
 
-    def compute_signing_bytes(self, network_id: Digest) -> bytes:
-        return compute_signing_bytes(network_id, self.epoch, self.kind, self.view, self.digest)
+    def compute_signing_bytes(self, genesis_hash: Digest) -> bytes:
+        return compute_signing_bytes(genesis_hash, self.epoch, self.kind, self.view, self.digest)

@@ -83,7 +83,7 @@ def on_certificate(state: ValidatorState, certificate: Certificate) -> None:
     require(certificate.epoch == EPOCH, "a certificate belongs to the current epoch")
     held = state.certificates.get((certificate.kind, certificate.view))
     if certificate.view >= state.finalized_view and (held is None or held.digest != certificate.digest):
-        certificate.verify(state.host.genesis.network_id, state.committee)
+        certificate.verify(state.host.genesis.hash, state.committee)
         apply_certificate(state, certificate)
 
 

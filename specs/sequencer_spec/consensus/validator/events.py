@@ -86,7 +86,7 @@ def on_message(state: ValidatorState, peer: int, message: object) -> None:
 def on_hello(state: ValidatorState, peer: int, hello: messages.Hello) -> None:
     """Process each part as if it had arrived separately (F5)."""
     require(hello.version == PROTOCOL_VERSION, "a peer speaks this protocol version")
-    require(hello.network_id == state.host.genesis.network_id, "a peer belongs to this network")
+    require(hello.genesis_hash == state.host.genesis.hash, "a peer belongs to this network")
     if hello.epoch != EPOCH:  # E6
         return
     for certificate in hello.certificates:

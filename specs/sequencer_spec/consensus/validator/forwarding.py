@@ -43,7 +43,7 @@ def on_connected(state: ValidatorState, peer: int) -> None:
     newest = state.list_certificates(0, state.view.number)[1 - MAX_LISTED :]
     hello = messages.Hello(
         PROTOCOL_VERSION,
-        state.host.genesis.network_id,
+        state.host.genesis.hash,
         EPOCH,
         state.view.number,
         state.chain[-1].height,

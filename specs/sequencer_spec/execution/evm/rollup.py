@@ -55,6 +55,8 @@ class EvmRollup:
     has_deposits: bool = False
     has_controls: bool = False
     """Whether this is an embedded rollup of a development network."""
+    default_gas_limit: int = 0
+    """What the current parameters give an embedded rollup. An external one keeps the limit of its block 0."""
 
     @property
     def settings(self) -> ChainSettings:
@@ -67,7 +69,7 @@ class EvmRollup:
     @property
     def gas_limit(self) -> int:
         """The gas limit of the next block (A33, A43)."""
-        return self.settings.gas_limit or self.head.gas_limit
+        return self.settings.gas_limit or self.default_gas_limit or self.head.gas_limit
 
     @property
     def first_base_fee(self) -> int:
@@ -103,18 +105,25 @@ def get_gas_parameters(rollup: Rollup, genesis: Genesis) -> Parameters:
     return genesis.parameters
 
 
+def compute_gas_limit(rollup: Rollup, genesis: Genesis, parameters: Parameters) -> int:
+    """Return the gas limit of a rollup's blocks under some parameters (A33, A43, B8)."""
+    if genesis.is_development and not rollup.executors:
+        return parameters.evm_max_item_gas
+    burst = 2 * rollup.gas_per_second or parameters.evm_gas_burst
+    forced = 0 if genesis.l1 is None else MAX_FORCED_ITEMS * MAX_FORCED_GAS
+    return 3 * (burst + parameters.evm_max_item_gas) + forced
+
+
 def make_evm_rollup(rollup: Rollup, genesis: Genesis) -> EvmRollup:
     """Return a rollup that has sealed block 0 (A33, A43, B8)."""
     evm = EvmRollup(rollup.name, rollup.chain_id, get_gas_parameters(rollup, genesis), dict(rollup.state))
-    gas_limit = 3 * (evm.parameters.evm_gas_burst + evm.parameters.evm_max_item_gas)
-    if genesis.l1 is not None:
-        gas_limit += MAX_FORCED_ITEMS * MAX_FORCED_GAS
-    if genesis.is_development and not rollup.executors:
-        evm.has_controls, gas_limit = True, evm.parameters.evm_max_item_gas
+    if not rollup.executors:
+        evm.has_controls = genesis.is_development
+        evm.default_gas_limit = compute_gas_limit(rollup, genesis, genesis.parameters)
     header = Header(
         state_root=compute_state_root(evm.state),
-        gas_limit=gas_limit,
-        timestamp=genesis.time_ms // 1_000,
+        gas_limit=compute_gas_limit(rollup, genesis, genesis.first_parameters),
+        timestamp=genesis.first_time_ms // 1_000,
         extra_data=genesis.network_id[:24] + rollup.chain_id.to_bytes(8),
         base_fee=evm.first_base_fee,
     )

@@ -172,6 +172,11 @@ class SecuredRollup:
         del self.assertions[segment:]
         self.frauds += 1
 
+    def extend_windows(self, duration_ms: int) -> None:
+        """Move the time of every assertion that is not final (U4)."""
+        for number, each in enumerate(self.assertions[self.final :], self.final):
+            self.assertions[number] = each._replace(block=each.block._replace(time_ms=each.block.time_ms + duration_ms))
+
     def is_due(self, block: BlockPosition, parameters: Parameters) -> bool:
         """Return whether the oldest assertion may become final (W11)."""
         if self.final == len(self.assertions) or self.queued_challenges:

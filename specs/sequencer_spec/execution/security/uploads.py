@@ -32,7 +32,7 @@ class Uploads:
     """The uploads by account. Each holds one deposit."""
 
     def __init__(self, accounts: FeeAccounts, deposit: int) -> None:
-        self._accounts, self._deposit = accounts, deposit
+        self._accounts, self.deposit = accounts, deposit
         self.open: dict[Address, Upload] = {}
         self.forfeited = 0
         """The total of the deposits that were burned."""
@@ -41,7 +41,7 @@ class Uploads:
     @property
     def entries(self) -> State:
         """The keys of the system state, where zero stands for an absent key."""
-        state = self.started.entries | self.completed.entries | {"upload_deposits": self._deposit * len(self.open)}
+        state = self.started.entries | self.completed.entries | {"upload_deposits": self.deposit * len(self.open)}
         for account, upload in self.open.items():
             key = f"upload/{account.hex()}"
             state[key] = encode((upload.size, len(upload.data), upload.height, upload.challenged))
@@ -55,9 +55,9 @@ class Uploads:
         if upload is not None and upload.is_complete:
             return "UPLOAD_QUEUED"
         if offset == 0:
-            if upload is None and balances[account] < self._deposit:
+            if upload is None and balances[account] < self.deposit:
                 return "DEPOSIT_UNFUNDED"
-            balances[account] -= self._deposit if upload is None else 0
+            balances[account] -= self.deposit if upload is None else 0
             upload = self.open[account] = Upload(size, height)
             self.started.values.append(account + height.to_bytes(8))
         elif upload is None or (upload.size, len(upload.data)) != (size, offset):
@@ -74,10 +74,10 @@ class Uploads:
         """Remove an upload, and return or burn its deposit."""
         del self.open[account]
         if is_refunded:
-            self._accounts.fee_balances[account] += self._deposit
+            self._accounts.fee_balances[account] += self.deposit
         else:
-            self._accounts.burned += self._deposit
-            self.forfeited += self._deposit
+            self._accounts.burned += self.deposit
+            self.forfeited += self.deposit
 
     def expire(self, height: Height) -> None:
         """Burn the deposits of the uploads that have been incomplete for too long."""

@@ -1,0 +1,64 @@
+"""The genesis of a continuation (U3). Every check raises `InvalidError` to refuse it."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from sequencer_spec.continuation.exports import VerifiedExport
+from sequencer_spec.encoding import U64_MAX, decode, require
+from sequencer_spec.execution.staking import list_keys
+from sequencer_spec.execution.vm import State
+from sequencer_spec.types.committee import Validator
+from sequencer_spec.types.genesis import MAX_STATE_BYTES, Genesis, Predecessor, Rollup
+from sequencer_spec.types.primitives import MAX_COMMITTEE_SIZE, Epoch
+
+
+def name_predecessor(export: VerifiedExport) -> Predecessor:
+    """Return what the genesis of a continuation says about the export."""
+    old, epoch = export.genesis, int(export.system.get("epoch", 0))
+    validators = read_validators(export, epoch) + read_validators(export, epoch + 1)
+    next_id = int(export.system["validator_ids"])
+    return Predecessor(export.commitment, validators, next_id, old.network_id, old.first_time_ms, old.first_parameters)
+
+
+def read_validators(export: VerifiedExport, epoch: Epoch) -> tuple[Validator, ...]:
+    """Return the members of a committee (E1)."""
+    if epoch in export.genesis.committees:
+        return export.genesis.committee.validators
+    keys = (f"committee/{epoch}/{index}" for index in range(MAX_COMMITTEE_SIZE))
+    return tuple(decode(bytes(export.system[key]), Validator) for key in keys if key in export.system)
+
+
+def verify_genesis(genesis: Genesis, export: VerifiedExport) -> None:
+    """Check that the genesis can resume from the export."""
+    old, system = export.genesis, export.system
+    require(genesis.predecessor == name_predecessor(export), "wrong predecessor")
+    for field in ("scheme", "fee_balances", "l1", "is_development", "ethereum_state"):
+        require(getattr(genesis, field) == getattr(old, field), f"other {field}")
+    require([*map(_get_fixed_fields, genesis.rollups)] == [*map(_get_fixed_fields, old.rollups)], "other rollups")
+    require(genesis.l1 is None or export.last_epoch == genesis.first_epoch, "no last checkpoint")
+    verify_validators(genesis, system)
+    is_same_deposit = genesis.parameters.upload_deposit == old.parameters.upload_deposit
+    require(is_same_deposit or "upload_deposits" not in system, "other upload deposit")
+    quotas = sum(genesis.state_quotas.values()) + int(system.get("rollup_quotas", 0))
+    require(quotas <= MAX_STATE_BYTES, "quotas too large")
+
+
+def verify_validators(genesis: Genesis, system: State) -> None:
+    """Check that the validators can be registered in the exported system state."""
+    totals = ("staked", "held", "burned", "upload_deposits")
+    supply = sum(int(value) for key, value in system.items() if key in totals or key.startswith("deposit/"))
+    for each in genesis.committee.validators:
+        require(system.keys().isdisjoint([*list_keys(each), f"key/executor/{each.public_key.hex()}"]), "old key")
+        require(system.get(f"name/{each.name}", each.account) == each.account, "name taken")
+        stake = bytes(system.get(f"stake/{each.account.hex()}", bytes(33)))
+        bonded, is_slashed = int.from_bytes(stake[:8]), stake[32]
+        require(not is_slashed, "slashed")
+        supply += max(0, each.power * genesis.parameters.stake_unit - bonded)
+    require(supply <= U64_MAX, "supply too large")
+
+
+def _get_fixed_fields(rollup: Rollup) -> Rollup:
+    if rollup.plugin is not None and not rollup.is_secured:
+        rollup = replace(rollup, plugin=replace(rollup.plugin, version=""))
+    return replace(rollup, state_quota=0)
