@@ -529,7 +529,7 @@ async def test_U5_contract_is_handed_over_only_by_a_quorum_of_the_committee_that
     contract, heirs = network.contract, compute_l1_committee_hash(make_validators(9))
     config = contract.config
     await contract.post_checkpoint(KEY, network.end_epoch(), make_validators(0))
-    deadline = (await contract.get_status()).freezable_at
+    before = await contract.get_status()
 
     async def hand_over(
         epoch: int = 1, signers: tuple[int, ...] = (1, 2, 3), number: int = 1, to: bytes = heirs
@@ -550,8 +550,9 @@ async def test_U5_contract_is_handed_over_only_by_a_quorum_of_the_committee_that
     assert await hand_over(to=compute_l1_committee_hash(make_validators(1))) == "WrongCommittee"
     assert await hand_over() == "accepted"
     assert await hand_over() == "WrongCommittee"
-    status = await SettlementContract(contract.l1, replace(config, first_epoch=1)).get_status()
-    assert (status.anchored_epochs, status.anchored_height, status.freezable_at) == (0, 0, deadline)
+    status = await contract.get_status()
+    assert (status.anchored_epochs, status.freezable_at) == (1, before.freezable_at)
+    assert status.anchored_height == before.anchored_height > 0
     with pytest.raises(L1Error) as refusal:
         await contract.post_checkpoint(KEY, network.end_epoch(), make_validators(1))
     assert refusal.value.reason == "WrongCommittee"

@@ -194,7 +194,7 @@ contract Settlement {
         _append(abi.encodePacked(CHECKPOINT_ENTRY, checkpoint.epoch, checkpoint.height), 0);
     }
 
-    /// @notice Give the contract to a continuation, a new network that inherits the state of the current one (U5).
+    /// @notice Give the contract to a continuation, whose validators resume from the certified state (U5).
     /// @dev The committee of the next checkpoint must approve, so this trusts nobody new. The freeze deadline stays.
     /// @param network The hash of the continuation's genesis.
     /// @param nextCommitteeHash The hash of its first committee, which signs the next checkpoint.
@@ -212,7 +212,6 @@ contract Settlement {
         _verifyQuorum(digest, committee, signers, signatures);
 
         committeeHash = nextCommitteeHash;
-        anchoredHeight = 0;
         emit HandedOver(anchoredEpochs, network);
     }
 
