@@ -70,13 +70,13 @@ export interface CertifiedAttestation {
 
 export function openAttestation(root: TrustRoot, proof: Uint8Array): CertifiedAttestation {
   const file = decodeFile(certificateFile, proof);
-  const { networkId, rollups } = toGenesis(root);
+  const { genesisHash, rollups } = toGenesis(root);
   const executors = rollups.find(({ id }) => id === file.attestation.rollup)?.executors ?? [];
   const signers = listSigners(executors, file);
   ensure(signers.length > 0 && 2 * signers.length >= executors.length, "too few executors have signed");
   const digest = hash("ATTESTATION", c.serialize(attestation, file.attestation));
   const number = file.attestation.kind === "verdict" ? 0n : file.attestation.height;
-  const message = protocolSigningBytes(networkId, 0n, SignatureKind.EXECUTOR, number, digest);
+  const message = protocolSigningBytes(genesisHash, 0n, SignatureKind.EXECUTOR, number, digest);
   for (const { name, publicKey, signature } of signers)
     ensure(verifySignature(publicKey, message, signature), `the signature of ${name} is invalid`);
   return { attestation: file.attestation, digest, executors: signers.map(({ name }) => name) };

@@ -1,34 +1,15 @@
-/** Commitments, the certificates of a committee, and epoch changes (specs/objects.md and E5). */
+/** The certificates of a committee, and epoch changes (specs/objects.md and E5). */
 import { secp256k1 } from "@noble/curves/secp256k1.js";
 import { concat, encodeAbiParameters, hexToBytes, keccak256, parseAbiParameters, slice, toHex, type Hex } from "viem";
 import * as c from "./codec.js";
-import { hash, protocolSigningBytes, SignatureKind, verifySignature } from "./crypto.js";
+import { commitment, hashCommitment, isClosing, type Commitment } from "./commitment.js";
+import { protocolSigningBytes, SignatureKind, verifySignature } from "./crypto.js";
 import { ensure } from "./errors.js";
 import { hashCommittee, memberList, type Genesis, type Member } from "./genesis.js";
 
 const CHECKPOINT = parseAbiParameters(
   "uint256, address, uint256, uint64, bytes32, bytes32, uint64, uint64, bytes32, bytes32",
 );
-
-export const commitment = c.struct({
-  networkId: c.digest,
-  epoch: c.u64,
-  height: c.u64,
-  blockDigest: c.digest,
-  timeMs: c.u64,
-  parent: c.digest,
-  validatorsHash: c.digest,
-  batchRoot: c.digest,
-  pendingRoot: c.digest,
-  outcomeRoot: c.digest,
-  execRoot: c.digest,
-  nextValidatorsHash: c.digest,
-  claimsRoot: c.digest,
-});
-export type Commitment = c.Decoded<typeof commitment>;
-
-export const hashCommitment = (value: Commitment) => hash("COMMITMENT", c.serialize(commitment, value));
-export const isClosing = ({ claimsRoot }: Commitment) => BigInt(claimsRoot) !== 0n;
 
 export const signerBitmap = c.refine(
   c.bytes(0, 16),
@@ -71,12 +52,12 @@ export const sumPower = (members: { power: bigint }[]) => members.reduce((total,
 const isQuorum = (signers: Member[], members: Member[]) => 3n * sumPower(signers) > 2n * sumPower(members);
 
 /** Returns the indices of the signers. Throws a VerificationError unless a quorum of this epoch's members signed. */
-export function verifyCertificate(networkId: Hex, epoch: bigint, members: Member[], certificate: Certificate): number[] {
+export function verifyCertificate(genesisHash: Hex, epoch: bigint, members: Member[], certificate: Certificate): number[] {
   ensure(certificate.epoch === epoch, "the certificate is from another epoch");
   const signers = listSigners(members, certificate);
   ensure(isQuorum(signers, members), "the signers are not a quorum");
   const message = protocolSigningBytes(
-    networkId,
+    genesisHash,
     epoch,
     SignatureKind.COMMITMENT,
     certificate.height,
@@ -88,12 +69,12 @@ export function verifyCertificate(networkId: Hex, epoch: bigint, members: Member
 }
 
 /** Throws a VerificationError unless `members` are the committee that `signed` names, and have certified it. */
-export function verifyCommitment(networkId: Hex, members: Member[], signed: Commitment, certificate: Certificate): void {
-  ensure(signed.networkId === networkId, "the proof is from another network");
+export function verifyCommitment(genesisHash: Hex, members: Member[], signed: Commitment, certificate: Certificate): void {
+  ensure(signed.genesisHash === genesisHash, "the proof is from another network");
   ensure(signed.validatorsHash === hashCommittee(signed.epoch, members), "the proof is from another committee");
   const isNamed = certificate.height === signed.height && certificate.digest === hashCommitment(signed);
   ensure(isNamed, "the commitments do not lead to the certificate");
-  verifyCertificate(networkId, signed.epoch, members, certificate);
+  verifyCertificate(genesisHash, signed.epoch, members, certificate);
 }
 
 /** Throws a VerificationError unless the commitment closes an epoch and names the next validators. */
@@ -128,8 +109,7 @@ export function verifyL1Certificate({ l1 }: Genesis, members: Member[], change: 
   const next = keccak256(
     concat(nextValidators.flatMap(({ l1Address, power }) => [l1Address, toHex(power, { size: 12 })])),
   );
-  const number = BigInt(l1.firstEpoch) + closing.epoch;
-  const block = [number, closing.height, hashCommitment(closing)] as const;
+  const block = [closing.epoch, closing.height, hashCommitment(closing)] as const;
   const state = [etherRoot, etherTotal, inboxCount, inboxHash] as const;
   const digest = keccak256(encodeAbiParameters(CHECKPOINT, [l1.chainId, l1.contract, ...block, ...state, next]));
   for (const { name, l1Address, signature } of attesters)

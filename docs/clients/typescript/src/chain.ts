@@ -1,6 +1,7 @@
 /** What all proof files share: a certified chain of commitments, and the entries under their roots. */
 import type { Hex } from "viem";
-import { commitment, commitmentCertificate, hashCommitment, type Commitment } from "./certificates.js";
+import { commitmentCertificate } from "./certificates.js";
+import { commitment, hashCommitment, type Commitment } from "./commitment.js";
 import * as c from "./codec.js";
 import { ensure } from "./errors.js";
 import type { Genesis } from "./genesis.js";
@@ -47,7 +48,7 @@ export function verifyChain(light: LightClient, { commitments, certificate }: Ch
   const last = commitments.at(-1)!;
   commitments.slice(0, -1).forEach((entry, i) => {
     const child = commitments[i + 1]!;
-    ensure(entry.networkId === light.genesis.networkId, "the proof is from another network");
+    ensure(entry.genesisHash === light.genesis.genesisHash, "the proof is from another network");
     const isNamed = entry.epoch === last.epoch && entry.validatorsHash === last.validatorsHash;
     ensure(isNamed || entry.epoch < last.epoch, "the proof is from another committee");
     const isLinked = child.height === entry.height + 1n && child.parent === hashCommitment(entry);

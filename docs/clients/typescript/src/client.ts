@@ -96,15 +96,15 @@ export class Client {
     return this.light.genesis;
   }
 
-  /** Fetches the genesis from the node. Without a `networkId` or `trust`, this trusts the node's genesis and history. */
-  static async connect(url: string, { networkId, trust }: { networkId?: Hex; trust?: string } = {}): Promise<Client> {
+  /** Fetches the genesis from the node. Without a `genesisHash` or `trust`, this trusts the node's genesis and history. */
+  static async connect(url: string, { genesisHash, trust }: { genesisHash?: Hex; trust?: string } = {}): Promise<Client> {
     const result = await post<{ genesis: Hex; is_amended: boolean }>(url, "seq_genesis", {});
     const genesis = decodeGenesis(parseBytes(result.genesis, "genesis"));
     ensure(
-      genesis.networkId === (networkId?.toLowerCase() ?? genesis.networkId),
-      `the node is on the network ${genesis.networkId}`,
+      genesis.genesisHash === (genesisHash?.toLowerCase() ?? genesis.genesisHash),
+      `the node has the genesis ${genesis.genesisHash}`,
     );
-    const client = new Client(url, genesis, { trust, isExpiring: (networkId ?? trust) !== undefined });
+    const client = new Client(url, genesis, { trust, isExpiring: (genesisHash ?? trust) !== undefined });
     if (result.is_amended) await client.syncRollups();
     return client;
   }

@@ -69,8 +69,8 @@ export const hashWide = (tag: keyof typeof TAGS, ...parts: Part[]) => bytesToNum
 export const clientSigningBytes = (bundleId: Hex) => join("SSQT", [bundleId]);
 
 /** Returns the 85 bytes that a validator or executor signs (G2). */
-export const protocolSigningBytes = (networkId: Hex, epoch: bigint, kind: number, number: bigint, digest: Hex) =>
-  join("SSQ1", [networkId, epoch, Uint8Array.of(kind), number, digest]);
+export const protocolSigningBytes = (genesisHash: Hex, epoch: bigint, kind: number, number: bigint, digest: Hex) =>
+  join("SSQ1", [genesisHash, epoch, Uint8Array.of(kind), number, digest]);
 
 /** Returns null unless `data` is the canonical encoding of a point that is not of small order. */
 function decodePoint(data: Uint8Array) {

@@ -1,7 +1,7 @@
 /** Verifies the entries that a data rollup published at one height (A23; specs/objects.md, "Data proofs"). */
 import type { Hex } from "viem";
 import { bundleHeader, idFromDigests, leg, legDigest, type Leg } from "./bundle.js";
-import type { Commitment } from "./certificates.js";
+import type { Commitment } from "./commitment.js";
 import { execRootOf, executionEntry } from "./chain.js";
 import * as c from "./codec.js";
 import { ensure } from "./errors.js";
@@ -31,7 +31,12 @@ export interface Publication {
 }
 
 /** Returns all publications of a rollup under a commitment that the caller has authenticated. */
-export function verifyData(proof: c.Decoded<typeof dataProof>, rollup: number, commitment: Commitment): Publication[] {
+export function verifyData(
+  proof: c.Decoded<typeof dataProof>,
+  rollup: number,
+  commitment: Commitment,
+  networkId: Hex,
+): Publication[] {
   ensure(proof.entry.namespace === rollup, "the data proof is for another rollup");
   ensure(execRootOf(proof.entry, proof.path) === commitment.execRoot, "the data proof is not in the commitment");
   const receipts: Uint8Array[] = [];
@@ -44,7 +49,7 @@ export function verifyData(proof: c.Decoded<typeof dataProof>, rollup: number, c
       continue;
     }
     const digests = bundle.legs.map((entry) => (typeof entry === "string" ? entry : legDigest(entry)));
-    const bundleId = idFromDigests(commitment.networkId, { ...bundle, legs: digests });
+    const bundleId = idFromDigests(networkId, { ...bundle, legs: digests });
     bundle.legs.forEach((entry, index) => {
       if (typeof entry === "string") return;
       record(bundleId, index, 1);

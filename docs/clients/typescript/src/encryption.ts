@@ -1,7 +1,7 @@
 /** Encrypts a signed item so that the validators can read it only after its position is final (H4, H5, H11). */
 import { bytesToHex, hexToBytes, type Hex } from "viem";
 import { signBundle, type Bundle } from "./bundle.js";
-import { isClosing } from "./certificates.js";
+import { isClosing } from "./commitment.js";
 import { chain, verifyChain } from "./chain.js";
 import * as c from "./codec.js";
 import { hash, type Account } from "./crypto.js";

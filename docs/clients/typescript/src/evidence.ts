@@ -75,7 +75,7 @@ export interface ProvenOffence {
 /** Verifies an evidence file. Throws a MalformedError or a VerificationError unless it proves an offence. */
 export function verifyEvidence(root: TrustRoot, proof: Uint8Array): ProvenOffence {
   const light = toLightClient(root);
-  const { networkId, parameters } = light.genesis;
+  const { genesisHash, parameters } = light.genesis;
   const file = decodeFile(evidenceFile, proof);
   const epoch = "header" in file ? file.header.epoch : file.epoch;
   const signer = "payload" in file ? file.header.lane : file.signer;
@@ -83,7 +83,7 @@ export function verifyEvidence(root: TrustRoot, proof: Uint8Array): ProvenOffenc
   const offender = members[signer];
   ensure(offender, "the signer is not in the committee");
   const ensureSigned = (kind: number, number: bigint, { digest, signature }: { digest: Hex; signature: Hex }) => {
-    const message = protocolSigningBytes(networkId, epoch, kind, number, digest);
+    const message = protocolSigningBytes(genesisHash, epoch, kind, number, digest);
     ensure(verifySignature(offender.publicKey, message, signature), `${offender.name} has not signed this`);
   };
 

@@ -1,6 +1,7 @@
 /** The genesis, from which a client's trust starts (specs/objects.md, "Genesis"). */
 import { size, type Hex } from "viem";
 import * as c from "./codec.js";
+import { commitment, isClosing } from "./commitment.js";
 import { hash, isPrimeOrderKey, SIGNATURE_SCHEME } from "./crypto.js";
 import { longestFaultyRun } from "./leaders.js";
 import { parameters } from "./parameters.js";
@@ -63,11 +64,12 @@ const rollup = c.struct({
 });
 
 const predecessor = c.struct({
-  networkId: c.bytes(32),
-  height: c.u64,
-  commitment: c.bytes(32),
-  stateHash: c.bytes(32),
-  supplies: c.ascending(c.list(c.struct({ asset: c.text(16), amount: c.u64 }), 65_536), ({ asset }) => asset),
+  commitment,
+  validators: c.list(committeeMember, 256),
+  nextValidatorId: c.uint(2 ** 31 - 1),
+  networkId: c.digest,
+  firstTimeMs: c.u64,
+  firstParameters: parameters,
 });
 
 const genesis = c.struct({
@@ -81,7 +83,7 @@ const genesis = c.struct({
     ({ account }) => account,
   ),
   parameters,
-  l1: c.nullable(c.struct({ chainId: c.u64, contract: c.bytes(20), firstEpoch: c.u32 })),
+  l1: c.nullable(c.struct({ chainId: c.u64, contract: c.bytes(20) })),
   allowedValidators: c.nullable(c.ascending(c.list(c.publicKey, 1024), (account) => account)),
   predecessor: c.nullable(predecessor),
   isDevelopment: c.bool,
@@ -94,16 +96,21 @@ export type Genesis = Omit<c.Decoded<typeof genesis>, "rollups"> & {
   rollups: Rollup[];
   /** The amount of each asset at height 0 (S6). */
   supplies: Map<string, bigint>;
+  /** Identifies this genesis. The signatures of validators and executors cover it. */
+  genesisHash: Hex;
+  /** The hash of the network's first genesis. The signatures of clients cover it, so they outlast an upgrade. */
   networkId: Hex;
+  /** 0, or the epoch in which a continuation resumes (U3). */
+  firstEpoch: bigint;
   validatorsHash: Hex;
-  /** The committee of epochs 0 and 1. */
+  /** The committee of the first two epochs. */
   members: Member[];
   /** The shortest timeout, in blocks, of a bundle that touches an external rollup (A21). */
   minDecideWithin: number;
 };
 
-function sumSupplies({ rollups, predecessor }: c.Decoded<typeof genesis>): Map<string, bigint> {
-  const supplies = new Map(predecessor?.supplies.map(({ asset, amount }) => [asset, amount]));
+function sumSupplies({ rollups }: c.Decoded<typeof genesis>): Map<string, bigint> {
+  const supplies = new Map<string, bigint>();
   for (const { key, value } of rollups.flatMap(({ state }) => state)) {
     const parts = key.split("/");
     const asset = key.startsWith("balance/") ? parts[1] : key.startsWith("pool/") ? parts.at(-1) : undefined;
@@ -116,7 +123,7 @@ function sumSupplies({ rollups, predecessor }: c.Decoded<typeof genesis>): Map<s
 export function decodeGenesis(data: Uint8Array): Genesis {
   c.check(data.length <= MAX_GENESIS_BYTES, "genesis", "at most 24 MiB");
   const fields = c.deserialize(genesis, data, "genesis");
-  const { validators, rollups } = fields;
+  const { validators, rollups, predecessor } = fields;
   const keys = [...validators, ...rollups.flatMap(({ executors }) => executors)].map(({ publicKey }) => publicKey);
   c.check(isDistinct(keys), "genesis", "free of repeated validator and executor keys");
   c.check(isDistinct(validators.map(({ name }) => name)), "genesis.validators", "free of repeated names");
@@ -145,7 +152,6 @@ export function decodeGenesis(data: Uint8Array): Genesis {
     c.check(callGroup === 0 || (vm === "evm" && !isExternal), `${path}.callGroup`, "0 outside embedded EVM rollups");
   });
   const bonded = rollups.flatMap(({ security, executors }) => (security === "attested" ? [] : executors));
-  c.check(fields.predecessor === null || bonded.length === 0, "genesis.rollups", "attested in a continuation");
   c.check(
     bonded.every(({ account, publicKey }) => !accounts.includes(account ?? publicKey)),
     "genesis.rollups",
@@ -175,26 +181,30 @@ export function decodeGenesis(data: Uint8Array): Genesis {
     "given distinct L1 addresses of 20 bytes",
   );
 
-  c.check(
-    fields.predecessor === null
-      ? !fields.l1?.firstEpoch
-      : fields.feeBalances.length === 0 && rollups.every(({ state }) => state.length === 0),
-    "genesis.predecessor",
-    "set if earlier epochs are anchored, and unset if the genesis has state of its own",
-  );
+  const last = predecessor?.commitment;
+  c.check(!last || fields.timeMs >= last.timeMs, "genesis.timeMs", "at least the time of the predecessor's last block");
+  const firstEpoch = last ? last.epoch + BigInt(isClosing(last)) : 0n;
 
-  const members = validators.map((each, id) => ({ ...each, id, account: each.account ?? each.publicKey, address: "" }));
+  const members = validators.map((each, index) => ({
+    ...each,
+    id: (predecessor?.nextValidatorId ?? 0) + index,
+    account: each.account ?? each.publicKey,
+    address: "",
+  }));
   const powers = validators.map(({ power }) => power);
   const totalPower = powers.reduce((sum, power) => sum + power);
   const faultyPower = (totalPower - 1n) / 3n;
-  const networkId = hash("GENESIS", data);
+  const genesisHash = hash("GENESIS", data);
+  const seed = hash("EPOCH_SEED", genesisHash, firstEpoch);
   return {
     ...fields,
-    networkId,
-    validatorsHash: hashCommittee(0n, members),
+    genesisHash,
+    networkId: predecessor?.networkId ?? genesisHash,
+    firstEpoch,
+    validatorsHash: hashCommittee(firstEpoch, members),
     members,
     supplies: sumSupplies(fields),
-    minDecideWithin: Math.min(longestFaultyRun(hash("EPOCH_SEED", networkId, 0n), powers, faultyPower) + 5, 256),
+    minDecideWithin: Math.min(longestFaultyRun(seed, powers, faultyPower) + 5, 256),
   };
 }
 

@@ -1,6 +1,8 @@
 /** Follows committee changes and decides whose certificates to believe (specs/light-client.md). */
-import { checkHandover, epochChange, hashCommitment, verifyCommitment, verifyL1Certificate } from "./certificates.js";
-import type { Certificate, Commitment } from "./certificates.js";
+import { checkHandover, epochChange, verifyCommitment, verifyL1Certificate } from "./certificates.js";
+import { hashCommitment } from "./commitment.js";
+import type { Certificate } from "./certificates.js";
+import type { Commitment } from "./commitment.js";
 import * as c from "./codec.js";
 import { ensure, ForkError, TrustExpiredError, UnknownEpochError } from "./errors.js";
 import { listForkEvidence } from "./forks.js";
@@ -23,7 +25,7 @@ export interface LightClientOptions {
 export class LightClient {
   #ends = new Map<bigint, { closing: Commitment; next: Member[] }>();
   #certificates = new Map<string, Certificate>();
-  #epoch = 0n;
+  #epoch: bigint;
   #trustedDigest?: string;
   #newestTimeMs = 0n;
   readonly #isExpiring: boolean;
@@ -34,6 +36,7 @@ export class LightClient {
     { trust, isExpiring = true, now = Date.now }: LightClientOptions = {},
   ) {
     [this.#isExpiring, this.#now] = [isExpiring && genesis.timeMs > DEVELOPMENT_TIME_MS, now];
+    this.#epoch = genesis.firstEpoch;
     if (trust === undefined) return;
     const match = /^(\d{1,19}):(0x[0-9a-f]{64})$/.exec(trust.toLowerCase());
     c.check(match, "trust", "of the form EPOCH:0xDIGEST");
@@ -63,7 +66,7 @@ export class LightClient {
       verifyL1Certificate(this.genesis, this.getMembers(closing.epoch), change);
     } else {
       ensure(hashCommitment(closing) === this.#trustedDigest, "the epoch change is not the trusted one");
-      ensure(closing.networkId === this.genesis.networkId, "the epoch change is from another network");
+      ensure(closing.genesisHash === this.genesis.genesisHash, "the epoch change is from another network");
     }
     this.#ends.set(this.#epoch, { closing, next: change.nextValidators });
     this.#ends.delete(this.#epoch - MAX_EPOCHS);
@@ -72,7 +75,9 @@ export class LightClient {
 
   /** Returns the committee of an epoch, or throws an UnknownEpochError. */
   getMembers(epoch: bigint): Member[] {
-    const members = epoch < 2n ? this.genesis.members : this.#ends.get(epoch - 1n)?.next;
+    const { firstEpoch } = this.genesis;
+    ensure(epoch >= firstEpoch, `epoch ${epoch} precedes the last upgrade; use the genesis of that time`);
+    const members = epoch < firstEpoch + 2n ? this.genesis.members : this.#ends.get(epoch - 1n)?.next;
     if (!members || this.#trustedDigest !== undefined) throw new UnknownEpochError(epoch);
     return members;
   }
@@ -84,7 +89,7 @@ export class LightClient {
   accept(signed: Commitment, certificate: Certificate): void {
     const { epoch, height } = signed;
     const [start, end, members] = [this.#ends.get(epoch - 1n), this.#ends.get(epoch), this.getMembers(epoch)];
-    verifyCommitment(this.genesis.networkId, members, signed, certificate);
+    verifyCommitment(this.genesis.genesisHash, members, signed, certificate);
     const isInEpoch = height > (start?.closing.height ?? -1n) && height <= (end?.closing.height ?? height);
     ensure(isInEpoch, `height ${height} is not in epoch ${epoch}`);
     if (this.#isExpired(epoch)) this.checkTrust();
@@ -112,7 +117,8 @@ export class LightClient {
   #isExpired(epoch: bigint): boolean {
     if (!this.#isExpiring) return false;
     const { epochMs, unbondingMs } = this.genesis.parameters;
-    const startMs = this.#ends.get(epoch - 1n)?.closing.timeMs ?? this.genesis.timeMs + epoch * BigInt(epochMs);
+    const earliestMs = this.genesis.timeMs + (epoch - this.genesis.firstEpoch) * BigInt(epochMs);
+    const startMs = this.#ends.get(epoch - 1n)?.closing.timeMs ?? earliestMs;
     const endMs = this.#ends.get(epoch)?.closing.timeMs ?? startMs + BigInt(epochMs);
     return BigInt(this.#now()) >= endMs + (BigInt(unbondingMs) * 2n) / 3n;
   }

@@ -1,5 +1,5 @@
 /** Verifies proofs against the exec root: state keys and the directory (A50). */
-import type { Commitment } from "./certificates.js";
+import type { Commitment } from "./commitment.js";
 import { chain, execRootOf, openFile, toGenesis, type ProvenBlock, type TrustRoot } from "./chain.js";
 import * as c from "./codec.js";
 import { hash } from "./crypto.js";

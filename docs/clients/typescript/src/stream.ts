@@ -1,6 +1,7 @@
 /** Verifies the messages of the WebSocket route `/blocks` (specs/rpc.md, "Block stream" and "Verifying finality"). */
 import { hexToBytes, type Hex } from "viem";
-import { commitment, commitmentCertificate, hashCommitment } from "./certificates.js";
+import { commitmentCertificate } from "./certificates.js";
+import { commitment, hashCommitment } from "./commitment.js";
 import { namespaceEntry } from "./chain.js";
 import * as c from "./codec.js";
 import { dataProof, verifyData, type Publication } from "./data.js";
@@ -75,7 +76,7 @@ export class BlockVerifier {
     const { commitment: header, certificate, leaves, outcomes } = message;
     const { height, timeMs, epoch } = header;
     ensure(height === this.#nextHeight + BigInt(this.#uncertified.length), `block ${height} is not the next one`);
-    ensure(header.networkId === this.light.genesis.networkId, "the block is from another network");
+    ensure(header.genesisHash === this.light.genesis.genesisHash, "the block is from another network");
     ensure(
       header.validatorsHash === hashCommittee(epoch, this.light.getMembers(epoch)),
       "the block has another committee",
@@ -109,6 +110,6 @@ export class BlockVerifier {
     const rollup = this.light.genesis.rollups.find(({ id }) => id === this.namespace);
     if (rollup?.vm !== "data" || header.height < (rollup.firstHeight ?? 0n)) return [];
     ensure(data, `block ${header.height} lacks its data proof`);
-    return verifyData(data, this.namespace, header);
+    return verifyData(data, this.namespace, header, this.light.genesis.networkId);
   }
 }

@@ -130,7 +130,7 @@ test("a proof is refused for another request or network, and after a change to a
   assert.throws(() => verifyReceipt(genesis, proof, { ...bundle, legs: bundle.legs.slice(1) }), /other legs/);
   const moved = bundle.legs.map((leg) => ({ ...leg, rollup: leg.rollup + 1 }));
   assert.throws(() => verifyReceipt(genesis, proof, { ...bundle, legs: moved }), /other legs/);
-  assert.throws(() => verifyReceipt({ ...genesis, networkId: zeroHash }, proof, bundle), /another network/);
+  assert.throws(() => verifyReceipt({ ...genesis, genesisHash: zeroHash }, proof, bundle), /another network/);
   for (const changed of withOneBitFlipped(proof))
     assert.throws(() => verifyReceipt(genesis, changed, bundle), isRefusal);
 
@@ -139,7 +139,7 @@ test("a proof is refused for another request or network, and after a change to a
   assert.throws(() => verifyState(genesis, state.proof, { ...query, rollup: "beta" }), /another key/);
   assert.throws(() => verifyState(genesis, state.proof, { ...query, key: "kv/a" }), /another key/);
   assert.throws(() => verifyState(genesis, state.proof, { ...query, height: state.height + 1n }), /another height/);
-  await assert.rejects(Client.connect(url, { networkId: zeroHash }), VerificationError);
+  await assert.rejects(Client.connect(url, { genesisHash: zeroHash }), VerificationError);
 });
 
 test("an EVM bundle with true conditions commits on both chains, also when it is sent again", async () => {

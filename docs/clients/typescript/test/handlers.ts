@@ -2,7 +2,8 @@
 import { bytesToHex, hexToBytes, zeroHash, type Hex } from "viem";
 import { openAttestation } from "../src/attestations.js";
 import { bundleCodec, leg, legDigest, operation, requiredSigners, signBundle } from "../src/bundle.js";
-import { commitment, commitmentCertificate, verifyCertificate } from "../src/certificates.js";
+import { commitmentCertificate, verifyCertificate } from "../src/certificates.js";
+import { commitment } from "../src/commitment.js";
 import { deserialize, type StateValue } from "../src/codec.js";
 import { clientSigningBytes, hash, protocolSigningBytes, seedToAccount, verifySignature } from "../src/crypto.js";
 import { dataProof, verifyData, type Publication } from "../src/data.js";
@@ -80,11 +81,14 @@ export const HANDLERS: Record<string, Handler> = {
   object_decoding: verifier(({ type, bytes }) => DECODERS[type]!(hexToBytes(bytes))),
 
   genesis: verifier((input) => {
-    const { networkId, timeMs, validators, validatorsHash, minDecideWithin } = genesisOf(input);
+    const genesis = genesisOf(input);
+    const { genesisHash, firstEpoch, timeMs, validators, validatorsHash, minDecideWithin } = genesis;
+    const height = genesis.predecessor?.commitment.height ?? 0n;
     const cut = validators.map(() => [0n, hexToBytes(zeroHash)]);
-    const header = encode([0n, 0n, 0n, 0n, hexToBytes(hash("GENESIS_BLOCK", networkId)), timeMs, 0n, cut]);
+    const header = encode([firstEpoch, 0n, height, 0n, hexToBytes(hash("GENESIS_BLOCK", genesisHash)), timeMs, 0n, cut]);
     return {
-      network_id: networkId,
+      genesis_hash: genesisHash,
+      network_id: genesis.networkId,
       validators_hash: validatorsHash,
       block_digest: hash("BLOCK", header),
       min_decide_within: minDecideWithin,
@@ -104,8 +108,8 @@ export const HANDLERS: Record<string, Handler> = {
     };
   },
 
-  async protocol_signing({ seed, network_id, epoch, kind, number, digest }) {
-    const message = protocolSigningBytes(network_id, BigInt(epoch), kind, BigInt(number), digest);
+  async protocol_signing({ seed, genesis_hash, epoch, kind, number, digest }) {
+    const message = protocolSigningBytes(genesis_hash, BigInt(epoch), kind, BigInt(number), digest);
     return { signing_bytes: bytesToHex(message), signature: bytesToHex(await seedToAccount(seed).sign(message)) };
   },
 
@@ -135,17 +139,17 @@ export const HANDLERS: Record<string, Handler> = {
   }),
 
   commitment_certificate: verifier((input) => {
-    const { networkId, members } = genesisOf(input);
+    const { genesisHash, members } = genesisOf(input);
     const certificate = deserialize(commitmentCertificate, hexToBytes(input.certificate));
-    return { signers: verifyCertificate(networkId, 0n, members, certificate) };
+    return { signers: verifyCertificate(genesisHash, 0n, members, certificate) };
   }),
 
   epoch_change: verifier((input) => {
     const light = follow(input);
     const epoch = light.nextEpoch;
     // The light client ignores an epoch that it has passed.
-    ensure(epoch === BigInt(input.changes.length), "a change is repeated");
-    const seed = hash("EPOCH_SEED", light.genesis.networkId, epoch);
+    ensure(epoch === light.genesis.firstEpoch + BigInt(input.changes.length), "a change is repeated");
+    const seed = hash("EPOCH_SEED", light.genesis.genesisHash, epoch);
     return { epoch: Number(epoch), validators_hash: hashCommittee(epoch, light.getMembers(epoch)), seed };
   }),
 
@@ -231,7 +235,8 @@ export const HANDLERS: Record<string, Handler> = {
 
   data_proof: verifier((input) => {
     const trusted = deserialize(commitment, hexToBytes(input.commitment));
-    const publications = verifyData(deserialize(dataProof, hexToBytes(input.proof)), input.rollup, trusted);
+    const proof = deserialize(dataProof, hexToBytes(input.proof));
+    const publications = verifyData(proof, input.rollup, trusted, input.network_id);
     return { published: publications.map(describePublication) };
   }),
 
