@@ -58,7 +58,7 @@ def list_final_blocks(
         require(commitment.height == height, "the commitment must have the next height")
         require(not blocks or commitment.parent == blocks[-1].message.commitment.digest, "the parent is wrong")
         _verify_roots(message, namespace)
-        blocks.append(VerifiedBlock(message, _list_published(directory, message, namespace)))
+        blocks.append(VerifiedBlock(message, _list_published(directory, message, namespace, light.genesis.network_id)))
         if certificate is not None:
             subject = (certificate.epoch, certificate.height, certificate.digest)
             require(subject == (commitment.epoch, height, commitment.digest), "the certificate names another block")
@@ -77,11 +77,11 @@ def _verify_roots(message: BlockMessage, namespace: RollupId) -> None:
 
 
 def _list_published(
-    directory: Sequence[DirectoryEntry], message: BlockMessage, namespace: RollupId
+    directory: Sequence[DirectoryEntry], message: BlockMessage, namespace: RollupId, network_id: Digest
 ) -> list[tuple[Digest, int, Leg]]:
     started = (entry.rollup for entry in directory if entry.first_height <= message.commitment.height)
     if not any(rollup.id == namespace and rollup.vm == DATA_VM for rollup in started):
         return []
     require(message.data is not None, "every height of a data rollup needs a data proof")
     assert message.data is not None
-    return message.data.verify(namespace, message.commitment)
+    return message.data.verify(namespace, message.commitment, network_id)

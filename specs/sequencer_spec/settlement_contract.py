@@ -207,15 +207,15 @@ def refund(contract: Contract, call: Call, index: int, entry: bytes) -> None:
     call.send(entry[1:21], sum_deposits([entry]) * GWEI)
 
 
-def hash_approval(contract: Contract, network: Digest, committee_hash: Digest) -> Digest:
+def hash_approval(contract: Contract, genesis_hash: Digest, committee_hash: Digest) -> Digest:
     """Return the hash that validators sign to approve a continuation (U5)."""
-    return _hash_words(contract.chain_id, contract.address, contract.epochs, network, committee_hash)
+    return _hash_words(contract.chain_id, contract.address, contract.epochs, genesis_hash, committee_hash)
 
 
 def hand_over(
     contract: Contract,
     call: Call,
-    network: Digest,
+    genesis_hash: Digest,
     committee_hash: Digest,
     committee: Sequence[bytes],
     signers: int,
@@ -224,8 +224,8 @@ def hand_over(
     """Expect the checkpoints of a continuation from now on (U5)."""
     require(not contract.is_frozen, "frozen")
     require(committee_hash != contract.committee_hash, "same committee")
-    verify_quorum(contract, hash_approval(contract, network, committee_hash), committee, signers, signatures)
-    contract.committee_hash, contract.height = committee_hash, 0
+    verify_quorum(contract, hash_approval(contract, genesis_hash, committee_hash), committee, signers, signatures)
+    contract.committee_hash = committee_hash
 
 
 def sum_deposits(entries: Sequence[bytes]) -> int:

@@ -79,7 +79,7 @@ def test_devnet_passes_every_check(url: str, capsys: pytest.CaptureFixture[str])
 @pytest.mark.parametrize(
     ("method", "alter", "case", "message"),
     [
-        ("seq_genesis", replace_field("network_id", flip_last_digit), "network id", "seq_genesis"),
+        ("seq_genesis", replace_field("genesis_hash", flip_last_digit), "genesis hash", "seq_genesis"),
         ("seq_getBlocks", replace_field("certificate.bytes", flip_last_digit), "linked", "specification rejects"),
         ("seq_getBlocks", replace_field("blocks.0.rollups.0.leaves", lambda _: ["0x00"]), "linked", "batch_root"),
         ("seq_getTransactionReceipt", replace_field("status", lambda _: "committed"), "bad key", "receipt"),

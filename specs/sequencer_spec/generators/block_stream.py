@@ -70,7 +70,7 @@ def _make_block(
         bundles.append(AbortedBundle(bundle.id, (1,)) if bundle is ABORTED else committed)
     outcomes.sort()
     entry = ExecutionEntry(DATA, 0, fill(0), compute_root(receipts))
-    names = (genesis.network_id, 0, FIRST_HEIGHT, fill(1), genesis.time_ms, fill(2), genesis.committee.digest)
+    names = (genesis.hash, 0, FIRST_HEIGHT, fill(1), genesis.time_ms, fill(2), genesis.committee.digest)
     roots = (compute_root(each) for each in (entries, (), [*map(encode, outcomes)], [encode(entry)]))
     data = DataProof(entry, MerklePath(0, 1, ()), tuple(bundles)) if namespace == DATA else None
     own = tuple(leaves.get(namespace, ()))
@@ -86,7 +86,7 @@ def _sign(block: BlockMessage, draft: Draft | None = None, genesis: Genesis = GE
         "digest": commitment.digest,
     } | changes
     epoch, height, digest = subject.values()
-    signatures = draft.sign(genesis.network_id, epoch, SignatureKind.COMMITMENT, height, digest)
+    signatures = draft.sign(genesis.hash, epoch, SignatureKind.COMMITMENT, height, digest)
     return replace(block, certificate=CommitmentCertificate(epoch, height, digest, draft.bitmap, signatures))
 
 
@@ -114,7 +114,7 @@ def _list_position_rows() -> Rows:
     posts = _link([_make_block(DATA, decided=[COMMITTED])] * 4)
     for i, position in name_positions(4).items():
         block, subject = good[i], f"A stream whose {position} block"
-        changes: dict[str, Any] = {"network_id": fill(9), "validators_hash": fill(9), "height": FIRST_HEIGHT + i + 1}
+        changes: dict[str, Any] = {"genesis_hash": fill(9), "validators_hash": fill(9), "height": FIRST_HEIGHT + i + 1}
         for field, value in changes.items():
             rows.append((f"{subject} has another {field}", f"{FINALITY}.2", _give(_link(blocks, i, **{field: value}))))
         hidden = replace(block, entries=block.entries[::2], leaves=())
@@ -158,7 +158,7 @@ def _list_cases() -> list[Case]:
     first, second, third = _link([_make_block(ALPHA, [COMMITTED]), empty, empty])
     ordering = _make_block(DATA, [COMMITTED, COMMITTED, ABORTED, LATE], [COMMITTED, ABORTED])
     publishing = _link([ordering, _make_block(DATA), _make_block(DATA, decided=[LATE])])
-    later = {"epoch": 1, "validators_hash": make_committee(GENESIS.network_id, 1, GENESIS.committee.validators).digest}
+    later = {"epoch": 1, "validators_hash": make_committee(GENESIS.hash, 1, GENESIS.committee.validators).digest}
     valid, invalid = list_certificate_rows("A block with a certificate", f"{FINALITY}.8", f"{FINALITY}.9", certify)
     valid += [
         ("A block with three legs on the rollup", STREAM, _give([full])),

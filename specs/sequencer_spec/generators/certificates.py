@@ -43,7 +43,7 @@ class Draft:
 
     def sign(
         self,
-        network_id: bytes,
+        genesis_hash: bytes,
         epoch: int,
         kind: int,
         number: int,
@@ -51,7 +51,7 @@ class Draft:
         get_name: Callable[[int], str] = "v{}".format,
     ) -> tuple[bytes, ...]:
         """Return the protocol signatures of the members that `get_name` names."""
-        own = {"network": network_id, "epoch": epoch, "kind": kind, "number": number, "digest": digest}
+        own = {"network": genesis_hash, "epoch": epoch, "kind": kind, "number": number, "digest": digest}
         other = {
             "network": fill(0xEE),
             "epoch": epoch ^ 1,
@@ -68,7 +68,7 @@ def certify_as_executors(draft: Draft) -> tuple[Genesis, ExecutorCertificate]:
     rollup = replace(GENESIS.get_rollup(EXTERNAL), executors=list_executors("x", len(draft.powers)))
     genesis = replace(GENESIS, validators=list_validators(1), rollups=(rollup,))
     heartbeat = HeartbeatAttestation(EXTERNAL, 9)
-    subject = (genesis.network_id, 0, SignatureKind.EXECUTOR, heartbeat.height, heartbeat.digest)
+    subject = (genesis.hash, 0, SignatureKind.EXECUTOR, heartbeat.height, heartbeat.digest)
     signatures = draft.sign(*subject, lambda index: "x" + chr(ord("a") + index))
     return genesis, ExecutorCertificate(heartbeat, draft.signers, signatures)
 

@@ -29,7 +29,7 @@ from sequencer_spec.proofs import CertifiedChain, KeyProof, SolvencyProof, verif
 from sequencer_spec.signatures import SignatureKind
 from sequencer_spec.state_tree import TreeProof, compute_state_root
 from sequencer_spec.types.commitment import Commitment, CommitmentCertificate, ExecutionEntry
-from sequencer_spec.types.genesis import Genesis, Plugin, Predecessor, Rollup, RollupKind
+from sequencer_spec.types.genesis import Genesis, Plugin, Rollup, RollupKind
 from sequencer_spec.types.l1 import L1Config
 from sequencer_spec.types.transfer import Transfer
 
@@ -190,7 +190,7 @@ def _prove(asset: str, account: bytes, claims: list[Claim], *indices: tuple[int,
     entry = ExecutionEntry(options.get("namespace", 0), 5, compute_state_root(system), fill(1))
     assets = [encode_asset_entry(asset, options.get("root", compute_sum_root(claims))), fill(3) + bytes(16) + b"zinc"]
     genesis = options.get("genesis", GENESIS)
-    names = (genesis.network_id, 0, 5, fill(4), genesis.time_ms, fill(5), genesis.committee.digest)
+    names = (genesis.hash, 0, 5, fill(4), genesis.time_ms, fill(5), genesis.committee.digest)
     commitment = Commitment(
         *names, fill(6), fill(7), fill(8), compute_root([encode(entry)]), fill(9), compute_root(assets)
     )
@@ -294,17 +294,16 @@ def _list_solvency_proofs() -> list[Case]:
         )
 
     def give(file: SolvencyProof) -> Json:
-        return {"genesis": to_wire(networks[file.chain.commitments[-1].network_id]), "file": to_wire(file)}
+        return {"genesis": to_wire(networks[file.chain.commitments[-1].genesis_hash]), "file": to_wire(file)}
 
     alpha, beta = (replace(each, state=()) for each in GENESIS.rollups[:2])
     pooled = (replace(alpha, state=((ALICE_USD, 60), ("kv/usd", 5))), replace(beta, state=(("pool/a-usd/usd", 40),)))
-    predecessor = Predecessor(fill(1), 9, fill(2), fill(3), (("usd", 100),))
-    networks = {GENESIS.network_id: GENESIS}
+    networks = {GENESIS.hash: GENESIS}
     for subject, genesis in (
         ("A supply from a balance and a pool", replace(GENESIS, rollups=pooled)),
-        ("A supply that a continuation inherits", replace(GENESIS, rollups=(alpha,), predecessor=predecessor)),
+        ("A supply in a continuation", samples.make_continuation(replace(GENESIS, rollups=pooled))),
     ):
-        networks[genesis.network_id] = genesis
+        networks[genesis.hash] = genesis
         valid.append((subject, "S8.1", _prove("usd", ALICE, usd, (ALPHA, 0), genesis=genesis)))
     return samples.list_validity_cases(_verify_solvency, give, valid, invalid)
 

@@ -49,8 +49,8 @@ def _prove(
     """Return the proof of a state that has at most this key. The changes are to the commitment."""
     state = {} if value is None else {key: value}
     entry = ExecutionEntry(namespace, 5, compute_state_root(state), fill(1))
-    committee = make_committee(genesis.network_id, epoch, genesis.committee.validators)
-    names: dict[str, Any] = {"network_id": genesis.network_id, "epoch": epoch, "validators_hash": committee.digest}
+    committee = make_committee(genesis.hash, epoch, genesis.committee.validators)
+    names: dict[str, Any] = {"genesis_hash": genesis.hash, "epoch": epoch, "validators_hash": committee.digest}
     commitment = replace(FIRST, exec_root=compute_root([encode(entry)]), **names | changes)
     subject = (commitment.height, commitment.digest)
     signatures = samples.sign_quorum(SignatureKind.COMMITMENT, *subject, signers, epoch=epoch, genesis=genesis)

@@ -31,7 +31,7 @@ from sequencer_spec.types.commitment import Commitment, CommitmentCertificate, C
 from sequencer_spec.types.directory import ExecutorKey, RollupRequest
 from sequencer_spec.types.encryption import ValidatorShares
 from sequencer_spec.types.epoch_change import EpochChange, L1Certificate
-from sequencer_spec.types.genesis import Genesis, Plugin, Predecessor, RollupKind, Security
+from sequencer_spec.types.genesis import Genesis, Plugin, RollupKind, Security
 from sequencer_spec.types.inbox import InboxBody, RangeVote
 from sequencer_spec.types.l1 import BridgeState, L1Config, L1Vote
 from sequencer_spec.types.outcome import OutcomeLeaf, Status
@@ -228,6 +228,7 @@ def _list_payload_cases() -> list[Case]:
 def _describe_genesis(given: Json) -> Json:
     genesis = samples.read_genesis(given)
     return {
+        "genesis_hash": to_hex(genesis.hash),
         "network_id": to_hex(genesis.network_id),
         "validators_hash": to_hex(genesis.committee.digest),
         "block_digest": to_hex(genesis.header.digest),
@@ -265,20 +266,14 @@ def _list_genesis_cases() -> list[Case]:
     seated = replace(executors[0], account=GENESIS.validators[0].public_key)
     oversized = (replace(GENESIS.rollups[0], state_quota=448 << 20), *GENESIS.rollups[1:])
     crowded = replace(parameters(max_batch_bytes=1 << 20), validators=samples.list_validators(*[1] * 64))
-    predecessor = Predecessor(fill(1), 9, fill(2), fill(3), (("gold", 5), ("silver", 6)))
-    continued = replace(
-        with_l1(*addresses),
-        rollups=tuple(replace(each, state=()) for each in GENESIS.rollups),
-        fee_balances=(),
-        l1=L1Config(1, b"\xcc" * 20, 7),
-        predecessor=predecessor,
-    )
+    continued = samples.make_continuation(with_l1(*addresses), 7, 90)
     valid = [
-        ("A continuation", "19 20 21", continued),
+        ("A continuation within an epoch", "19 U3", continued),
+        ("A continuation after a closing block", "19 U3", samples.make_continuation(secure(), 7, 90, True)),
         ("A genesis with every kind of rollup", "1 3 5 6 7", GENESIS),
-        ("An optimistic rollup", "22 24 25", secure()),
-        ("An optimistic rollup with a plug-in", "22", secure(vm="counter", plugin=Plugin("1.0", True))),
-        ("A validity rollup", "23", secure(security=Security.VALIDITY)),
+        ("An optimistic rollup", "20 22", secure()),
+        ("An optimistic rollup with a plug-in", "20", secure(vm="counter", plugin=Plugin("1.0", True))),
+        ("A validity rollup", "21", secure(security=Security.VALIDITY)),
         ("A genesis with initial state", "2", rollup(1, state=(("B", 1), ("a", b"blue")))),
         ("A genesis with fee balances", "4", replace(GENESIS, fee_balances=((fill(1), 5), (fill(2), 0)))),
         ("A genesis with a plug-in", "objects#genesis", rollup(1, vm="counter", plugin=Plugin("1.0", True))),
@@ -297,7 +292,7 @@ def _list_genesis_cases() -> list[Case]:
         (
             "A committee whose longest run of faulty leaders spans two cycles of the schedule",
             "A21",
-            # These priorities never tie, so the schedule does not depend on the network id.
+            # These priorities never tie, so the schedule does not depend on the genesis hash.
             replace(GENESIS, validators=samples.list_validators(156, 196, 197, 1, 179)),
         ),
     ]
@@ -329,19 +324,15 @@ def _list_genesis_cases() -> list[Case]:
         ("A transfer rollup with a chain id", "12", rollup(1, chain_id=5)),
         ("An unknown security setting", "objects#genesis", secure(security="trusted")),
         ("A secured rollup without a gas rate", "12 W1.1", secure(gas_per_second=0)),
-        ("A secured embedded rollup", "22 W1.1", secure(1)),
-        ("A secured geth rollup", "22 W1.1", secure(samples.GETH)),
-        ("A validity rollup with the VM amm", "23", secure(security=Security.VALIDITY, vm="amm")),
-        ("A validity rollup with a plug-in", "23", secure(security=Security.VALIDITY, plugin=Plugin("1.0", True))),
-        ("A continuation with a secured rollup", "24 W1.1", replace(secure(), predecessor=predecessor)),
-        ("A validator's account with a seat of a secured rollup", "25 W1.1", secure(executors=(seated,))),
+        ("A secured embedded rollup", "20 W1.1", secure(1)),
+        ("A secured geth rollup", "20 W1.1", secure(samples.GETH)),
+        ("A validity rollup with the VM amm", "21", secure(security=Security.VALIDITY, vm="amm")),
+        ("A validity rollup with a plug-in", "21", secure(security=Security.VALIDITY, plugin=Plugin("1.0", True))),
+        ("A validator's account with a seat of a secured rollup", "22 W1.1", secure(executors=(seated,))),
         ("A challenge window of no heights", "14", parameters(challenge_heights=0)),
         ("Another signature scheme", "13", replace(GENESIS, scheme="ed25519-zip215")),
         ("State quotas above 512 MiB in total", "18", replace(GENESIS, rollups=oversized)),
-        ("A continuation with fee balances", "19", replace(continued, fee_balances=((fill(1), 5),))),
-        ("A continuation with initial state", "19", replace(rollup(1, state=(("a", 1),)), predecessor=predecessor)),
-        ("A repeated supply", "20", replace(continued, predecessor=replace(predecessor, supplies=(("a", 1),) * 2))),
-        ("Earlier epochs without a predecessor", "21", replace(continued, predecessor=None)),
+        ("A continuation that precedes its predecessor", "19", replace(continued, time_ms=GENESIS.time_ms - 1)),
         ("A lane advance of 17", "14", parameters(max_lane_advance=17)),
         ("A pace above twice the base timeout", "14", parameters(pace_ms=601)),
         ("A batch limit above a lane's share of memory", "15", crowded),
@@ -359,7 +350,7 @@ def _list_genesis_cases() -> list[Case]:
     plugin = replace(outer, vm="shop", plugin=Plugin("1.0", True), executors=(owned,), state=(("a", 1), ("b", b"a")))
     founder = replace(continued.validators[0], account=fill(7))
     small = replace(GENESIS, validators=(founder,), rollups=(plugin,), fee_balances=((fill(1), 5),))
-    inherited = replace(small, rollups=GENESIS.rollups[:1], fee_balances=(), l1=continued.l1, predecessor=predecessor)
+    resumed = samples.make_continuation(replace(small, rollups=GENESIS.rollups[:1], fee_balances=(), l1=continued.l1))
     listed = replace(outer, id=4, executors=samples.list_executors("x", 4), state=name_entries("kv"))
     large = replace(
         with_l1(*addresses),
@@ -374,7 +365,7 @@ def _list_genesis_cases() -> list[Case]:
     )
     constraints = Constraints()
     constraints.add("A genesis", "objects#genesis", replace(small, allowed_validators=keys[:1]))
-    constraints.add("A continuation", "objects#genesis", inherited)
+    constraints.add("A continuation", "objects#genesis", resumed)
     constraints.add_rules("A genesis of longer lists", "objects#genesis", large)
     valid, invalid = valid + constraints.valid, invalid + constraints.invalid
     cases = samples.list_validity_cases(_describe_genesis, lambda each: {"genesis": to_wire(each)}, valid, invalid)
@@ -392,7 +383,7 @@ def _list_message_cases() -> list[Case]:
     nullify = Vote(VoteKind.NULLIFY, 0, 3, fill(0), SIGNATURE, True, certificate)
     have = messages.Have(((1, 1, BATCH.digest),), (0, 1, 0, 0), (0, 2))
     equivocation = Equivocation(1, 0, 2, 7, (fill(1), SIGNATURE), (fill(2), SIGNATURE))
-    hello = messages.Hello(7, GENESIS.network_id, 0, 3, 1, 2, HEADER.digest, (certificate,), (nullify,), have)
+    hello = messages.Hello(7, GENESIS.hash, 0, 3, 1, 2, HEADER.digest, (certificate,), (nullify,), have)
     l1_certificate = L1Certificate(BridgeState(fill(1), 2, 3, fill(4)), b"\1", (bytes(65),))
     change = EpochChange(COMMITMENT, CHAIN.certificate, GENESIS.committee.validators, l1_certificate)
     bodies = [
@@ -501,7 +492,8 @@ HANDLERS = [
     Handler(
         "genesis",
         """Decode and validate a genesis (objects.md, "Genesis"). Input: {genesis (encoded)}. Output: {valid: false}, or
-        {valid: true, network_id, validators_hash, block_digest (of the genesis block), min_decide_within (A21)}.""",
+        {valid: true, genesis_hash, network_id, validators_hash, block_digest (of the genesis block),
+        min_decide_within (A21)}.""",
         _describe_genesis,
         _list_genesis_cases,
     ),

@@ -19,7 +19,7 @@ from sequencer_spec.types.block import FLAG_CLOSING, BlockHeader, Tip, make_base
 from sequencer_spec.types.commitment import Commitment, CommitmentCertificate
 from sequencer_spec.types.committee import Committee, Validator, make_committee
 from sequencer_spec.types.epoch_change import EpochChange, L1Certificate
-from sequencer_spec.types.genesis import Genesis, Predecessor
+from sequencer_spec.types.genesis import Genesis
 from sequencer_spec.types.l1 import BridgeState, L1Config, compute_l1_checkpoint_digest, sign_l1_digest
 
 BRIDGE = BridgeState(fill(0xE1), 5_000, 3, fill(0xE2))
@@ -39,7 +39,11 @@ class Network:
     """Three epochs, of which the last has other members, another order and unequal powers."""
 
     def __init__(
-        self, l1: L1Config | None, time_ms: int = samples.GENESIS.time_ms, powers: Sequence[int] = (1, 1, 1, 1)
+        self,
+        l1: L1Config | None,
+        time_ms: int = samples.GENESIS.time_ms,
+        powers: Sequence[int] = (1, 1, 1, 1),
+        first_epoch: int = 0,
     ) -> None:
         validators = [
             replace(each, l1_address=get_address(_get_l1_key(each.name))) for each in samples.list_validators(*powers)
@@ -47,10 +51,8 @@ class Network:
         self.genesis: Genesis = replace(
             samples.GENESIS, time_ms=time_ms, validators=tuple(validators), rollups=samples.GENESIS.rollups[:1], l1=l1
         )
-        if l1 is not None and l1.first_epoch:
-            predecessor = Predecessor(fill(1), 9, fill(2), fill(3), ())
-            rollups = tuple(replace(each, state=()) for each in self.genesis.rollups)
-            self.genesis = replace(self.genesis, rollups=rollups, fee_balances=(), predecessor=predecessor)
+        if first_epoch:
+            self.genesis = samples.make_continuation(self.genesis, first_epoch, 10 * first_epoch + 2)
         first = self.genesis.committee.validators
         later = (
             _make_validator(4, 3),
@@ -59,17 +61,17 @@ class Network:
             _make_validator(6),
             _make_validator(7),
         )
-        self.committees = [
-            make_committee(self.genesis.network_id, epoch, each)
-            for epoch, each in enumerate((first, first, later, later))
-        ]
+        self.committees = {
+            epoch: make_committee(self.genesis.hash, epoch, each)
+            for epoch, each in enumerate((first, first, later, later), first_epoch)
+        }
 
     def end(
         self, epoch: int = 0, signers: Sequence[int] = (0, 1, 3), keys: Committee | None = None, **changes: Any
     ) -> EpochChange:
         """Return the end of an epoch, signed with the keys of its own committee unless `keys` names another."""
-        committee, following, network_id = self.committees[epoch], self.committees[epoch + 1], self.genesis.network_id
-        fields = (network_id, epoch, 10 * (epoch + 1), fill(1), self.genesis.time_ms + 1, fill(2), committee.digest)
+        committee, following, genesis_hash = self.committees[epoch], self.committees[epoch + 1], self.genesis.hash
+        fields = (genesis_hash, epoch, 10 * (epoch + 1), fill(1), self.genesis.time_ms + 1, fill(2), committee.digest)
         roots = (fill(3), fill(4), fill(5), fill(6))
         commitment = replace(Commitment(*fields, *roots, following.digest, fill(7)), **changes)
         certificate = self.certify(commitment, epoch, signers, keys or committee)
@@ -80,7 +82,7 @@ class Network:
         self, commitment: Commitment, epoch: int, signers: Sequence[int], keys: Committee
     ) -> CommitmentCertificate:
         subject = (commitment.height, commitment.digest)
-        message = compute_signing_bytes(self.genesis.network_id, epoch, SignatureKind.COMMITMENT, *subject)
+        message = compute_signing_bytes(self.genesis.hash, epoch, SignatureKind.COMMITMENT, *subject)
         signatures = tuple(sign(get_seed(keys.validators[each].name), message) for each in signers)
         return CommitmentCertificate(epoch, *subject, encode_signers(signers), signatures)
 
@@ -105,7 +107,7 @@ def _follow(given: Json) -> Json:
     genesis = samples.read_genesis(given)
     committee = genesis.committee
     for change in given["changes"]:
-        committee = decode(from_hex(change), EpochChange).verify(genesis.network_id, genesis.l1, committee)
+        committee = decode(from_hex(change), EpochChange).verify(genesis.hash, genesis.l1, committee)
     return {"epoch": committee.epoch, "validators_hash": to_hex(committee.digest), "seed": to_hex(committee.seed)}
 
 
@@ -158,23 +160,17 @@ def _list_l1_changes() -> list[Case]:
     def l1(**changes: Any) -> Json:
         return n.give(replace(first, l1_certificate=replace(original, **changes)))
 
-    continuation = Network(replace(L1, first_epoch=5))
-    inherited = continuation.end(0)
+    continuation = Network(L1, first_epoch=5)
     valid = [
         (
-            "A checkpoint of a continuation, whose number includes its first epoch",
-            "9 U5.1",
-            continuation.give(inherited),
+            "The first checkpoints of a continuation",
+            "9 U3",
+            continuation.give(continuation.end(5), continuation.end(6)),
         ),
         ("A sequence of changes with L1 certificates", "8 9", n.give(first, n.end(1), n.end(2, (0, 2, 4)))),
         ("An L1 certificate of another quorum than the commitment's", "9", n.give(n.sign_for_l1(first, (1, 2, 3)))),
     ]
     invalid = [
-        (
-            "A checkpoint that omits the first epoch",
-            "9 U5.1",
-            continuation.give(continuation.sign_for_l1(inherited, l1=L1)),
-        ),
         ("A change without its L1 certificate", "8", n.give(replace(first, l1_certificate=None))),
         ("An L1 signature with a high s", "9", l1(signatures=(malleated, *others))),
         (
@@ -191,7 +187,7 @@ def _sign_commitment(draft: Draft) -> Json:
     n = Network(None, powers=draft.powers)
     change = n.end(0, ())
     subject = (change.commitment.height, change.commitment.digest)
-    signatures = draft.sign(n.genesis.network_id, 0, SignatureKind.COMMITMENT, *subject)
+    signatures = draft.sign(n.genesis.hash, 0, SignatureKind.COMMITMENT, *subject)
     return n.give(replace(change, certificate=CommitmentCertificate(0, *subject, draft.bitmap, signatures)))
 
 
@@ -201,10 +197,10 @@ def _sign_checkpoint(draft: Draft) -> Json:
     change = n.end(0, range(len(draft.powers)))
     l1 = {
         "network": replace(L1, chain_id=1),
-        "epoch": replace(L1, first_epoch=1),
         "kind": replace(L1, contract=bytes(20)),
     }.get(draft.other, L1)
     commitment = {
+        "epoch": replace(change.commitment, epoch=1),
         "number": replace(change.commitment, height=11),
         "digest": replace(change.commitment, parent=fill(9)),
     }.get(draft.other, change.commitment)
@@ -222,7 +218,7 @@ def _list_derived_changes() -> list[Case]:
     for epoch, position in name_positions(3).items():
         good = changes[epoch]
         for text, rule, change in (
-            ("belongs to another network", "4", n.end(epoch, network_id=fill(9))),
+            ("belongs to another network", "4", n.end(epoch, genesis_hash=fill(9))),
             ("does not close its epoch", "5", n.end(epoch, claims_root=ZERO_DIGEST)),
             ("lacks a quorum", "6", n.sign_for_l1(n.end(epoch, (0, 1)))),
             ("names other next validators", "7", n.end(epoch, next_validators_hash=fill(9))),
@@ -234,7 +230,7 @@ def _list_derived_changes() -> list[Case]:
 
     def elect(*validators: Validator) -> Json:
         """Return a history that properly elects these validators for epoch 2, the first after the genesis's."""
-        following = make_committee(single.genesis.network_id, 2, validators)
+        following = make_committee(single.genesis.hash, 2, validators)
         change = single.end(1, (0,), next_validators_hash=following.digest)
         return single.give(single.end(0, (0,)), replace(change, next_validators=validators))
 

@@ -151,9 +151,9 @@ def _make_inbox_case() -> Case:
     first = InboxBody(0, 0, bytes(32), (deposit(samples.EVM, ALICE, 10**9),), ())
     second = InboxBody(0, 1, first.inbox_hash, tuple(map(force, items[1:])), ())
     blocks = [
-        [certify(genesis.network_id, first, ["v0"])],
+        [certify(genesis.hash, first, ["v0"])],
         items[:3],
-        [items[1], certify(genesis.network_id, second, ["v0"])],
+        [items[1], certify(genesis.hash, second, ["v0"])],
     ]
     listed = [
         {"time_ms": str(genesis.time_ms + time), "items": list(map(to_hex, block))}

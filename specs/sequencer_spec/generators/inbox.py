@@ -37,11 +37,11 @@ def add_l1(genesis: Genesis) -> Genesis:
     return replace(genesis, validators=tuple(validators), l1=L1Config(1, b"\xc0" * 20))
 
 
-def certify(network_id: Digest, body: InboxBody, names: Sequence[str]) -> bytes:
+def certify(genesis_hash: Digest, body: InboxBody, names: Sequence[str]) -> bytes:
     """Return the INBOX item that the named keys have signed."""
     body = replace(body, signers=tuple(map(get_key, names)))
     return encode(
-        InboxItem(body, tuple(sign(get_seed(name), body.compute_signing_bytes(network_id)) for name in names))
+        InboxItem(body, tuple(sign(get_seed(name), body.compute_signing_bytes(genesis_hash)) for name in names))
     )
 
 
@@ -53,7 +53,7 @@ def _run(given: Json) -> Json:
     for inbox_range in cut_ranges(entries):
         body = InboxBody(int(given["epoch"]), index, inbox_hash, tuple(inbox_range), ())
         index, inbox_hash = index + len(inbox_range), body.inbox_hash
-        message = to_hex(body.compute_signing_bytes(from_hex(given["network_id"])))
+        message = to_hex(body.compute_signing_bytes(from_hex(given["genesis_hash"])))
         ranges.append({"count": len(inbox_range), "inbox_hash": to_hex(inbox_hash), "signing_bytes": message})
     return {"ranges": ranges}
 
@@ -68,7 +68,7 @@ def _list_cases() -> Iterator[Case]:
         ("A range may not have 49,153 bytes", [(large, 11), ((force(b"x"), 3_866), 1), (paid, 1)]),
     ):
         entries = [{"bytes": to_hex(entry), "length": length, "count": count} for (entry, length), count in runs]
-        start = {"network_id": to_hex(fill(1)), "epoch": "2", "first_index": "7", "previous_hash": to_hex(fill(3))}
+        start = {"genesis_hash": to_hex(fill(1)), "epoch": "2", "first_index": "7", "previous_hash": to_hex(fill(3))}
         yield Case(name, "B3.1 B4.2 B4.3", start | {"entries": entries}, False)
 
 
@@ -76,7 +76,7 @@ HANDLERS = [
     Handler(
         "inbox_ranges",
         """Cut the inbox entries of one L1 block into ranges (B3, B4).
-        Input: {network_id, epoch (decimal), first_index (decimal), previous_hash, entries}. Each element of entries
+        Input: {genesis_hash, epoch (decimal), first_index (decimal), previous_hash, entries}. Each element of entries
         stands for `count` copies of `bytes`, padded with zeros on the right to `length`.
         Output: {ranges: [{count, inbox_hash (after the inbox_range), signing_bytes}]}.""",
         _run,

@@ -36,12 +36,14 @@ def _verify(given: Json) -> Json:
 class History(Network):
     """Three epochs of ten heights each, which end a second after their closing times."""
 
-    def __init__(self, time_ms: int) -> None:
-        super().__init__(None, time_ms)
-        self.changes = [self.end(each, time_ms=time_ms + (each + 1) * (EPOCH_MS + 1_000)) for each in range(3)]
+    def __init__(self, time_ms: int, first_epoch: int = 0) -> None:
+        super().__init__(None, time_ms, first_epoch=first_epoch)
+        self.changes = [
+            self.end(first_epoch + each, time_ms=time_ms + (each + 1) * (EPOCH_MS + 1_000)) for each in range(3)
+        ]
 
     def commit(self, epoch: int, height: int, **changes: Any) -> Commitment:
-        names = {"network_id": self.genesis.network_id, "validators_hash": self.committees[epoch].digest}
+        names = {"genesis_hash": self.genesis.hash, "validators_hash": self.committees[epoch].digest}
         return replace(FIRST, epoch=epoch, height=height, **names | changes)
 
     def ask(
@@ -68,7 +70,7 @@ def _list_cases() -> list[Case]:
     genesis_expiry, expiry = START_MS + EPOCH_MS + PERIOD_MS, third.commitment.time_ms + EPOCH_MS + PERIOD_MS
     late_start = h.end(2, time_ms=START_MS + 2 * PERIOD_MS)
     other_members = replace(third, next_validators=first.next_validators)
-    foreign, unclosed = h.commit(2, 30, network_id=fill(9)), h.end(2, claims_root=fill(0))
+    foreign, unclosed = h.commit(2, 30, genesis_hash=fill(9)), h.end(2, claims_root=fill(0))
     naturalized = h.commit(3, 31, parent=foreign.digest)
     valid = [
         ("A receipt of epoch 1 without any change", "E8.2", h.ask([], old)),
@@ -113,6 +115,20 @@ def _list_cases() -> list[Case]:
         for rows, text, offset in ((valid, "just before", -1), (invalid, "at", 0)):
             given = h.ask([known] if known else [], commitment, trust=known, now_ms=end_ms + PERIOD_MS + offset)
             rows.append((f"{subject} {text} the end of its trusting period,", "E9.1", given))
+    c = History(START_MS, first_epoch=1)
+    resumed = c.commit(1, 15)
+    valid += [
+        ("A receipt of a continuation's second epoch without any change", "E8.2 U3", c.ask([], c.commit(2, 25))),
+        ("A receipt of a continuation's later committee", "E8.1 U3", c.ask(c.changes, c.commit(4, 45))),
+        ("A receipt just before a continuation expires", "E9.1", c.ask([], resumed, now_ms=genesis_expiry - 1)),
+    ]
+    unknown = replace(resumed, epoch=0, validators_hash=replace(c.committees[1], epoch=0).digest)
+    invalid += [
+        ("A receipt once a continuation has expired", "E9.1", c.ask([], resumed, now_ms=genesis_expiry)),
+        ("A predecessor's receipt in its continuation", "E8.2 U3", h.ask([], old) | c.give()),
+        ("A receipt of an epoch before a continuation's first", "E8.2 U3", c.ask([], unknown, keys=1)),
+        ("A predecessor's trusted epoch in its continuation", "E10.3", c.ask([second], resumed, trust=second)),
+    ]
     for epoch, position in name_positions(3).items():
         weak = h.end(epoch, (0, 1), time_ms=changes[epoch].commitment.time_ms)
         history = put(tuple(changes), [epoch], weak)
@@ -124,7 +140,7 @@ HANDLERS = [
     Handler(
         "light_client",
         """Follow epoch changes at the time `now_ms`, and then verify a receipt file (E8-E10). If `trust` is not null,
-        the first change must be the end of that epoch. The committee of epoch 1 is known without any change (E1).
+        the first change must be the end of that epoch. Two committees are known without any change (E1).
         Input: {genesis, trust: {epoch (a JSON number), digest}, changes, now_ms (decimal), receipt}.
         Output: {valid: false} if any step fails, or else {valid: true, height (decimal), epoch (a JSON number)},
         which are the height that ordered the item and the epoch of the certificate.""",

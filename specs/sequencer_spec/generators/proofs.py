@@ -86,7 +86,7 @@ STATE: dict[str, int | bytes] = {"kv/color": b"blue", **{f"kv/{number}": number 
 
 
 def _make_commitment(**changes: Any) -> Commitment:
-    names = (GENESIS.network_id, 0, 5, fill(0x22), GENESIS.time_ms + 5_000, fill(0x21), GENESIS.committee.digest)
+    names = (GENESIS.hash, 0, 5, fill(0x22), GENESIS.time_ms + 5_000, fill(0x21), GENESIS.committee.digest)
     return replace(Commitment(*names, EMPTY_ROOT, EMPTY_ROOT, EMPTY_ROOT, fill(0x88)), **changes)
 
 
@@ -132,7 +132,7 @@ def list_chain_rows(good: Any, genesis: Genesis = GENESIS, *, is_complete: bool 
         )
         for text, height in (("skips", first.height + i + 2), ("repeats", first.height + i)) if is_complete else ():
             invalid.append((f"A chain whose {position} link {text} a height", f"{rule}.3", build(i + 1, height=height)))
-    others = {"network_id": fill(1), "validators_hash": fill(1), "epoch": 1} if is_complete else {}
+    others = {"genesis_hash": fill(1), "validators_hash": fill(1), "epoch": 1} if is_complete else {}
     for i, position in name_positions(4).items():
         for field, value in others.items():
             subject = f"A chain whose {position} commitment has another {field}"
@@ -214,10 +214,10 @@ def _list_receipts() -> tuple[Rows, Rows]:
 
     def sign(draft: Draft, epoch: int = 0) -> Json:
         genesis = draft.set_committee(samples.SMALL_GENESIS)
-        committee = make_committee(genesis.network_id, epoch, genesis.committee.validators)
-        commitment = replace(FIRST, network_id=genesis.network_id, epoch=epoch, validators_hash=committee.digest)
+        committee = make_committee(genesis.hash, epoch, genesis.committee.validators)
+        commitment = replace(FIRST, genesis_hash=genesis.hash, epoch=epoch, validators_hash=committee.digest)
         subject = (commitment.height, commitment.digest)
-        signatures = draft.sign(genesis.network_id, epoch, SignatureKind.COMMITMENT, *subject)
+        signatures = draft.sign(genesis.hash, epoch, SignatureKind.COMMITMENT, *subject)
         certificate = CommitmentCertificate(epoch, *subject, draft.bitmap, signatures)
         return _give(replace(system, chain=CertifiedChain((commitment,), certificate)), genesis)
 
@@ -426,7 +426,7 @@ def _list_effects() -> tuple[Rows, Rows]:
     good = prove(source, remote)
     outer = replace(GENESIS, rollups=(*GENESIS.rollups[:-1], replace(GENESIS.rollups[-1], vm="evm")))
     entries = put(good.entries, [-1], good.entries[-1]._replace(receipt_root=fill(3)))
-    beside = _make_commitment(network_id=outer.network_id, exec_root=_compute_root(entries))
+    beside = _make_commitment(genesis_hash=outer.hash, exec_root=_compute_root(entries))
     beside_outer = _give(replace(good, chain=_certify([beside], genesis=outer), entries=entries), outer)
     return [
         ("A transaction that changed another chain", "27 28 29 30", prove(seal(TRANSACTIONS[0].raw, 2), remote)),
@@ -566,7 +566,7 @@ def _verify_data(given: Json) -> Json:
     proof, commitment = decode(from_hex(given["proof"]), DataProof), decode(from_hex(given["commitment"]), Commitment)
     published = [
         {"bundle_id": to_hex(bundle_id), "leg": index, "entries": [to_hex(entry) for entry in leg.entries]}
-        for bundle_id, index, leg in proof.verify(given["rollup"], commitment)
+        for bundle_id, index, leg in proof.verify(given["rollup"], commitment, from_hex(given["network_id"]))
     ]
     return {"published": published}
 
@@ -582,7 +582,8 @@ def _list_data_cases() -> list[Case]:
         entry = ExecutionEntry(DATA, 5, fill(0), root)
         commitment, path = _commit_to(entry)
         proof = DataProof(entry._replace(**changes), path, bundles)
-        return {"rollup": rollup, "commitment": to_wire(commitment), "proof": to_wire(proof)}
+        given = {"network_id": to_hex(GENESIS.network_id), "rollup": rollup}
+        return given | {"commitment": to_wire(replace(commitment, genesis_hash=fill(1))), "proof": to_wire(proof)}
 
     entry, ids, root = (f"objects#data-proofs.{number}" for number in (1, 2, 3))
     forged = replace(committed, legs=(make_leg().digest, replace(leg, entries=(b"first",))))
@@ -674,7 +675,7 @@ HANDLERS = [
     Handler(
         "data_proof",
         """Verify a data proof under a trusted commitment (objects.md, "Data proofs").
-        Input: {rollup, commitment, proof}, of which the last two are encoded.
+        Input: {network_id, rollup, commitment, proof}, of which the last two are encoded.
         Output: {valid: false}, or {valid: true, published: [{bundle_id, leg, entries}]} for the legs with entries.""",
         _verify_data,
         _list_data_cases,

@@ -20,7 +20,8 @@ from sequencer_spec.generators.case import Case, Json, from_hex, to_hex
 from sequencer_spec.signatures import SCHEME, compute_signing_bytes, encode_signers, get_public_key, sign
 from sequencer_spec.types.attestation import Attestation, ExecutorCertificate, compute_attestation_signing_bytes
 from sequencer_spec.types.bundle import Bundle, Leg, Operation
-from sequencer_spec.types.genesis import Genesis, GenesisExecutor, GenesisValidator, Rollup, RollupKind
+from sequencer_spec.types.commitment import Commitment
+from sequencer_spec.types.genesis import Genesis, GenesisExecutor, GenesisValidator, Predecessor, Rollup, RollupKind
 from sequencer_spec.types.item import SignedBundle
 from sequencer_spec.types.parameters import Parameters
 from sequencer_spec.types.transfer import Transfer
@@ -91,6 +92,14 @@ KNOWN_EPOCHS = (
 """Part of the description of each handler that verifies a file."""
 
 
+def make_continuation(genesis: Genesis, epoch: int = 0, height: int = 2, is_closing: bool = False) -> Genesis:
+    """Return a genesis with the same fields that continues an arbitrary block at the genesis time."""
+    roots = fill(4), fill(5), fill(6), fill(7), fill(8), fill(is_closing)
+    last = Commitment(genesis.hash, epoch, height, fill(1), genesis.time_ms, fill(2), fill(3), *roots)
+    retired = genesis.committee.validators[:1]
+    return replace(genesis, predecessor=Predecessor(last, retired, 20, genesis.hash, 5, genesis.parameters))
+
+
 def make_leg(rollup: int = ALPHA, *operations: Operation, **changes: Any) -> Leg:
     """Return a leg of Alice, which transfers 5 usd to Bob unless operations are given."""
     return replace(Leg(rollup, ALICE, (), operations or (Operation("transfer", ("usd", BOB, 5)),), None), **changes)
@@ -110,7 +119,7 @@ def sign_digest(
     signer: int, kind: int, number: int, digest: bytes, epoch: int = 0, genesis: Genesis = GENESIS
 ) -> bytes:
     """Return a validator's protocol signature."""
-    return sign(get_seed(f"v{signer}"), compute_signing_bytes(genesis.network_id, epoch, kind, number, digest))
+    return sign(get_seed(f"v{signer}"), compute_signing_bytes(genesis.hash, epoch, kind, number, digest))
 
 
 def sign_quorum(
@@ -122,7 +131,7 @@ def sign_quorum(
 
 def certify(attestation: Attestation, signers: tuple[int, ...] = (0, 2)) -> ExecutorCertificate:
     """Return a certificate by executors of the rollup gamma."""
-    message = compute_attestation_signing_bytes(GENESIS.network_id, attestation)
+    message = compute_attestation_signing_bytes(GENESIS.hash, attestation)
     seeds = [get_seed("gamma-" + chr(ord("a") + signer)) for signer in signers]
     return ExecutorCertificate(attestation, signers, tuple(sign(seed, message) for seed in seeds))
 

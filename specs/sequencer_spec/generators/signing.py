@@ -127,12 +127,12 @@ def _make_certificate_handler(name: str, layout: Any, kind: SignatureKind, rule:
     @samples.report_validity
     def run(given: Json) -> Json:
         genesis, certificate = samples.read_genesis(given), decode(from_hex(given["certificate"]), layout)
-        certificate.verify(genesis.network_id, genesis.committee)
+        certificate.verify(genesis.hash, genesis.committee)
         return {"signers": list(certificate.signers)}
 
     def build(draft: Draft, epoch: int = 0, signed_kind: int = kind) -> Json:
         genesis, prefix = draft.set_committee(samples.SMALL_GENESIS), (kind,) if layout is Certificate else ()
-        signatures = draft.sign(genesis.network_id, epoch, signed_kind, 7, fill(2))
+        signatures = draft.sign(genesis.hash, epoch, signed_kind, 7, fill(2))
         certificate = layout(*prefix, epoch, 7, fill(2), draft.bitmap, signatures)
         return {"genesis": to_wire(genesis), "certificate": to_wire(certificate)}
 
@@ -154,14 +154,14 @@ def _make_certificate_handler(name: str, layout: Any, kind: SignatureKind, rule:
 
 def _compute_signing_bytes(given: Json) -> Json:
     fields = (int(given["epoch"]), given["kind"], int(given["number"]), from_hex(given["digest"]))
-    message = compute_signing_bytes(from_hex(given["network_id"]), *fields)
+    message = compute_signing_bytes(from_hex(given["genesis_hash"]), *fields)
     return {"signing_bytes": to_hex(message), "signature": to_hex(sign(from_hex(given["seed"]), message))}
 
 
 def _list_signing_cases() -> list[Case]:
     base = {
         "seed": to_hex(fill(0x66)),
-        "network_id": to_hex(fill(0x11)),
+        "genesis_hash": to_hex(fill(0x11)),
         "number": str(2**56 + 7),
         "digest": to_hex(fill(2)),
     }
@@ -260,7 +260,7 @@ HANDLERS = [
     Handler(
         "protocol_signing",
         """Compute the 85 signing bytes of a validator or executor and sign them (objects.md, "Signatures").
-        Input: {seed, network_id, epoch (decimal), kind, number (decimal), digest}.
+        Input: {seed, genesis_hash, epoch (decimal), kind, number (decimal), digest}.
         Output: {signing_bytes, signature}.""",
         _compute_signing_bytes,
         _list_signing_cases,

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from sequencer.api.encoding import read_hex, state_value_to_json, to_hex
 from sequencer.execution.engine.engine import ExecutionEngine
-from sequencer.protocol.chain.block import compute_flags
+from sequencer.protocol.chain.block import BlockHeader, compute_flags
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import decode
 from sequencer.protocol.crypto.signatures import verify_ed25519
@@ -59,10 +59,8 @@ class _Chain:
     def names(self) -> dict[RollupId, str]:
         return {SYSTEM_NAMESPACE: SYSTEM_NAME} | {rollup.id: rollup.name for rollup in self.engine.genesis.rollups}
 
-    def restart(self) -> None:
-        self.engine = ExecutionEngine.restore(
-            self.genesis, self.engine.take_snapshot(), self.engine.header, self.executes, _VMS
-        )
+    def restart(self, header: BlockHeader) -> None:
+        self.engine = ExecutionEngine.restore(self.genesis, self.engine.take_snapshot(), header, self.executes, _VMS)
 
     def execute(self, items: list[bytes], shares: Sequence[str] = (), skipped_views: int = 0) -> ExecutedBlock:
         latest, height = self.engine.header, self.engine.height + 1
@@ -122,7 +120,10 @@ def _run_until(chain: _Chain, block: Json) -> Json:
     states, roots = chain.render_states(), chain.render_roots()
     executed = [chain.execute([]) for _ in range(chain.engine.height + 1, block["height"])]
     if block.get("restart"):
-        chain.restart()
+        chain.restart(chain.engine.header)
+    if "continuation" in block:
+        chain.genesis = Genesis.from_bytes(read_hex(block["continuation"], "continuation"))
+        chain.restart(chain.genesis.header)
     items = [read_hex(item["bytes"], "bytes") for item in block["items"]]
     try:
         executed.append(chain.execute(items, block.get("shares", ()), block.get("skipped_views", 0)))
@@ -210,6 +211,7 @@ _SUBJECTS = (
     "security",
     "staking",
     "timeouts",
+    "upgrades",
     "wrappers",
 )
 HANDLERS = {f"execution_{subject}": run_blocks for subject in _SUBJECTS} | {"execution_genesis": run_genesis}

@@ -99,7 +99,7 @@ def _compute_binding(given: Json) -> Json:
 
 def _sign_digest(given: Json) -> Json:
     fields = (int(given["epoch"]), SignatureKind(given["kind"]), int(given["number"]), from_hex(given["digest"]))
-    message = compute_signing_bytes(from_hex(given["network_id"]), *fields)
+    message = compute_signing_bytes(from_hex(given["genesis_hash"]), *fields)
     signature = Ed25519Signer(from_hex(given["seed"])).sign(message)
     return {"signing_bytes": to_hex(message), "signature": to_hex(signature)}
 
@@ -110,7 +110,7 @@ def _verify_signature(given: Json) -> Json:
 
 def _verify_certificate(schema: object, given: Json) -> Json:
     genesis, certificate = _read_genesis(given), _read(given, "certificate", schema)
-    certificate.verify(genesis.network_id, genesis.committee, verify_ed25519)
+    certificate.verify(genesis.hash, genesis.committee, verify_ed25519)
     return {"signers": list(certificate.signers)}
 
 
@@ -202,6 +202,7 @@ def _read_payload(given: Json) -> Json:
 def _describe_genesis(given: Json) -> Json:
     genesis = _read_genesis(given)
     return {
+        "genesis_hash": to_hex(genesis.hash),
         "network_id": to_hex(genesis.network_id),
         "validators_hash": to_hex(genesis.committee.digest),
         "block_digest": to_hex(genesis.header.digest),
@@ -228,13 +229,13 @@ def _cut_ranges(given: Json) -> Json:
     runs = [[from_hex(each["bytes"]).ljust(each["length"], b"\0")] * each["count"] for each in given["entries"]]
     entries = tuple(entry for run in runs for entry in run)
     block = InboxRange(int(given["first_index"]), from_hex(given["previous_hash"]), entries)
-    network_id, epoch = from_hex(given["network_id"]), int(given["epoch"])
+    genesis_hash, epoch = from_hex(given["genesis_hash"]), int(given["epoch"])
     return {
         "ranges": [
             {
                 "count": len(inbox_range.entries),
                 "inbox_hash": to_hex(inbox_range.inbox_hash),
-                "signing_bytes": to_hex(inbox_range.compute_signing_bytes(network_id, epoch)),
+                "signing_bytes": to_hex(inbox_range.compute_signing_bytes(genesis_hash, epoch)),
             }
             for inbox_range in cut_ranges(block)
         ]

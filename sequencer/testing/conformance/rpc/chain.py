@@ -21,7 +21,7 @@ def verify_block(client: Client, block: Json, height: int) -> Commitment:
     leaves = {entry["id"]: list(map(from_hex, entry["leaves"])) for entry in block["rollups"]}
     outcomes = [encode((from_hex(each["id"]), Status[each["outcome"]], each["reason"])) for each in block["outcomes"]]
     digests = {
-        "network_id": client.genesis.network_id,
+        "genesis_hash": client.genesis.hash,
         "block_digest": decode(from_hex(block["header"]), BlockHeader).digest,
         "validators_hash": client.get_committee(commitment.epoch).digest,
         "batch_root": compute_batch_root(leaves),
@@ -39,7 +39,7 @@ def verify_block(client: Client, block: Json, height: int) -> Commitment:
 
 def _check_genesis(client: Client) -> None:
     for method in ("seq_genesis", "seq_status"):
-        require_fields(f"result of {method}", {"network_id": to_hex(client.genesis.network_id)}, client.call(method))
+        require_fields(f"result of {method}", {"genesis_hash": to_hex(client.genesis.hash)}, client.call(method))
 
 
 def _check_members(client: Client) -> None:
@@ -57,8 +57,9 @@ def _check_members(client: Client) -> None:
         ],
     }
     require_fields("result of seq_validators", expected, current)
-    first = {"epoch": 0, "validators_hash": to_hex(genesis.committee.digest)}
-    require_fields("result of seq_validators for epoch 0", first, client.call("seq_validators", {"epoch": 0}))
+    query = {"epoch": genesis.first_epoch}
+    first = {**query, "validators_hash": to_hex(genesis.committee.digest)}
+    require_fields("result of seq_validators for the first epoch", first, client.call("seq_validators", query))
     rollups = [{"id": each.id, "name": each.name, "vm": each.vm, "kind": each.kind.value} for each in genesis.rollups]
     require_fields("result of seq_rollups", rollups, client.call("seq_rollups"))
 
@@ -91,7 +92,7 @@ def _check_future(client: Client) -> None:
 
 
 CHECKS = (
-    RpcCheck("The network id is the hash of a valid genesis", "rpc#seq_genesis", _check_genesis),
+    RpcCheck("The genesis hash is that of a valid genesis", "rpc#seq_genesis", _check_genesis),
     RpcCheck(
         "The validators and rollups follow from the genesis",
         "rpc#seq_validators rpc#seq_getepochchanges rpc#seq_rollups",

@@ -178,7 +178,7 @@ def _add_forwarding(suite: Suite) -> None:
     s.expect("notarize finalize", view=3)
 
     s = suite.negative("A HELLO from another chain bans its sender", "F5")
-    s.connect(s.c).hello(s.c, network_id=fill(1), certificates=(s.certificate(NULLIFY, 1),)).expect(
+    s.connect(s.c).hello(s.c, genesis_hash=fill(1), certificates=(s.certificate(NULLIFY, 1),)).expect(
         banned=[s.c], view=1
     )
 

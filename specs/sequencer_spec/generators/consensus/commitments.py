@@ -60,9 +60,7 @@ def _run(given: Json) -> Json:
 def _make_commitment(height: int, state: int = 1) -> Commitment:
     roots = [samples.fill(state)] * 4
     parent = _make_commitment(height - 1).digest if height else bytes(32)
-    return Commitment(
-        GENESIS.network_id, 0, height, samples.fill(height), height, parent, GENESIS.committee.digest, *roots
-    )
+    return Commitment(GENESIS.hash, 0, height, samples.fill(height), height, parent, GENESIS.committee.digest, *roots)
 
 
 def _execute(height: int, is_signed_height: bool = True) -> Json:

@@ -20,6 +20,7 @@ from sequencer_spec.generators.execution import (
     plugins,
     security,
     staking,
+    upgrades,
     validity,
     waiting,
     wrappers,
@@ -28,6 +29,7 @@ from sequencer_spec.generators.execution.run import (
     DESCRIPTION,
     EXECUTOR_DESCRIPTION,
     SHARES_DESCRIPTION,
+    UPGRADE_DESCRIPTION,
     run_blocks,
     run_genesis,
 )
@@ -115,6 +117,12 @@ HANDLERS = [
     ),
     Handler(
         "execution_plugins", f"Plug-in VMs.\n{_FORMAT}{PLUGIN_DESCRIPTION}", run_blocks, plugins.PLUGINS.list_cases
+    ),
+    Handler(
+        "execution_upgrades",
+        f"The first blocks of continuations.\n{_FORMAT}{UPGRADE_DESCRIPTION}{EXECUTOR_DESCRIPTION}",
+        run_blocks,
+        upgrades.UPGRADES.list_cases,
     ),
     Handler("execution_genesis", _GENESIS, run_genesis, genesis.list_cases),
 ]

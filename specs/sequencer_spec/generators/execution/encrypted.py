@@ -327,7 +327,7 @@ def _(b: Blocks) -> None:
 def _(b: Blocks) -> None:
     forced = (b.outer(payer=BOB), b.bundle(put(BETA)), b.bundle(put(BETA), sequence=1))
     entries = (deposit(ALPHA, ALICE, 5), *(force(_to_bytes(each)) for each in forced))
-    inbox_range = certify(b.genesis.network_id, InboxBody(0, 0, bytes(32), entries, ()), ("v0", "v1", "v3"))
+    inbox_range = certify(b.genesis.hash, InboxBody(0, 0, bytes(32), entries, ()), ("v0", "v1", "v3"))
     b.add(
         ("a deposit | forced: an encrypted bundle | forced: sequence 0 | forced: sequence 1", inbox_range),
         ("encrypted: spends the deposit", b.encrypt(b.bundle(leg(ALPHA, op("transfer", "eth", BOB, 5))))),

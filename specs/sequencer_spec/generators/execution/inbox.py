@@ -49,7 +49,7 @@ def _add_certificate_cases() -> None:
             body = decode(s.certify_range([checkpoint(0, 1)], ["v0"]), InboxItem).body
             subject = (body.epoch, SignatureKind.INBOX_RANGE, body.first_index + 1, body.inbox_hash)
             keys = tuple(get_key(f"v{signer}") for signer in draft.signers)
-            item = encode(InboxItem(replace(body, signers=keys), draft.sign(s.genesis.network_id, *subject)))
+            item = encode(InboxItem(replace(body, signers=keys), draft.sign(s.genesis.hash, *subject)))
             if row in valid:
                 with s.inbox_range(signers=[f"v{signer}" for signer in draft.signers]):
                     s.entry(checkpoint(0, 1), "checkpoint")

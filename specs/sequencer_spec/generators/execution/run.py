@@ -17,6 +17,7 @@ from sequencer_spec.execution.evm.transactions import RunCode, refuse_code
 from sequencer_spec.execution.executor import Executor
 from sequencer_spec.execution.genesis import make_genesis_state
 from sequencer_spec.execution.state import ChainState, Decision, Environment
+from sequencer_spec.execution.upgrade import resume
 from sequencer_spec.execution.vm import BlockPosition, State
 from sequencer_spec.generators.case import Json, from_hex, to_hex
 from sequencer_spec.generators.code_results import read_results
@@ -59,6 +60,10 @@ SHARES_DESCRIPTION = """
     A block may have the further input `shares`, which lists encoded shares of validators (H7). Its `results` begin with
     those of its plaintexts (H8). If the shares do not suffice, the block is the last, and its output is only its
     `height` and `waiting`, which is true.
+    """
+UPGRADE_DESCRIPTION = """
+    A block may have the further input `continuation`, an encoded genesis that continues the block before it. The node
+    resumes under that genesis (U4), whose genesis block is then the block's parent.
     """
 EXECUTOR_DESCRIPTION = """
     The node also executes the external rollup whose id is the input `executes`. Each block has the further output
@@ -144,17 +149,21 @@ def run_blocks(given: Json) -> Json:
     chain = Chain(decode(from_hex(given["genesis"]), Genesis), given.get("executes"), read_results(given))
     reports = []
     for block in given["blocks"]:
-        reports.append(_run_until(chain, block))
+        reports.append(run_until(chain, block))
         if chain.executor is not None:
             reports[-1]["executor"] = _render_executor(chain.state, given["executes"], chain.executor.disputes)
     return {"blocks": reports}
 
 
-def _run_until(chain: Chain, block: Json) -> Json:
+def run_until(chain: Chain, block: Json) -> Json:
+    """Execute a listed block and the empty ones before it, and report on them."""
     state, states, roots = chain.state, chain.render_states(), chain.render_roots()
     decisions, published = [], []
     for height in range(state.height + 1, block["height"] + 1):
         items = [from_hex(item["bytes"]) for item in block["items"] if height == block["height"]]
+        if height == block["height"] and "continuation" in block:
+            resume(state, decode(from_hex(block["continuation"]), Genesis))
+            chain.header = state.genesis.header
         try:
             results = chain.execute(
                 items, read_shares(block), block.get("skipped_views", 0) if height == block["height"] else 0

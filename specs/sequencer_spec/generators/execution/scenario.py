@@ -23,6 +23,7 @@ from sequencer_spec.execution.executor import make_root_attestation
 from sequencer_spec.execution.genesis import make_genesis_state
 from sequencer_spec.execution.legs import get_inputs, select_outputs
 from sequencer_spec.execution.state import Environment
+from sequencer_spec.execution.upgrade import resume
 from sequencer_spec.execution.vm import BlockPosition
 from sequencer_spec.generators.case import Case, Json, to_hex
 from sequencer_spec.generators.code_results import record_results, render_results
@@ -36,7 +37,7 @@ from sequencer_spec.generators.execution.network import (
     ZETA,
     make_genesis,
 )
-from sequencer_spec.generators.execution.run import BLOCK_INTERVAL_MS
+from sequencer_spec.generators.execution.run import BLOCK_INTERVAL_MS, Chain, run_until
 from sequencer_spec.generators.inbox import certify, force
 from sequencer_spec.generators.plugins import PLUGIN_VMS
 from sequencer_spec.generators.samples import get_seed
@@ -109,7 +110,7 @@ class Scenario:
     """
 
     def __init__(self, genesis: Genesis) -> None:
-        self.genesis = genesis
+        self.genesis = self.first_genesis = genesis
         self.blocks: list[Json] = [{"height": 1, "items": []}]
         self.code_results: dict[Digest, CodeResult] = {}
         """By transaction hash. Those that a case does not state are the results of `evm_programs`."""
@@ -154,13 +155,28 @@ class Scenario:
         if self.blocks[-1]["height"] < self.state.height:
             self.blocks.append({"height": self.state.height, "items": []})
 
+    def replay(self) -> Chain:
+        """Return a chain that has executed the blocks so far, and so has their commitment."""
+        chain = Chain(self.first_genesis, run_code=self.state.environment.run_code)
+        for block in self.blocks:
+            run_until(chain, block)
+        return chain
+
+    def upgrade(self, genesis: Genesis) -> None:
+        """End the block, and continue in the first one of a continuation."""
+        self._end_block()
+        resume(self.state, genesis)
+        self.genesis, self._view = genesis, 0
+        self._begin_block(self.state.height + 1)
+        self.blocks.append({"height": self.state.height, "continuation": to_hex(encode(genesis)), "items": []})
+
     def list_elected(self) -> dict[str, int]:
         """Return the powers by name in the newest committee."""
         epochs = self.state.epochs
         return {each.name: each.power for each in epochs.committees[epochs.current + 1].validators}
 
     def _begin_block(self, height: Height, skipped_views: int = 0) -> None:
-        time_ms = self.genesis.time_ms + height * BLOCK_INTERVAL_MS
+        time_ms = self.genesis.time_ms + (height - self.genesis.header.height) * BLOCK_INTERVAL_MS
         is_closing = time_ms >= self.state.epochs.closing_time_ms
         view = self._view + 1 + skipped_views
         begin_block(self.state, BlockPosition(height, time_ms, is_closing, view, self._view))
@@ -223,7 +239,7 @@ class Scenario:
         """Return an INBOX item, which is the next one unless `changes` alter its body."""
         inbox = self.state.inbox
         body = InboxBody(self.state.epochs.current, inbox.count, inbox.hash, tuple(entries), ())
-        return certify(self.genesis.network_id, replace(body, **changes), signers)
+        return certify(self.genesis.hash, replace(body, **changes), signers)
 
     def _apply(self, item: bytes, checked: CheckedItem, text: str, expect: str, at: Height | None) -> Digest:
         result = apply_item(self.state, item, checked, self._range is not None)
@@ -352,7 +368,7 @@ class Scenario:
         """Add a certificate. `signers` maps each executor in the bitmap to the one whose key signs in its place."""
         rollup = self.state.genesis.get_rollup(attestation.rollup)
         signers = signers or {index: index for index in range(max(rollup.executor_threshold, 1))}
-        message = compute_attestation_signing_bytes(self.genesis.network_id, attestation)
+        message = compute_attestation_signing_bytes(self.genesis.hash, attestation)
         signatures = tuple(sign(get_seed(f"{rollup.name}-{'abcdefgh'[key]}"), message) for key in signers.values())
         names = [str(index) + f" (with the key of {key})" * (key != index) for index, key in signers.items()]
         item = ExecutorCertificate(attestation, tuple(signers), signatures).item_bytes
@@ -360,7 +376,7 @@ class Scenario:
 
 
 class Suite:
-    """The cases of one vector file. Options other than `executes` and `is_negative` go to `make`."""
+    """The cases of one vector file. Options other than `make`, `executes` and `is_negative` go to `make`."""
 
     def __init__(self, make: Callable[..., Genesis] = make_genesis, **options: Any) -> None:
         self._make = make
@@ -376,10 +392,10 @@ class Suite:
         for name, rules, options, build in self._cases:
             options = dict(options)
             executes, is_negative = options.pop("executes", None), options.pop("is_negative", False)
-            scenario = Scenario(self._make(**options))
+            scenario = Scenario(options.pop("make", self._make)(**options))
             build(scenario)
             is_negative |= scenario.finish(name)
-            given: Json = {"genesis": to_hex(encode(scenario.genesis))}
+            given: Json = {"genesis": to_hex(encode(scenario.first_genesis))}
             if text := _describe_options(options):
                 given["text"] = text
             if executes is not None:

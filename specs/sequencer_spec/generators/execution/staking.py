@@ -82,7 +82,7 @@ def set_keys(s: Scenario, account: bytes, name: str, key: str, fails: str = "", 
 def equivocate(s: Scenario, key: str, epoch: int, rule: int = 1) -> ConsensusOffence:
     """Return two conflicting signatures of the key with this name."""
     first, second = (
-        (digest, sign(get_seed(key), compute_signing_bytes(s.genesis.network_id, epoch, kind, 7, digest)))
+        (digest, sign(get_seed(key), compute_signing_bytes(s.genesis.hash, epoch, kind, 7, digest)))
         for kind, digest in zip(EQUIVOCATIONS[rule], (fill(0), fill(1)), strict=True)
     )
     return ConsensusOffence(get_key(key), rule, epoch, 7, first, second)

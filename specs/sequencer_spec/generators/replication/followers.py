@@ -118,7 +118,7 @@ def _verify_blocks() -> Rows:
 
     n = Network(has_l1=True)
     body = InboxBody(0, 0, ZERO_DIGEST, (deposit(1, BOB, 5),), ())
-    s = _follow(n).respond(0, n.extend(certify(n.genesis.network_id, body, ("v0", "v1", "v2")))).expect(height=1)
+    s = _follow(n).respond(0, n.extend(certify(n.genesis.hash, body, ("v0", "v1", "v2")))).expect(height=1)
     assert n.ledger.inbox[0] == 1
     yield "A block with a deposit is executed without the L1", "B4.11", s
 

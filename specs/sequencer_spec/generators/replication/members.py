@@ -38,7 +38,7 @@ def _connect() -> Rows:
     for subject, changes in (
         ("an earlier version", {"version": PROTOCOL_VERSION - 1}),
         ("a later version", {"version": PROTOCOL_VERSION + 1}),
-        ("another network id", {"network_id": fill(9)}),
+        ("another network id", {"genesis_hash": fill(9)}),
     ):
         s = _start(n).step(connect=1).hello(1, **changes).expect(banned=[1])
         yield f"A HELLO with {subject} bans its sender", "messages#hello.2", s
@@ -194,7 +194,7 @@ def _sign_ranges() -> Rows:
     n, observe = Network(has_l1=True, epoch_ms=2_000), "range_vote"
     entries, others = ([checkpoint(epoch, height) for epoch in range(33)] for height in (1, 2))
     body = InboxBody(0, 0, ZERO_DIGEST, (entries[0],), ())
-    first, closing = n.extend(certify(n.genesis.network_id, body, ("v0", "v1", "v2"))), n.extend()
+    first, closing = n.extend(certify(n.genesis.hash, body, ("v0", "v1", "v2"))), n.extend()
 
     s = _read(_start(n, observe), entries[:2]).expect("range_vote 0 1 * to 0 1 2", "range_vote 0 2 * to 0 1 2")
     s.finalize(first).step(connect=2).expect("range_vote 0 2 * to 2").hello(2).finalize(closing)

@@ -71,7 +71,7 @@ class Network:
         """Return the bitmap and the signatures of the validators with these ids."""
         members = self.ledger.get_committee(epoch).validators
         indices = [index for index, each in enumerate(members) if each.id in signers]
-        message = compute_signing_bytes(self.genesis.network_id, epoch, kind, number, digest)
+        message = compute_signing_bytes(self.genesis.hash, epoch, kind, number, digest)
         return encode_signers(indices), tuple(sign(get_seed(members[index].name), message) for index in indices)
 
     def finalize(
@@ -85,7 +85,7 @@ class Network:
         payload, tip = encode(items), parent.cut[0]
         content = compute_payload_hash(payload), len(payload), len(items)
         header = replace(BatchHeader(parent.epoch, 0, tip.position + 1, tip.digest, *content), **changes)
-        return Batch(header, sign(get_seed("v0"), header.compute_signing_bytes(self.genesis.network_id)), payload)
+        return Batch(header, sign(get_seed("v0"), header.compute_signing_bytes(self.genesis.hash)), payload)
 
     def make_block(self, parent: BlockHeader, *batches: Batch, **changes: Any) -> FinalizedBlock:
         """Return a finalized child, which is one second younger."""

@@ -225,7 +225,7 @@ def _hand_over() -> Rows:
     successor = Committee("w")
     s = _fund().hand_over(successor, signers=(0, 1), refused="no quorum")
     s.hand_over(successor, committee=successor, refused="wrong committee")
-    yield "A handover needs a quorum of the expected committee", "U5.4", s
+    yield "A handover needs a quorum of the expected committee", "U5.1", s
 
     s = _fund()
     changes: list[dict[str, Any]] = [{"chain_id": 1}, {"address": BOB}, {"epochs": 0}, {"epochs": 2}]
@@ -233,15 +233,16 @@ def _hand_over() -> Rows:
     digests += [hash_approval(s.contract, fill(8), successor.hash), hash_approval(s.contract, fill(9), fill(8))]
     for digest in digests:
         s.hand_over(successor, digest=digest, refused="wrong signature")
-    yield "Approvals for another chain, contract, epoch, network or committee are rejected", "U5.4", s
+    yield "Approvals for another chain, contract, epoch, network or committee are rejected", "U5.1", s
 
     s = _fund()
     s.hand_over(s.committee, refused="same committee").freeze().hand_over(successor, refused="frozen")
-    yield "A handover to the same committee or after the freeze is rejected", "U5.5", s
+    yield "A handover to the same committee or after the freeze is rejected", "U5.2", s
 
     s = _fund().hand_over(successor).post(refused="wrong committee").claim("withdraw", CLAIMS, 0)
-    s.post(s.make_checkpoint(height=1), committee=successor)
-    yield "After a handover the claims remain, and the continuation anchors from height 1", "U5.4 U5.6", s
+    s.post(s.make_checkpoint(height=s.contract.height), committee=successor, refused="stale height")
+    s.post(committee=successor)
+    yield "After a handover the claims and the anchored height remain", "U5.1 U5.3", s
 
     s = _fund().wait(FREEZE_DELAY - 1).hand_over(successor).wait(1).call("freeze").claim("exit", CLAIMS, 3)
-    yield "A handover does not postpone the freeze", "U5.6", s
+    yield "A handover does not postpone the freeze", "U5.3", s

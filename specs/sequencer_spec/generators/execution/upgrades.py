@@ -1,0 +1,148 @@
+"""Cases for the first blocks of a continuation (U4)."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+from sequencer_spec.continuation.exports import VerifiedExport
+from sequencer_spec.continuation.genesis import name_predecessor, verify_genesis
+from sequencer_spec.encoding import encode
+from sequencer_spec.ethereum import EvmTerms
+from sequencer_spec.execution.security.execution import make_true_assertion
+from sequencer_spec.generators.execution import directory, security, staking, wrappers
+from sequencer_spec.generators.execution.network import ALICE, ALPHA, BOB, CAROL, DELTA, GAMMA
+from sequencer_spec.generators.execution.scenario import Scenario, Suite, put
+from sequencer_spec.generators.samples import get_key, sign_as_sender
+from sequencer_spec.types.genesis import GenesisValidator
+from sequencer_spec.types.primitives import Address
+
+UPGRADES = Suite()
+_STAKING: dict[str, Any] = {"make": staking.make_staking_genesis, "powers": (3, 1), "unbonding_ms": 1}
+
+
+def _make_validator(key: str, account: Address | None = None, power: int = 1) -> GenesisValidator:
+    return GenesisValidator(key, get_key(key), power, "", "", "", account)
+
+
+def _upgrade(s: Scenario, *validators: GenesisValidator, downtime_ms: int = 0, **changes: Any) -> None:
+    """End the block, and begin the first one of a continuation. `changes` are fields of a genesis or parameters."""
+    chain, old = s.replay(), s.genesis
+    export = VerifiedExport(old, chain.commitment, chain.state.epochs.current, chain.state.system_state)
+    fields = {name: changes.pop(name) for name in list(changes) if hasattr(old, name)}
+    genesis = replace(
+        old,
+        time_ms=chain.commitment.time_ms + downtime_ms,
+        validators=validators or (_make_validator(f"w{s.state.height}"),),
+        parameters=replace(old.parameters, **changes),
+        predecessor=name_predecessor(export),
+        **fields,
+    )
+    verify_genesis(genesis, export)
+    s.upgrade(genesis)
+
+
+@UPGRADES.case("new validators keep or get their stakes, and old ones unbond", "U4.1 U4.2", epoch_ms=1_000, **_STAKING)
+def _(s: Scenario) -> None:
+    s.advance(2)
+    _upgrade(s, replace(_make_validator("w0", ALICE), name="v0"), _make_validator("w1", CAROL, 2))
+    assert [s.state.staking.stakes[each].bonded // staking.UNIT for each in (ALICE, BOB, CAROL)] == [3, 1, 2]
+    staking.run(s, BOB, "unbond", staking.UNIT)
+    s.advance(6, restart=True)
+    assert (s.list_elected().keys(), s.state.staking.stakes[BOB].unbonding) == ({"v0", "w1"}, 0)
+
+
+@UPGRADES.case("two upgrades within an epoch each restart it", "U4.1 U4.2", epoch_ms=3_000, **_STAKING)
+def _(s: Scenario) -> None:
+    s.advance(3)
+    _upgrade(s, _make_validator("w0", BOB, 2))
+    _upgrade(s, stake_unit=7)
+    s.advance(2, restart=True)
+    assert (s.state.epochs.current, s.state.block.is_closing) == (1, True)
+
+
+@UPGRADES.case("an account that is no longer allowed is not elected", "U4.2 K1", epoch_ms=1_000, **_STAKING)
+def _(s: Scenario) -> None:
+    staking.run(s, CAROL, "bond", staking.UNIT)
+    staking.run(s, CAROL, "unbond", 1)
+    staking.set_keys(s, CAROL, "carol", "carol-key")
+    _upgrade(s, _make_validator("w0", power=9), allowed_validators=(), stake_unit=1_000)
+    staking.run(s, CAROL, "unbond", 1)
+    s.advance()
+    assert (CAROL in s.state.staking.candidates, list(s.list_elected())) == (True, ["w0"])
+
+
+@UPGRADES.case("only signatures under the new genesis prove an offence", "U4.1 G2", **_STAKING)
+def _(s: Scenario) -> None:
+    old = staking.equivocate(s, "v1", 0)
+    _upgrade(s)
+    staking.accuse(s, old, "v1 under the old genesis", "BAD_SIGNATURE")
+    staking.accuse(s, staking.equivocate(s, "v1", 0), "v1 under the new genesis", "STALE")
+    staking.accuse(s, staking.equivocate(s, "w1", 0), "w1")
+
+
+@UPGRADES.case("clients' signatures outlast an upgrade, but executors sign again", "U4.1 G2", has_executors=True)
+def _(s: Scenario) -> None:
+    done, waiting = s.bundle(put(GAMMA)), s.hold(at=2)
+    early = s.bundle(put(GAMMA, value=2), window=(2, 9), deps=[done], expect="NOT_YET_VALID")
+    verdict = s.yes(s.bundle(put(DELTA, "kv/b"), payer=BOB))
+    _upgrade(s)
+    s.repeat(done, "SEQUENCE_USED")
+    s.repeat(early)
+    s.repeat(verdict, "BAD_SIGNATURE")
+    s.yes(waiting)
+
+
+@UPGRADES.case(
+    "a waiting bundle pays the new prices, but at most its deposit for keys",
+    "U4.1 A25 A28",
+    has_executors=True,
+    executes=DELTA,
+    fee_balances={ALICE: 10**9, BOB: 10**6},
+)
+def _(s: Scenario) -> None:
+    funded, unfunded = s.hold(), s.hold("kv/b", payer=BOB, expect="STATE_UNFUNDED")
+    s.hold("kv/c", within=6, expect="TIMEOUT:delta", at=7)
+    s.advance(4)
+    _upgrade(s, fee_per_key_height=10**9, fee_per_state_byte=10**5)
+    s.yes(funded)
+    s.yes(unfunded)
+    s.advance()
+
+
+@UPGRADES.case("downtime does not count towards a challenge window", "U4.3", make=security.make_secured_genesis)
+def _(s: Scenario) -> None:
+    s.yes(s.bundle(security.SEND))
+    s.advance(2)
+    s.certify(make_true_assertion(s.state, DELTA, 0), "true assertion")
+    _upgrade(s, downtime_ms=60_000)
+    s.advance(5)
+    s.expected_credits = {9: [5]}
+
+
+@UPGRADES.case(
+    "registered rollups stay, and a raised quota applies", "U4.1 U4.2", make=directory.make_network, rollup_room=0
+)
+def _(s: Scenario) -> None:
+    directory.register(s, "notes", "key_value", state_quota=100)
+    s.advance(3)
+    directory.register(s, "chain", "evm", seats=(BOB,), gas_per_second=4_000_000)
+    directory.set_executor(s, directory.NEW + 1, 0, "chain-a")
+    s.bundle(put(ALPHA), expect="STATE_FULL")
+    alpha, *others = s.genesis.rollups
+    _upgrade(s, rollups=(replace(alpha, state_quota=9_000), *others), evm_max_item_gas=2**25)
+    s.bundle(put(ALPHA), put(directory.NEW))
+    s.advance(3, restart=True)
+    assert directory.NEW + 1 in s.state.base
+
+
+@UPGRADES.case(
+    "an embedded EVM rollup continues with the new gas limit", "U4.1 A33", make=wrappers.make_ethereum_genesis
+)
+def _(s: Scenario) -> None:
+    rollup, evm = wrappers.ONE, s.state.evms[wrappers.ONE]
+    first = s.add(encode((7, EvmTerms(), [sign_as_sender(wrappers.pay(rollup)).raw])), "a payment")
+    _upgrade(s, evm_gas_burst=2**25)
+    s.repeat(first, "SEQUENCE_USED")
+    s.add(encode((7, EvmTerms(), [sign_as_sender(wrappers.pay(rollup, nonce=1)).raw])), "the next payment")
+    assert evm.gas_limit == evm.head.gas_limit + 3 * 2**24
