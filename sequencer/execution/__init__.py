@@ -7,7 +7,7 @@ staking        holds stakes and elects committees
 atomicity      admits items and decides whether each bundle commits or aborts
 engine         executes whole blocks, computes commitments and serves queries and snapshots
 proofs         builds the proof files that `sequencer.protocol.light` verifies
-continuation   verifies exports, and derives the state that a new genesis inherits from them
+continuation   verifies exports, and the genesis that resumes from one
 
 Start reading at `engine.engine.ExecutionEngine` and `atomicity.coordinator.Coordinator`.
 """

@@ -87,7 +87,7 @@ async def test_U2_network_that_lost_its_quorum_continues_with_keys_that_each_ope
     members = [each for name in names for each in ("--member", new / name / "member.json")]
     assembled = await cli("init", "--home", net, *members, *source, old / "val0" / "genesis.bin")
     assert assembled["continues"].endswith(f" at {height}")
-    assert sorted(path.name for path in net.iterdir()) == ["genesis.bin", "members.json", "peers.txt", "state.bin"]
+    assert sorted(path.name for path in net.iterdir()) == ["genesis.bin", "members.json", "peers.txt"]
 
     data = bytearray((tmp_path / "export").read_bytes())
     data[data.rindex(gold[1].to_bytes(4)) + 3] ^= 1
@@ -100,12 +100,16 @@ async def test_U2_network_that_lost_its_quorum_continues_with_keys_that_each_ope
     await cli("init", "--home", new / "eve", "--genesis", net / "genesis.bin", *source, old / "val0" / "genesis.bin")
     await cli("init", "--home", new / "full", "--full-node", "--genesis", net / "genesis.bin")
 
-    await start_continuation(cluster, new, *names, "full")
+    archive = ("init", "--home", new / "archive", "--full-node", "--archive", "--genesis", net / "genesis.bin")
+    assert "--export" in (await cli(*archive, code=2))["message"]
+    await cli(*archive, "--name", "archive", *source, old / "val0")
+
+    await start_continuation(cluster, new, *names, "full", "archive")
     assert [await cluster.get_gold("eve", name) for name in ("alice", "bob")] == gold
     await cluster.transfer("eve", 2)
-    await cluster.kill("val0")
-    await cluster.start("val0")
-    await cluster.wait_for_height((await cluster.transfer("eve", 1)).height, "full", "val0")
+    await cluster.kill("val0", "archive")
+    await cluster.start("val0", "archive")
+    await cluster.wait_for_height((await cluster.transfer("eve", 1)).height, "full", "val0", "archive")
     assert await cluster.get_gold("full", "bob") == await cluster.get_gold("val0", "bob") == gold[1] + 3
 
 
@@ -173,13 +177,32 @@ async def test_U1_nodes_stop_after_their_last_epoch_and_an_external_rollup_conti
     assert {(each["epoch"], each["ends_epoch"]) for each in results} == {(last_epoch, True)}
     assert len({each["commitment"] for each in results}) == 1
     create = ("init", "--home", new, "--validators", "val0=127.0.0.1:21000", "--predecessor", old / "val0")
-    assert "executors" in (await cli(*create, "--export", tmp_path / "val1", code=2))["message"]
-    await cli(*create, "--export", tmp_path / "alpha-0", "--param", "idle_ms=50")
+    await cli(*create, "--export", tmp_path / "val1", "--param", "idle_ms=50")
+    upgrade = ("node", "upgrade", "--genesis", new / "genesis.bin", "--output", new / "alpha-0", "--home")
+    assert "new keys" in (await cli(*upgrade, old / "val0", code=2))["message"]
+    assert (await cli(*upgrade, old / "alpha-0"))["height"] == results[0]["height"]
     await start_continuation(cluster, new, "val0", "alpha-0")
     assert cluster.genesis.parameters.idle_ms == 50
     await commit_transfer(cluster, 1)
     await cluster.wait_for_height(await cluster.get_height("val0"), "alpha-0")
     assert await cluster.get_gold("alpha-0", "bob") == gold + 1 == USER_BALANCE + 6
+
+    # The second continuation resumes below the executor's last transfer, which it must therefore forget.
+    async with cluster.nodes["val0"].client as client:
+        height, third = (await client.get_status()).certified_height, tmp_path / "third"
+    await commit_transfer(cluster, 10)
+    await cluster.wait_for_height(await cluster.get_height("val0"), "alpha-0")
+    await cluster.kill("val0", "alpha-0")
+    await cli("node", "export", "--home", new / "val0", "--output", tmp_path / "second", "--height", height)
+    source = ("--export", tmp_path / "second", "--predecessor", new / "genesis.bin")
+    await cli("init", "--home", third, "--validators", "val0=127.0.0.1:21000", *source)
+    upgrade = ("node", "upgrade", "--genesis", third / "genesis.bin", "--output", third / "alpha-0", "--home")
+    assert "directly follows" in (await cli(*upgrade, old / "alpha-0", code=2))["message"]
+    await cli(*upgrade, new / "alpha-0")
+    await start_continuation(cluster, third, "val0", "alpha-0")
+    await commit_transfer(cluster, 2)
+    await cluster.wait_for_height(await cluster.get_height("val0"), "alpha-0")
+    assert await cluster.get_gold("alpha-0", "bob") == gold + 3
 
 
 COUNTER = bytes.fromhex("67" + "5f546001015f5500" + "5f5260086018f3")
@@ -229,6 +252,7 @@ async def test_U5_continuation_keeps_contracts_and_takes_over_the_bridge_with_a_
         await evm.transact(Call("evm-a", counter, key=key), seconds=WAIT_SECONDS)
         assert await withdraw(bridge, ETHER) == ETHER
         balance = await evm.get_balance("evm-a", address)
+        first_block = await evm.request("evm-a", "eth_getBlockByNumber", "0x0", False)
 
         await cluster.kill()
         last_epoch = max(EpochChangeStore(old / name / "epochs", Disk()).end for name in names) + 1
@@ -258,9 +282,9 @@ async def test_U5_continuation_keeps_contracts_and_takes_over_the_bridge_with_a_
         assert await evm.get_balance("evm-a", address) == balance + 2 * ETHER * WEI_PER_GWEI
         await evm.transact(Call("evm-a", counter, key=key), seconds=WAIT_SECONDS)
         assert int(await evm.request("evm-a", "eth_getStorageAt", counter, "0x0", "latest"), 16) == 2
-        for query in (("eth_getBlockByNumber", "0x0", False), ("eth_getStorageAt", counter, "0x0", "0x0")):
-            with pytest.raises(ResponseError, match="the network that this one continues"):
-                await evm.request("evm-a", *query)
+        assert await evm.request("evm-a", "eth_getBlockByNumber", "0x0", False) == first_block
+        with pytest.raises(ResponseError, match="before the last upgrade"):
+            await evm.request("evm-a", "eth_getStorageAt", counter, "0x0", "0x1")
         head = await evm.request("evm-a", "eth_getBlockByNumber", "latest", False)
         assert int(head["gasLimit"], 16) > cluster.genesis.parameters.evm_block_gas_limit
         assert await withdraw(bridge, 3 * ETHER) == 3 * ETHER

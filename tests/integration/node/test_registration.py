@@ -15,23 +15,18 @@ from msgspec import structs
 
 from sequencer.api import methods
 from sequencer.cli.main import main
-from sequencer.execution.continuation.export import verify_exports
-from sequencer.execution.engine.engine import ExecutionEngine
-from sequencer.node.genesis.continuation import Continuation, generate_continuation
-from sequencer.node.home.home import read_home
-from sequencer.node.upgrade import export_home
+from sequencer.node.home.home import change_setting
 from sequencer.ordering.consensus.core import Consensus
 from sequencer.protocol.chain.directory import RollupRequest, decode_directory
 from sequencer.protocol.codec import encode
-from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import VerificationError
-from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.light import VerifiedAbsence, VerifiedCertificate, VerifiedReceipt
 from sequencer.sdk import directory
 from sequencer.sdk.builder import Account, BundleBuilder, operation
 from sequencer.sdk.client import Client
 from sequencer.sdk.errors import ResponseError
+from tests.support.cli import JsonCli
 from tests.support.node_cluster import NodeCluster
 
 EPOCH_MS = 1_000
@@ -151,16 +146,18 @@ async def test_A52_registered_rollups_survive_a_new_key_a_restart_and_a_continua
         await cluster.wait_for_height(receipt.certified_height + 20, "second")
     await cluster.kill("val0", "second")
 
-    export = export_home(read_home(cluster.get_home("second")))
-    for exports, restarted, gold in (
-        ([export], (), 4),
-        ([structs.replace(export, executor_state=None)], ("ledger",), None),
-    ):
-        verified = verify_exports(exports, cluster.genesis, None, verify_ed25519)
-        network = generate_continuation(Continuation(verified), ["val0"], None)
-        network.genesis.verify()
-        ledger = network.genesis.get_rollup_by_name("ledger")
-        engine = ExecutionEngine(network.genesis, frozenset({ledger.id}), inherited_state=network.inherited_state)
-        assert verified.restarted == restarted
-        assert engine.get_state_value(ledger.id, make_balance_key("gold", alice.address)) == gold
-        assert engine.get_state_value(network.genesis.get_rollup_by_name("notes").id, "kv/a") == 1
+    old, new, cli = tmp_path / "val0", tmp_path / "new", partial(trio.to_thread.run_sync, JsonCli(capsys))
+    await cli("node", "export", "--home", tmp_path / "second", "--output", export := tmp_path / "export")
+    source = ("--export", export, "--predecessor", old / "genesis.bin")
+    await cli("init", "--home", new, "--validators", "val0=127.0.0.1:21000", *source)
+    await cli(
+        "node", "upgrade", "--home", tmp_path / "second", "--genesis", new / "genesis.bin", "--output", new / "second"
+    )
+    change_setting(new / "val0", "rpc.listen", "127.0.0.1:0")
+    cluster.move(new, "val0")
+    await cluster.start("val0", "second")
+    with trio.fail_after(120):
+        await cluster.wait_for_height(cluster.genesis.header.height + 20, "val0", "second")
+        async with cluster.nodes["val0"].client as client:
+            await wait_for_rollup(client, "ledger")
+            assert (await move_gold(client, alice, "ledger", "alpha", 4)).status is Status.COMMIT

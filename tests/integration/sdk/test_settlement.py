@@ -28,7 +28,7 @@ from sequencer.protocol.chain.l1 import (
     encode_l1_checkpoint,
     encode_l1_committee,
 )
-from sequencer.protocol.committee import Validator
+from sequencer.protocol.committee import Validator, make_committee
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.errors import SequencerError, VerificationError
 from sequencer.protocol.ethereum.hashing import keccak
@@ -103,7 +103,12 @@ class Network:
 
     def make_relayer(self, key: bytes = KEY, replace_seconds: float = 60, **options: Any) -> Relayer:
         return Relayer(
-            self.contract, key, make_validators(0), self.get_epoch_change, replace_seconds=replace_seconds, **options
+            self.contract,
+            key,
+            make_committee(ZERO_DIGEST, 0, make_validators(0)),
+            self.get_epoch_change,
+            replace_seconds=replace_seconds,
+            **options,
         )
 
     async def count_anchored(self) -> int:
@@ -314,7 +319,9 @@ async def test_relayer_reports_an_outage_once_and_stops_when_the_contract_is_fro
         return await network.get_epoch_change(epoch)
 
     with pytest.raises(L1Error) as stop:
-        await Relayer(network.contract, KEY, make_validators(0), fetch).run(reports.append, 0)
+        await Relayer(network.contract, KEY, make_committee(ZERO_DIGEST, 0, make_validators(0)), fetch).run(
+            reports.append, 0
+        )
     assert (stop.value.reason, list(map(type, reports))) == ("Frozen", [UnreachableError, PostedCheckpoint])
 
 

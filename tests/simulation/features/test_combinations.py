@@ -44,6 +44,13 @@ def test_seed_with_the_economics_of_init_has_the_default_bond() -> None:
     assert genesis.parameters.executor_bond == Parameters().executor_bond
 
 
+def test_I30_two_upgrades_lose_nothing_and_a_wrong_takeover_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
+    result = run_seed(0, SimulationOptions(faults=(), external="always", upgrades="always"))
+    assert (result.violations, result.fired["upgrade"]) == ((), 2)
+    monkeypatch.setattr("sequencer.execution.engine.takeover.retire_validators", lambda *_: None)
+    assert run_seed(0, SimulationOptions(faults=(), upgrades="always")).violations[0].rule == "I30"
+
+
 def test_R2_validator_that_missed_a_gap_between_finalizations_syncs_backwards() -> None:
     result = run_seed(1, SimulationOptions(faults=(), backward_sync="always"))
     assert (result.violations, result.fired["backward_sync"]) == ((), 1)

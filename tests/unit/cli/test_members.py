@@ -8,11 +8,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from sequencer.protocol.chain.inherited_state import MAX_EXPORT_BYTES
 
 from sequencer.api.genesis_file import read_genesis
-from sequencer.cli.commands.exports import read_exports
+from sequencer.cli.commands.exports import read_export
 from sequencer.cli.common import CommandError
+from sequencer.execution.continuation.export import MAX_EXPORT_BYTES
 from sequencer.protocol.chain.genesis import GenesisExecutor
 from sequencer.protocol.chain.l1 import L1Config
 from sequencer.protocol.crypto.signatures import Ed25519Signer
@@ -88,7 +88,7 @@ def test_export_above_the_limit_is_refused_without_being_read(ceremony: Ceremony
     tracemalloc.start()
     try:
         with pytest.raises(CommandError, match="exceeds"):
-            read_exports([tmp_path / "huge"], tmp_path / "net" / "genesis.bin", None, None)
+            read_export(tmp_path / "huge", tmp_path / "net" / "genesis.bin", None, None)
         assert tracemalloc.get_traced_memory()[1] < MAX_EXPORT_BYTES // 8
     finally:
         tracemalloc.stop()

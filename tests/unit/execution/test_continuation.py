@@ -1,35 +1,32 @@
-"""Exports are verified, and a continuation inherits their state (U2-U4)."""
+"""Exports are verified, and a continuation resumes from their state (U2-U4)."""
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Callable
 from dataclasses import replace
 
 import pytest
-from sequencer.execution.continuation.inheritance import continue_genesis, derive_states, verify_continuation
-from sequencer.protocol.chain.inherited_state import compute_state_hash, encode_states
 
-from sequencer.execution.continuation.export import Export, VerifiedExport, make_export, verify_exports
+from p2p.addresses import encode_peer_id
+from sequencer.execution.continuation.export import Export, VerifiedExport, make_export, verify_export
+from sequencer.execution.continuation.genesis import continue_genesis, verify_continuation
 from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.staking.candidates import read_candidates
 from sequencer.protocol.chain.block import FLAG_CLOSING
-from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.chain.genesis import Genesis, GenesisValidator
 from sequencer.protocol.chain.l1 import L1Config
-from sequencer.protocol.crypto.signatures import verify_ed25519
-from sequencer.protocol.errors import LocalError, VerificationError
-from sequencer.protocol.items.assets import make_balance_key, make_fee_balance_key, sum_assets
-from sequencer.protocol.items.bundle import Operation
+from sequencer.protocol.crypto.signatures import Ed25519Signer, verify_ed25519
+from sequencer.protocol.errors import StoreError, VerificationError
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.light.trust import TrustedEpoch
-from sequencer.protocol.primitives import SYSTEM_NAMESPACE
+from sequencer.protocol.security.records import read_progress
 from tests.support.core.execution import (
     ALICE,
     ALPHA,
     BALANCE,
-    BETA,
     BOB,
     CAROL,
-    FEE_BALANCE,
+    GAMMA,
     VALIDATORS,
     make_child,
     make_leg,
@@ -37,128 +34,102 @@ from tests.support.core.execution import (
     transfer,
 )
 from tests.support.core.external_rollups import (
+    DECIDE_WITHIN,
     DELTA,
-    EPSILON,
-    EXECUTOR_SIGNERS,
     EXTERNAL_GENESIS,
     ExternalHarness,
-    Item,
-    declare,
     write_leg,
 )
+from tests.support.core.secured import USER, WINDOW_HEIGHTS, WINDOW_MS, SecuredLog, send
 
 GENESIS = EXTERNAL_GENESIS
-ROLLUPS = (DELTA, DELTA, DELTA, EPSILON)
-"""The rollup of each of `EXECUTOR_SIGNERS`."""
 
 
-class Network:
-    """One executor of each external rollup, which both execute the same blocks."""
-
-    def __init__(self, genesis: Genesis = GENESIS) -> None:
-        self.genesis = genesis
-        self.nodes = {each: ExternalHarness(genesis, runs=frozenset({each})) for each in (DELTA, EPSILON)}
-        self.chain = self.nodes[DELTA]
-        self.run(self.chain.bundle(make_leg(ALPHA, transfer(BOB, 5))))
-
-    def run(self, *items: Item) -> None:
-        for node in self.nodes.values():
-            node.run(*items)
-
-    def export(self, *executors: int) -> list[Export]:
-        certificate = sign_certificate(self.chain.engine.commitment, genesis=self.genesis)
-        return [
-            make_export(self.nodes[ROLLUPS[index]].engine, certificate, (), EXECUTOR_SIGNERS[index])
-            for index in executors or (0, 1, 3)
-        ]
-
-    def verify(self, exports: list[Export] | None = None) -> VerifiedExport:
-        decoded = [Export.from_bytes(each.to_bytes()) for each in exports or self.export()]
-        return verify_exports(decoded, self.genesis, None, verify_ed25519)
-
-    def continue_as(self, draft: Genesis | None = None) -> ExternalHarness:
-        """Return a node of the continuation that executes both external rollups."""
-        export = self.verify()
-        state = encode_states(derive_states(export))
-        genesis = continue_genesis(draft or self.genesis, export, state)
-        genesis.verify()
-        assert verify_continuation(genesis, export) == state
-        chain = ExternalHarness()
-        chain.genesis, chain.engine = genesis, ExecutionEngine(genesis, frozenset(ROLLUPS), inherited_state=state)
-        return chain
+def make_chain() -> ExternalHarness:
+    chain = ExternalHarness(runs=frozenset({DELTA}))
+    chain.run(chain.bundle(make_leg(ALPHA, transfer(BOB, 5))))
+    return chain
 
 
-def close_epoch(chain: ExternalHarness) -> None:
+def export(engine: ExecutionEngine) -> Export:
+    return make_export(engine, sign_certificate(engine.commitment, genesis=engine.genesis), ())
+
+
+def trust(engine: ExecutionEngine) -> VerifiedExport:
+    """Return what verifying an export of the first epoch yields."""
+    genesis = engine.genesis.original
+    return VerifiedExport(genesis, engine.commitment, (), genesis.committee, engine.capture_snapshot())
+
+
+def make_continuation(engine: ExecutionEngine, **parameters: int) -> Genesis:
+    """Return a genesis in which only the first validator stays, with new keys."""
+    old = engine.genesis.original
+    key, *hosts = (Ed25519Signer(old.hash[1:] + bytes([number])).public_key for number in range(4))
+    first, (votes, data, public) = old.committee.validators[0], map(encode_peer_id, hosts)
+    validator = GenesisValidator(first.name, key, first.power, votes, data, public, first.account)
+    draft = replace(
+        old, time_ms=engine.time_ms, validators=(validator,), parameters=replace(old.parameters, **parameters)
+    )
+    verify_continuation(genesis := continue_genesis(draft, trust(engine)), trust(engine))
+    return genesis
+
+
+def resume(engine: ExecutionEngine, genesis: Genesis, *rollups: int) -> ExecutionEngine:
+    return ExecutionEngine.restore(genesis, engine.take_snapshot(), genesis.header, frozenset(rollups))
+
+
+def upgrade(chain: ExternalHarness, **parameters: int) -> None:
+    chain.genesis = make_continuation(chain.engine, **parameters)
+    chain.engine = resume(chain.engine, chain.genesis, DELTA)
+
+
+def test_U4_bundle_from_before_two_upgrades_runs_once_and_the_claims_still_add_up() -> None:
+    chain = make_chain()
+    bundle = chain.bundle(make_leg(ALPHA, transfer(BOB, 1)))
+    for status in (Status.COMMIT, Status.INADMISSIBLE):
+        upgrade(chain)
+        assert chain.run(bundle).results[0].status is status
     chain.engine.begin(replace(make_child(chain.engine.header), flags=FLAG_CLOSING), [])
     chain.engine.complete()
-    assert chain.engine.claims is not None
-    assert chain.engine.insolvency is None
+    assert (chain.engine.height, chain.get_balance(ALPHA, BOB), chain.engine.insolvency) == (4, BALANCE + 6, None)
+    assert chain.engine.committees.get_committee(2).validators == chain.genesis.committee.validators
 
 
-def test_U3_balances_and_sequence_numbers_carry_over_and_the_claims_still_add_up() -> None:
-    network = Network()
-    chain = network.continue_as()
-    assert (chain.get_balance(ALPHA, ALICE), chain.get_balance(ALPHA, BOB)) == (BALANCE - 5, BALANCE + 5)
-    assert chain.get_balance(DELTA, ALICE) == BALANCE
-    assert chain.engine.get_fee_balance(ALICE) == network.chain.engine.get_fee_balance(ALICE) < FEE_BALANCE
-    block = chain.execute(chain.make_bundle(make_leg(ALPHA, transfer(BOB, 1)), sequence=1))
-    assert block.results[0].status is Status.COMMIT
-    close_epoch(chain)
+def test_U4_waiting_bundle_pays_at_most_its_deposit_after_a_price_has_risen() -> None:
+    chain = make_chain()
+    chain.run(chain.bundle(write_leg(ALPHA, "a"), write_leg(DELTA, "a")))
+    balance = chain.engine.get_fee_balance(ALICE)
+    upgrade(chain, fee_per_key_height=10**6)
+    assert len(chain.engine.pending) == 1
+    chain.run_until(2 + DECIDE_WITHIN)
+    assert (chain.engine.pending, chain.engine.get_fee_balance(ALICE)) == ((), balance)
 
 
-def test_U3_bundle_of_the_predecessor_cannot_run_in_the_continuation() -> None:
-    network = Network()
-    chain, bundle = network.continue_as(), network.chain.bundle(make_leg(ALPHA, transfer(BOB, 1)))
-    assert chain.execute(bundle).results[0].reason == "WRONG_CHAIN"
+def test_U4_stakes_stay_bonded_and_only_the_new_validators_are_candidates() -> None:
+    chain = make_chain()
+    staked = chain.engine.get_system_value("staked")
+    upgrade(chain)
+    chain.run()
+    assert chain.engine.get_system_value("staked") == staked
+    assert list(read_candidates(chain.engine.get_system_value)) == [VALIDATORS[0].public_key]
 
 
-def test_U3_undecided_bundle_gets_its_deposit_back_and_every_transfer_reaches_its_recipient() -> None:
-    network = Network()
-    chain, key = network.chain, make_balance_key("USD", CAROL)
-    sends = [
-        chain.bundle(make_leg(ALPHA, Operation("send", (destination, "USD", CAROL, amount))))
-        for destination, amount in ((DELTA, 7), (BETA, 11))
-    ]
-    blocking = chain.bundle(make_leg(DELTA, transfer(BOB, 1), signer=CAROL, access=declare(write=[key])), payer=CAROL)
-    network.run(*sends, blocking, chain.bundle(write_leg(EPSILON, "waits")))
-    assert len(chain.engine.pending) == 3
-    assert chain.engine.get_fee_balance(CAROL) < FEE_BALANCE
-
-    continued = network.continue_as()
-    assert continued.engine.get_fee_balance(CAROL) == FEE_BALANCE - chain.genesis.parameters.fee_base
-    assert [continued.get_balance(each, CAROL) for each in (ALPHA, BETA, DELTA)] == [BALANCE, BALANCE + 11, BALANCE + 7]
-    for rollup in (ALPHA, BETA, DELTA):
-        held = sum_assets(continued.engine.get_state(rollup).get_entries())
-        assert continued.engine.get_system_value(f"reserve/{rollup}/USD") == held["USD"]
-    close_epoch(continued)
+def test_U4_downtime_does_not_use_up_a_challenge_window() -> None:
+    log = SecuredLog()
+    log.run(log.bundle(send(USER, 5)))
+    assert log.attest(log.make_assertion()) == ""
+    engine = resume(log.validator, make_continuation(log.validator))
+    for step_ms, final in ((10 * WINDOW_MS, 0), *[(1, 0)] * WINDOW_HEIGHTS, (WINDOW_MS, 1)):
+        engine.begin(replace(make_child(engine.header), time_ms=engine.time_ms + step_ms), [])
+        engine.complete()
+        assert read_progress(engine.get_system_value, GAMMA).final == final
 
 
-def count_fee_units(engine: ExecutionEngine) -> int:
-    totals: Counter[str] = Counter()
-    for key, value in engine.get_state(SYSTEM_NAMESPACE).get_entries():
-        totals[key.partition("/")[0]] += value if isinstance(value, int) else 0
-    return totals["deposit"] + totals["staked"] + totals["held"] + totals["burned"]
-
-
-def test_U4_validator_that_stays_bonds_its_own_stake_and_one_that_leaves_gets_it_back() -> None:
-    network = Network()
-    network.run(network.chain.bundle(write_leg(DELTA, "waits")))
-    engine = network.continue_as(replace(GENESIS, validators=GENESIS.validators[:3])).engine
-    assert [engine.get_fee_balance(each.public_key) for each in VALIDATORS] == [0, 0, 0, GENESIS.parameters.stake_unit]
-    assert count_fee_units(engine) == count_fee_units(network.chain.engine)
-
-
-def test_U4_inherited_entries_count_towards_the_quotas() -> None:
-    network = Network()
-    engine, key = network.continue_as().engine, f"state_bytes/{ALPHA}"
-    assert engine.get_system_value(key) == network.chain.engine.get_system_value(key) is not None
-
-
-@pytest.mark.parametrize("state", [None, encode_states({SYSTEM_NAMESPACE: {make_fee_balance_key(BOB): 1}})])
-def test_U4_missing_or_altered_inherited_state_is_refused(state: bytes | None) -> None:
-    with pytest.raises(LocalError) as refusal:
-        ExecutionEngine(Network().continue_as().genesis, inherited_state=state)
-    assert refusal.value.check == "inherited.hash"
+def test_U4_other_state_of_the_same_height_is_refused() -> None:
+    other = ExternalHarness()
+    other.run()
+    with pytest.raises(StoreError, match="another block"):
+        resume(other.engine, make_continuation(make_chain().engine))
 
 
 def raise_balance(export: Export) -> Export:
@@ -171,13 +142,7 @@ def export_other_state(export: Export) -> Export:
     """Return a consistent snapshot and commitment, with the certificate of the real one."""
     forger = ExternalHarness()
     forger.run(forger.bundle(make_leg(ALPHA, transfer(CAROL, 5))))
-    forged = make_export(forger.engine, export.certificate, (), None)
-    return replace(forged, executor_state=export.executor_state)
-
-
-def alter_executor_state(export: Export) -> Export:
-    assert export.executor_state is not None
-    return replace(export, executor_state=replace(export.executor_state, states=encode_states({DELTA: {"a": 1}})))
+    return make_export(forger.engine, export.certificate, ())
 
 
 @pytest.mark.parametrize(
@@ -188,38 +153,19 @@ def alter_executor_state(export: Export) -> Export:
         (lambda each: replace(each, certificate=sign_certificate(each.commitment, (0, 1), GENESIS)), "quorum"),
         (lambda each: replace(each, commitment=replace(each.commitment, epoch=1)), "export.epoch"),
         (lambda each: replace(each, header=replace(each.header, time_ms=1)), "export.snapshot"),
-        (alter_executor_state, "export.executor_signature"),
     ],
 )
 def test_U2_forged_export_is_refused(forge: Callable[[Export], Export], check: str) -> None:
-    network = Network()
     with pytest.raises(VerificationError) as refusal:
-        network.verify([forge(each) for each in network.export()])
+        verify_export(forge(export(make_chain().engine)), GENESIS, None, verify_ed25519)
     assert check in refusal.value.check
 
 
 def test_U2_export_of_another_network_or_from_before_the_trusted_epoch_is_refused() -> None:
-    exports = Network().export()
+    exported = export(make_chain().engine)
     for genesis, trust in ((replace(GENESIS, name="other"), None), (GENESIS, TrustedEpoch(0, bytes(32)))):
         with pytest.raises(VerificationError):
-            verify_exports(exports, genesis, trust, verify_ed25519)
-
-
-@pytest.mark.parametrize("executors", [(0, 3), (0, 0, 3), (0, 1, 2)])
-def test_U2_external_rollup_needs_the_exports_of_a_threshold_of_its_executors(executors: tuple[int, ...]) -> None:
-    network = Network()
-    with pytest.raises(LocalError) as refusal:
-        network.verify(network.export(*executors))
-    assert refusal.value.check == "export.executors"
-
-
-def test_U2_exports_of_different_heights_are_refused() -> None:
-    network = Network()
-    earlier = network.export(0)
-    network.run()
-    with pytest.raises(LocalError) as refusal:
-        network.verify([*earlier, *network.export(1, 3)])
-    assert refusal.value.check == "export.height"
+            verify_export(exported, genesis, trust, verify_ed25519)
 
 
 def change_predecessor(genesis: Genesis, **changes: object) -> Genesis:
@@ -234,28 +180,19 @@ def change_rollup(genesis: Genesis, **changes: object) -> Genesis:
 @pytest.mark.parametrize(
     "change",
     [
-        lambda genesis: change_predecessor(genesis, state_hash=compute_state_hash(b"")),
-        lambda genesis: change_predecessor(genesis, supplies=()),
+        lambda genesis: change_predecessor(genesis, network_id=bytes(32)),
+        lambda genesis: change_predecessor(genesis, validators=()),
         lambda genesis: change_rollup(genesis, recovery_address=bytes(range(20))),
         lambda genesis: change_rollup(genesis, vm="amm"),
         lambda genesis: replace(genesis, rollups=genesis.rollups[1:]),
         lambda genesis: replace(genesis, l1=L1Config(1, bytes(20))),
         lambda genesis: replace(genesis, predecessor=None),
+        lambda genesis: replace(genesis, is_development=True),
+        lambda genesis: replace(genesis, validators=GENESIS.validators),
+        lambda genesis: replace(genesis, validators=(replace(genesis.validators[0], account=BOB),)),
     ],
 )
 def test_U3_genesis_that_does_not_follow_from_the_export_is_refused(change: Callable[[Genesis], Genesis]) -> None:
-    network = Network()
+    genesis = change(make_continuation(engine := make_chain().engine))
     with pytest.raises(VerificationError):
-        verify_continuation(change(network.continue_as().genesis), network.verify())
-
-
-def test_U5_continuation_with_an_l1_needs_new_l1_keys() -> None:
-    def add_keys(first: int) -> Genesis:
-        validators = (replace(each, l1_address=bytes([n]) * 20) for n, each in enumerate(GENESIS.validators, first))
-        return replace(GENESIS, validators=tuple(validators), l1=L1Config(1, bytes(20)))
-
-    network = Network(add_keys(1))
-    assert network.continue_as(add_keys(5)).genesis.l1 == network.genesis.l1
-    with pytest.raises(LocalError) as refusal:
-        network.continue_as(add_keys(4))
-    assert refusal.value.check == "continuation.l1_key"
+        verify_continuation(genesis, trust(engine))

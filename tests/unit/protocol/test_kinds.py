@@ -11,10 +11,8 @@ import pytest
 
 from sequencer.api.mnemonic import derive_key
 from sequencer.cli.main import main
-from sequencer.execution.continuation.export import make_export
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.node.genesis.rollups import RollupConfig
-from sequencer.protocol.chain.commitment import CommitmentCertificate
 from sequencer.protocol.chain.directory import QUOTA_UNIT, Listing, RollupRequest, make_listing_key
 from sequencer.protocol.chain.kinds import KINDS, PLUGIN, REFUSALS, VM_NAMES, Feature, Kind, Security
 from sequencer.protocol.codec import decode
@@ -98,16 +96,6 @@ def try_registration(example: str) -> bool:
     return decode(listing, Listing, "listing").to_entry(3).rollup.security is model.security
 
 
-def try_export(example: str) -> bool:
-    network = Network(example)
-    network.commits(b"")
-    try:
-        make_export(network.engine, CommitmentCertificate(0, 1, network.engine.commitment.digest, b"", ()), (), None)
-    except LocalError:
-        return False
-    return True
-
-
 def try_encryption(example: str) -> bool:
     network = Network(example)
     genesis = network.genesis
@@ -154,7 +142,6 @@ def try_escapes(example: str) -> bool:
 
 ATTEMPTS: dict[Feature, Callable[[str], bool]] = {
     "registration": try_registration,
-    "export": try_export,
     "encryption": try_encryption,
     "bridge": try_bridge,
     "calls": try_calls,
