@@ -49,7 +49,7 @@ def _(s: Scenario) -> None:
     assert [s.state.staking.stakes[each].bonded // staking.UNIT for each in (ALICE, BOB, CAROL)] == [3, 1, 2]
     staking.run(s, BOB, "unbond", staking.UNIT)
     s.advance(6, restart=True)
-    assert (s.list_elected().keys(), s.state.staking.stakes[BOB].unbonding) == ({"v0", "w1"}, 0)
+    assert (set(s.list_elected()), s.state.staking.stakes[BOB].unbonding) == ({"v0", "w1"}, 0)
 
 
 @UPGRADES.case("two upgrades within an epoch each restart it", "U4.1 U4.2", epoch_ms=3_000, **_STAKING)
