@@ -41,8 +41,9 @@ ROWS_PER_INSERT = 200
 """Rows are inserted together, because `executemany` would compete for the GIL after each."""
 
 _SCHEMA = """
-CREATE TABLE periods (first INTEGER PRIMARY KEY, last INTEGER NOT NULL, genesis_hash BLOB NOT NULL, digest BLOB NOT
-NULL); CREATE TABLE entries (
+CREATE TABLE periods (
+    first INTEGER PRIMARY KEY, last INTEGER NOT NULL, genesis_hash BLOB NOT NULL, digest BLOB NOT NULL);
+CREATE TABLE entries (
     namespace INTEGER, key TEXT, height INTEGER, value BLOB, PRIMARY KEY (namespace, key, height)) WITHOUT ROWID;
 CREATE TABLE unresolved (
     height INTEGER, namespace INTEGER, resolved_height INTEGER NOT NULL, PRIMARY KEY (height, namespace)) WITHOUT ROWID;

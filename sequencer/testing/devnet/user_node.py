@@ -67,7 +67,7 @@ def assign_seats(homes: Sequence[Home], commands: dict[str, list[str]]) -> None:
             "command": commands[name],
             "home": str(home.path),
             "genesis": str(home.path.parent / GENESIS_FILE),
-            "network_id": to_hex(home.genesis.network_id),
+            "genesis_hash": to_hex(home.genesis.hash),
             "keys": {role: to_hex(key) for role, key in secrets.items() if key},
             "validators": validators,
             "rpc": f"http://127.0.0.1:{home.config.rpc.listen.port}",

@@ -21,7 +21,7 @@ const consensusKey = await readKey('consensus')
 
 const sign = (epoch, kind, number, digest) =>
   consensusKey.sign(
-    Buffer.concat([Buffer.from('SSQ1'), fromHex(node.network_id), toBytes(epoch, 8), toBytes(kind, 1), toBytes(number, 8), digest]),
+    Buffer.concat([Buffer.from('SSQ1'), fromHex(node.genesis_hash), toBytes(epoch, 8), toBytes(kind, 1), toBytes(number, 8), digest]),
   )
 const copyVote = async ([kind, epoch, view, digest, , , entry]) => [kind, epoch, view, digest, await sign(epoch, kind, view, digest), false, entry]
 
@@ -54,7 +54,7 @@ async function serve(protocol, incoming, connection) {
 }
 
 for (const role of ['data', 'votes']) {
-  const protocol = `/sequencer/${role}/2/${node.network_id.slice(2, 18)}`
+  const protocol = `/sequencer/${role}/2/${node.genesis_hash.slice(2, 18)}`
   const host = await createLibp2p({
     start: false,
     privateKey: await readKey(role),
