@@ -1,6 +1,7 @@
 """What a bundle pays. All of it is burned, and a forced bundle pays nothing (B8).
 
-1. The *fee* follows from the bundle's size and work, and is due at admission, whatever the outcome (A17).
+1. The *fee* is for the bundle's size and work, and prepays the state of its transfers and of a new nonce key. It is due
+   at admission, whatever the outcome (A17).
 2. The *key fee* is for the keys that a waiting bundle keeps others from using. It is zero for a bundle that is decided
    promptly, and for a small bundle that only waits behind others (A25).
 3. The *state fee* is for the bytes that a commit adds to the state (A28).

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from bisect import bisect_left, insort
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
 from enum import StrEnum
 from operator import attrgetter
 
@@ -206,7 +206,7 @@ class PendingTable:
             item.needs_no_verdict = participant.is_external and not item.can_time_out
         return participant
 
-    def defer(self, item: PendingItem) -> None:
+    def defer(self, item: PendingItem, congested: Container[RollupId] = ()) -> None:
         """Add a new item that has to wait, and shorten the deadlines of the bundles that block it (A25)."""
         self._find_ancestors(item)
         limit = item.context.height + self._config.blocking_heights
@@ -218,7 +218,8 @@ class PendingTable:
                 # mutant: blocking_unbounded
                 if ancestor.item.deadline > limit and ancestor.waits_elsewhere:
                     self._shorten_deadline(ancestor.item, limit)
-            if self.rollups[rollup].is_congested(participant, self._config.parameters) and participant.waits_elsewhere:
+            is_congested = self.rollups[rollup].is_congested(participant, self._config.parameters)
+            if (is_congested or rollup in congested) and participant.waits_elsewhere:
                 item.deadline = min(item.deadline, limit)
         self.add(item)
 

@@ -66,6 +66,11 @@ def count_pending_sends(system: Journal, bundle: Bundle, sign: int) -> None:
         system.add(_make_count_key(*pair), sign * count)
 
 
+def find_congested_sources(system: Journal, bundle: Bundle) -> set[RollupId]:
+    """Return the rollups from which a waiting bundle sends to one that has half of its limit in flight (A25)."""
+    return {pair[0] for pair in bundle.sends if 2 * system.get_amount(_make_count_key(*pair)) > MAX_IN_FLIGHT}
+
+
 def _get_queue(system: Journal, destination: RollupId) -> StateQueue:
     return StateQueue(system, f"{TRANSFER_PREFIX}{destination}")
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from sequencer_spec.execution.entry import LogEntry
 from sequencer_spec.execution.limits import list_backlog, list_partners, list_reached_limits
 from sequencer_spec.execution.state import ChainState
+from sequencer_spec.execution.transfers import MAX_IN_FLIGHT, count_sends
 from sequencer_spec.types.primitives import RollupId
 
 FREE_HEIGHTS = 3
@@ -23,6 +24,9 @@ def is_congested(state: ChainState, entry: LogEntry, rollup: RollupId) -> bool:
     """Return whether the earlier items make the rollup congested for `entry`, the newest one (A25)."""
     backlog = list_backlog(state, entry, rollup)
     if list_reached_limits(backlog, rollup, (state.parameters.max_pending_items_per_rollup + 1) // 2):
+        return True
+    sends = () if entry.bundle is None else count_sends(entry.bundle)
+    if any(source == rollup and state.transfers.in_flight[source, to] > MAX_IN_FLIGHT // 2 for source, to in sends):
         return True
     if entry.is_joint and (entry.pending_deps or len(list_partners(state, entry, rollup)) > 1):
         taken_slots = sum(1 for other in backlog if other.is_joint)

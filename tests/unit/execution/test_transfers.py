@@ -16,6 +16,7 @@ from sequencer.protocol.items.bundle import Argument, Bundle, Leg, Operation
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest
 from sequencer.replica.attestation.speculation import Speculation
+from sequencer.sdk.builder import declare_access
 from tests.support.core.execution import ALPHA, BALANCE, BETA, BOB, GAMMA, get_transfer_id, make_leg, transfer
 from tests.support.core.external_rollups import (
     DECIDE_WITHIN,
@@ -66,6 +67,20 @@ def test_A19_system_state_is_as_large_after_10_000_deliveries_as_after_ten() -> 
         system = dict(chain.engine.get_state(SYSTEM_NAMESPACE).get_entries())
         sizes.append((len(system), chain.engine.get_state_bytes(SYSTEM_NAMESPACE)))
     assert (chain.get_balance(BETA, BOB), set(sizes)) == (BALANCE + 10_000, {sizes[0]})
+
+
+def test_A25_sends_that_wait_for_a_dead_rollup_exclude_others_only_for_the_blocking_limit() -> None:
+    chain = ExternalHarness()
+    dep = chain.bundle(make_leg(DELTA), within=256)
+    signers = [bytes([number]) * 32 for number in range(100, 148)]
+    chain.run(*(chain.bundle(make_leg(ALPHA, transfer(each, 16)), nonce_key=1) for each in signers))
+    legs = (replace(send(BETA, 16), signer=each) for each in signers)
+    bundles = (chain.bundle(leg, within=256, deps=(dep.id,)) for leg in legs)
+    chain.run(dep, *(declare_access(each, EXTERNAL_GENESIS) for each in bundles))
+    victim = chain.bundle(send(BETA), make_leg(DELTA))
+    assert chain.engine.dry_run(victim).reason == "TRANSFERS_FULL"
+    chain.run_until(2 + EXTERNAL_GENESIS.blocking_heights)
+    assert chain.engine.dry_run(victim).status is Status.PENDING
 
 
 def test_A19_dead_and_full_destination_delays_no_other_and_is_served_after_a_restart() -> None:

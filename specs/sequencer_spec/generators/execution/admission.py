@@ -235,6 +235,14 @@ def _(s: Scenario) -> None:
     s.bundle(leg(FEED, entries=[b"small"]), leg(EPSILON), expect="PENDING")
 
 
+@LIMITS.case("more than 512 transfers in flight shorten the deadline of a bundle that adds to them", "A25.2")
+def _(s: Scenario) -> None:
+    dep = s.bundle(*sends(DELTA, 511), expect="PENDING")
+    s.bundle(replace(sends(DELTA, 1)[0], access=()), deps=[dep], expect="PENDING")
+    s.bundle(replace(sends(DELTA, 1)[0], access=()), deps=[dep], expect="TIMEOUT:*", at=11)
+    s.advance(10)
+
+
 @LIMITS.case("768 transfers may be in flight for waiting bundles and 1,024 for others", "A3.3 A19.7")
 def _(s: Scenario) -> None:
     s.hold(expect="PENDING")
