@@ -155,7 +155,7 @@ class BundleBuilder:
     def get_output(self, name: str) -> OutputReference:
         """Return a reference to an output of the leg that was added last, for use in a later leg (A15)."""
         if not self._legs:
-            raise LocalError(f"legs: add the leg that exports {name!r} first")
+            raise LocalError(f"legs: add the leg that outputs {name!r} first")
         return OutputReference(len(self._legs) - 1, name)
 
     def add_data(

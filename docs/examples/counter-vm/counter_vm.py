@@ -9,7 +9,7 @@ PROCEEDS = "pool/counter/gold"  # Keys of the form pool/<name>/<asset> hold fund
 
 
 def increment(context: vm.LegContext, arguments: tuple[vm.Value, ...]) -> None:
-    """`increment(name, steps)` advances a counter and exports its new `value`."""
+    """`increment(name, steps)` advances a counter and outputs its new `value`."""
     vm.expect_count(arguments, 2)
     name, steps = vm.parse_argument(arguments, 0, str), vm.parse_amount(arguments, 1)
     if not (name.isascii() and name.isalnum() and len(name) <= 32):
@@ -27,7 +27,7 @@ def increment(context: vm.LegContext, arguments: tuple[vm.Value, ...]) -> None:
 
 
 def collect(context: vm.LegContext, arguments: tuple[vm.Value, ...]) -> None:
-    """`collect()` pays the proceeds to the owner, who must sign, and exports their `amount`."""
+    """`collect()` pays the proceeds to the owner, who must sign, and outputs their `amount`."""
     vm.expect_count(arguments, 0)
     owner = context.get_bytes("owner")
     if context.signer != owner:

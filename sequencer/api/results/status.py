@@ -29,7 +29,7 @@ class RollupStatus(Struct, frozen=True):
     """The EIP-155 chain id, if the rollup executes Ethereum transactions."""
     security: Security = Security.ATTESTED
     final_height: int | None = None
-    """On a secured rollup, all steps up to this height are final and their exports are released (W7)."""
+    """On a secured rollup, all steps up to this height are final and their transfers are released (W7)."""
 
 
 class StateUsage(Struct, frozen=True):

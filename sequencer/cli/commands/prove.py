@@ -34,7 +34,7 @@ def prove(
     url: RpcUrl = None,
     as_json: JsonFlag = False,
 ) -> None:
-    """Prove the steps of validity rollups, which releases their exports.
+    """Prove the steps of validity rollups, which releases their transfers.
 
     The first run compiles the prover with Rust's cargo. One proof covers up to four rollups. After a crash, the command
     continues from its last batch, and it needs no files of an earlier prover.

@@ -47,7 +47,7 @@ DEVNET_PARAMETERS: dict[str, Any] = {
     "challenge_ms": 20_000,
     "challenge_heights": 30,
 }
-"""A devnet's user accounts can afford every deposit and bond, and exports leave a secured rollup soon."""
+"""A devnet's user accounts can afford every deposit and bond, and transfers leave a secured rollup soon."""
 DEVNET_GAS_PER_SECOND = 100_000_000
 """The gas rate and burst of each EVM rollup on a devnet with the public profile."""
 DEFAULT_TIMING_VALIDATORS = 4

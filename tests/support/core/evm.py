@@ -42,7 +42,9 @@ def make_evm_genesis(
         Rollup(rollup, name, EVM_VM, RollupKind.EMBEDDED, tuple(sorted(state.items())), chain_id=chain_id, call_group=1)
         for name, (chain_id, rollup) in zip(("evm-a", "evm-b", "evm-c")[:chains], _ALL_ROLLUPS.items(), strict=False)
     ]
-    return replace(base, rollups=(*base.rollups, *rollups), parameters=replace(base.parameters, **parameters))
+    lower = [each for each in base.rollups if each.id < rollups[0].id]
+    moved = [replace(each, id=each.id + len(_ALL_ROLLUPS)) for each in base.rollups[len(lower) :]]
+    return replace(base, rollups=(*lower, *rollups, *moved), parameters=replace(base.parameters, **parameters))
 
 
 def sign(transaction: Transaction) -> Transaction:
