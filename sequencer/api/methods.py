@@ -14,7 +14,7 @@ from typing import Annotated, Any, Generic, TypeAlias, TypeVar, cast, get_args
 from msgspec import Meta, Struct, field
 
 from sequencer.api import claims, ethereum, validity
-from sequencer.api.encoding import U64, BlockHeight, Hex32, StateKey, StrictStruct, Text, documented_as, from_json
+from sequencer.api.encoding import U64, BlockHeight, Hex, Hex32, StateKey, StrictStruct, Text, documented_as, from_json
 from sequencer.api.errors import ErrorCode
 from sequencer.api.results.blocks import BlockResponse, BlocksResponse, EpochChangeInfo
 from sequencer.api.results.bridge import BridgeStatusResponse
@@ -47,6 +47,7 @@ from sequencer.api.results.validators import (
 )
 from sequencer.api.security import SecurityInfo
 from sequencer.api.transactions import NonceKey, RawTransaction, TransactionObject
+from sequencer.protocol.chain.snapshot import MAX_STATE_NODES
 from sequencer.protocol.errors import DecodeError
 
 MAX_ITEMS_PER_CALL = 1_000
@@ -166,11 +167,11 @@ class EntriesParams(StrictStruct, frozen=True):
 
 
 class RollupStateParams(StrictStruct, frozen=True):
-    """Selects the state at `height`, or else that of a snapshot near it, and a part of its encoding."""
+    """Selects the state at `height`, or else that of a snapshot near it, and nodes of its tree."""
 
     height: U64
-    offset: U64 | None = None
-    """The position of the first byte. Without it, the response has no data."""
+    paths: Annotated[tuple[Hex, ...], Meta(max_length=MAX_STATE_NODES)] = ()
+    """Each has one byte per child index, starting at the root."""
 
 
 class GethBlocksParams(StrictStruct, frozen=True):

@@ -6,10 +6,11 @@ import resource
 from contextlib import suppress
 
 from p2p.protocols import MAX_HANDSHAKES
+from sequencer.node.store.database import MAX_OPEN_FILES
 from sequencer.protocol.errors import LocalError
 
-STORE_DESCRIPTORS = 64
-"""The reserve for files, snapshots, the index, logs, listeners and the interpreter itself."""
+STORE_DESCRIPTORS = 64 + MAX_OPEN_FILES
+"""The reserve for files, snapshots, the databases, logs, listeners and the interpreter itself."""
 MIN_RPC_CONNECTIONS = 32
 PREFERRED_LIMIT = 8_192
 """Many systems default to a soft limit of 1,024 or 256."""

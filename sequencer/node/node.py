@@ -186,6 +186,7 @@ def open_store(home: Home, sync_file: SyncFile | None = None) -> NodeStore:
         retain_empty_heights=storage.retain_empty_heights,
         retain_bytes=storage.retain_bytes,
         is_archive=storage.archive,
+        state_cache_bytes=storage.state_cache_bytes,
     )
     return NodeStore(home.path, disk, is_validator=is_validator, options=options, is_consistent=matches_commitment)
 
@@ -270,7 +271,7 @@ async def _run_services(
     driver = Driver(
         core, store, publisher, get_rules, verify_ed25519_batch, registry, network.coalesce, hooks.get_time_ns
     )
-    driver.fetch_rollup_state = StateFetcher(config.executor, log).fetch
+    driver.fetch_rollup_state = StateFetcher(config.executor, store.states, log).fetch
     counters = (driver.counters, followers.counters, router.counters, gossip.counters, verdicts.counters)
     registry.register(NodeCollector(replica, driver, store, network, followers, counters))
     bridge = BridgeService(home, replica, store, registry, log)

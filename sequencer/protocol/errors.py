@@ -55,5 +55,9 @@ class StoreError(SequencerError):
     """A disk operation failed or stored data is corrupt. Messages that depend on that data must not be sent."""
 
 
+class DamagedStateError(StoreError):
+    """A stored node of a state tree is unreadable. This says nothing about the transaction that needed it."""
+
+
 class InvariantViolation(SequencerError):
     """The node's own state violates a protocol rule. The node must stop signing and shut down."""

@@ -53,6 +53,7 @@ def recover(
     if restored is None or restored.header != recovery.snapshot_header:
         restored = _restore_engine(config, recovery)
     engine = restored
+    engine.storage = recovery.storage
     replayed: deque[ExecutedBlock] = deque(maxlen=MAX_REINDEXED_BLOCKS)
     schedule = SnapshotSchedule(engine, config.snapshot_interval_heights, config.snapshot_limits)
     if recovery.archive_states is not None:
@@ -105,7 +106,12 @@ def _restore_engine(config: ReplicaConfig, recovery: RecoveredState) -> Executio
     if recovery.snapshot is None or recovery.snapshot_header is None:
         return ExecutionEngine(config.genesis, config.external_rollups, config.vms, recovery.inherited_state)
     return ExecutionEngine.restore(
-        config.genesis, recovery.snapshot, recovery.snapshot_header, config.external_rollups, config.vms
+        config.genesis,
+        recovery.snapshot,
+        recovery.snapshot_header,
+        config.external_rollups,
+        config.vms,
+        recovery.storage,
     )
 
 

@@ -8,8 +8,10 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Mapping
+from dataclasses import replace
 
 from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.snapshot import iterate_omitted_states
 from sequencer.execution.engine.snapshot_verification import verify_snapshot
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.snapshot import SnapshotManifest
@@ -27,6 +29,7 @@ from sequencer.protocol.host.events import (
 )
 from sequencer.protocol.host.peer_messages import Hello
 from sequencer.protocol.primitives import ValidatorIndex
+from sequencer.protocol.state.storage import MAX_INLINE_STATE_BYTES, StateStorage
 from sequencer.replica.sync.rollup_recovery import RollupRecovery
 from sequencer.replica.sync.state_sync import FetchedSnapshot
 from sequencer.vm.definition import VMDefinition
@@ -38,18 +41,38 @@ MAX_DEFERRED_BYTES = 128 << 20
 """The limit on their bulk payloads. A dropped batch is fetched when it is needed (L6)."""
 
 
+def verify_fetched(fetched: FetchedSnapshot, genesis: Genesis, storage: StateStorage | None) -> FetchedSnapshot:
+    """Return the snapshot with its large states listed, or raise `StoreError` unless it matches its commitment."""
+    if fetched.omitted is not None:
+        return fetched
+    verify_snapshot(fetched.data, fetched.manifest.commitment)
+    return replace(
+        fetched, omitted=iter(()) if storage is None else iterate_omitted_states(fetched.data, genesis, storage)
+    )
+
+
+def get_inline_limit(engine: ExecutionEngine) -> int:
+    """Return the size of the largest state that the engine's snapshots contain in full."""
+    return MAX_INLINE_STATE_BYTES if engine.storage is None else engine.storage.max_inline_bytes
+
+
 def restore_fetched(
-    fetched: FetchedSnapshot, genesis: Genesis, vms: Mapping[str, VMDefinition] = BUILTIN_VMS
+    fetched: FetchedSnapshot,
+    genesis: Genesis,
+    vms: Mapping[str, VMDefinition] = BUILTIN_VMS,
+    storage: StateStorage | None = None,
 ) -> ExecutionEngine:
     """Verify a downloaded snapshot, and return its engine, which executes no external rollup.
+
+    Its large states must be in `storage`.
 
     Raises:
         StoreError: The snapshot does not match the certified commitment or is not canonically encoded.
     """
-    verify_snapshot(fetched.data, fetched.manifest.commitment)
-    engine = ExecutionEngine.restore(genesis, fetched.data, fetched.manifest.header, vms=vms)
+    verify_fetched(fetched, genesis, storage)
+    engine = ExecutionEngine.restore(genesis, fetched.data, fetched.manifest.header, vms=vms, storage=storage)
     # Accepting a non-canonical encoding would make the peers that offer the canonical one look faulty.
-    if engine.take_snapshot() != fetched.data:
+    if engine.capture_snapshot().split(get_inline_limit(engine)).data != fetched.data:
         raise StoreError(f"snapshot of height {fetched.manifest.height}: the encoding is not canonical")
     return engine
 
@@ -59,7 +82,9 @@ class SnapshotInstaller:
 
     def __init__(self) -> None:
         self.engine: ExecutionEngine | None = None
-        """The engine loaded from the snapshot, or None if no installation is in progress."""
+        """The engine loaded from the snapshot, if any."""
+        self.is_running = False
+        """Whether an installation is in progress."""
         self.recovery: RollupRecovery | None = None
         """Set while an executor downloads its rollup, before the installation begins (A49)."""
         self.events_dropped = 0
@@ -70,15 +95,16 @@ class SnapshotInstaller:
         """Peers with a deferred HELLO. It is never resent, and a peer gets no batches until it is processed."""
         self._deferred: deque[Event] = deque()
 
-    @property
-    def is_running(self) -> bool:
-        """Whether an installation is in progress."""
-        return self.engine is not None
-
     def begin(self, engine: ExecutionEngine, manifest: SnapshotManifest, snapshot: bytes) -> InstallSnapshot:
         """Return the effect that installs a verified snapshot, from which `engine` was restored."""
-        self.engine = engine
-        return InstallSnapshot(manifest, snapshot)
+        self.engine, self.is_running = engine, True
+        states = engine.capture_snapshot().find_large_states(get_inline_limit(engine))
+        return InstallSnapshot(manifest, snapshot, states)
+
+    def begin_without_engine(self, effect: InstallSnapshot) -> InstallSnapshot:
+        """Like `begin` for an executor's snapshot, which can be restored only once the store has its rollup's state."""
+        self.is_running = True
+        return effect
 
     def defer(self, event: Event) -> None:
         """Queue an event until the installation ends.
@@ -107,7 +133,7 @@ class SnapshotInstaller:
 
     def end(self) -> tuple[ExecutionEngine | None, tuple[Event, ...]]:
         """Finish the installation and return the engine and the deferred events in arrival order."""
-        engine, self.engine = self.engine, None
+        engine, self.engine, self.is_running = self.engine, None, False
         deferred, self.deferred_messages = tuple(self._deferred), 0
         self._deferred.clear()
         self._deferred_bytes = 0

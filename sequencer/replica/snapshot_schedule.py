@@ -1,7 +1,8 @@
 """Decide after which blocks the step loop saves a snapshot of the execution state (R1, L7).
 
 Frequent snapshots shorten the replay after a restart and let the store prune earlier, but each costs time in proportion
-to the state. The schedule depends only on the chain and the limits, so nodes with equal limits choose equal heights.
+to the small states. The schedule depends on the chain and the limits, so nodes with equal limits tend to choose equal
+heights, and can then share a download.
 """
 
 from __future__ import annotations
@@ -27,6 +28,8 @@ class SnapshotLimits:
     max_items: int = 100_000
     """Between these bounds, the number of items grows with the state."""
     max_bytes: int = 64 << 20
+    max_unsaved_bytes: int = 128 << 20
+    """Bounds the new nodes of large states, which stay in memory until they are saved."""
 
 
 class SnapshotSchedule:
@@ -35,7 +38,7 @@ class SnapshotSchedule:
     def __init__(self, engine: ExecutionEngine, interval_heights: int, limits: SnapshotLimits) -> None:
         self._interval_heights = interval_heights
         self._limits = limits
-        self._items = self._bytes = self._target_items = 0
+        self._items = self._bytes = self._target_items = self._saved_writes = 0
         self.reset(engine)
 
     def record(self, block: FinalizedBlock, executed: ExecutedBlock) -> None:
@@ -46,6 +49,8 @@ class SnapshotSchedule:
 
     def is_due(self, engine: ExecutionEngine) -> bool:
         """Return whether the engine's current state should be saved."""
+        if self._items and engine.measure_writes() - self._saved_writes >= self._limits.max_unsaved_bytes:
+            return True
         is_at_height = engine.height % self._interval_heights == 0
         # mutant: no_snapshots
         return is_at_height or self._bytes >= self._limits.max_bytes or self._items >= self._target_items
@@ -53,5 +58,6 @@ class SnapshotSchedule:
     def reset(self, engine: ExecutionEngine) -> None:
         """Start counting from the engine's current state."""
         self._items = self._bytes = 0
+        self._saved_writes = engine.measure_writes()
         amortized = engine.capture_snapshot().estimate_entry_count() // STATE_ENTRIES_PER_ITEM
         self._target_items = min(max(amortized, self._limits.min_items), self._limits.max_items)

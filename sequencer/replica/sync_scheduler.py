@@ -3,17 +3,18 @@
 from __future__ import annotations
 
 from sequencer.execution.engine.engine import ExecutionEngine
-from sequencer.protocol.errors import StoreError
+from sequencer.protocol.errors import DamagedStateError, DecodeError, StoreError
 from sequencer.protocol.host import effects as out
 from sequencer.protocol.host.events import RollupStateFetched
 from sequencer.protocol.light.trust import get_trusting_period_ms
 from sequencer.protocol.primitives import Height, Instant, get_earliest
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.replica.epoch_components import EpochComponents
-from sequencer.replica.snapshot_installer import restore_fetched
+from sequencer.replica.snapshot_installer import get_inline_limit, restore_fetched, verify_fetched
 from sequencer.replica.sync.block_sync import MIN_BLOCKED_MS
 from sequencer.replica.sync.rollup_recovery import RollupRecovery
 from sequencer.replica.sync.state_sync import FetchedSnapshot, SnapshotNeed
+from sequencer.replica.sync.tree_download import MissingNodes
 
 ARCHIVE_TOO_FAR_BEHIND = (
     "cannot sync: peers have pruned the next block, and an archive node skips none; add another archive node to "
@@ -85,10 +86,7 @@ class SyncScheduler:
             if self._is_unneeded(fetched):
                 services.state_sync.on_unneeded(now)
                 continue
-            try:
-                engine = restore_fetched(fetched, epoch.config.genesis, epoch.config.vms)
-            except StoreError as error:
-                services.state_sync.on_invalid(fetched, str(error), now)
+            if (engine := self._restore(fetched, effects, now)) is None:
                 continue
             if epoch.config.executor is None:
                 effects.append(services.installer.begin(engine, fetched.manifest, fetched.data))
@@ -109,6 +107,22 @@ class SyncScheduler:
                 effects.append(self._install_with_rollup(waiting, result))
         effects.extend(services.state_sync.output.bans.drain())
 
+    def _restore(self, fetched: FetchedSnapshot, effects: list[out.Effect], now: Instant) -> ExecutionEngine | None:
+        """Return a snapshot's engine, or None after rejecting it or starting to download its next large state."""
+        config, storage, state_sync = self._epoch.config, self._epoch.engine.storage, self._services.state_sync
+        try:
+            fetched = verify_fetched(fetched, config.genesis, storage)
+            assert fetched.omitted is not None
+            if storage is None or (state := next(fetched.omitted, None)) is None:
+                return restore_fetched(fetched, config.genesis, config.vms, storage)
+        except DamagedStateError:
+            raise  # This node's disk is at fault, and not the providers.
+        except (StoreError, DecodeError) as error:
+            state_sync.on_invalid(fetched, str(error), now)
+        else:
+            effects.extend(state_sync.fetch_tree(fetched, MissingNodes(storage, state), now))
+        return None
+
     def on_rollup_state(self, fetched: RollupStateFetched) -> None:
         """Keep the result of a download until `install_snapshot`."""
         self._fetched_state = fetched.result
@@ -118,10 +132,10 @@ class SyncScheduler:
         return fetched.manifest.height <= self._epoch.pipeline.supplied_height or self._epoch.guard.alarm is not None
 
     def _install_with_rollup(self, recovery: RollupRecovery, state: StateTree | None) -> out.InstallSnapshot:
-        config, manifest = self._epoch.config, recovery.fetched.manifest
-        snapshot = recovery.make_snapshot(state)
-        engine = ExecutionEngine.restore(config.genesis, snapshot, manifest.header, config.external_rollups, config.vms)
-        return self._services.installer.begin(engine, manifest, snapshot)
+        snapshot, states = recovery.make_snapshot(state).split(get_inline_limit(self._epoch.engine))
+        return self._services.installer.begin_without_engine(
+            out.InstallSnapshot(recovery.fetched.manifest, snapshot, states)
+        )
 
     def _update_blocked_since(self, now: Instant) -> None:
         if self._epoch.consensus.is_finalized_chain_complete:

@@ -194,6 +194,23 @@ class SnapshotChunk:
 
 
 @dataclass(frozen=True)
+class GetStateNodes:
+    """Requests nodes of a large state by path and digest."""
+
+    height: Height
+    namespace: RollupId
+    nodes: Annotated[tuple[tuple[Annotated[bytes, Range(0, 64)], Digest], ...], Range(1, 1_024)]
+
+
+@dataclass(frozen=True)
+class StateNodes:
+    """The SHA-256 hash of a request's body, and the preimages of its first nodes."""
+
+    request: Digest
+    preimages: Annotated[tuple[Annotated[bytes, Range(0, 512 << 10)], ...], Range(0, 1_024)]
+
+
+@dataclass(frozen=True)
 class EvidenceMessage:
     """Evidence that the receiver must verify (X1-X7)."""
 
@@ -230,6 +247,8 @@ MESSAGES: dict[str, dict[int, type]] = {
         20: EvidenceMessage,
         23: GetEpochChanges,
         24: EpochChanges,
+        28: GetStateNodes,
+        29: StateNodes,
     },
 }
 """The body of each message, by stream and number."""

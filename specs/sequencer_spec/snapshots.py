@@ -18,6 +18,7 @@ from sequencer_spec.types.primitives import Digest, Height, RollupId, StateKey, 
 from sequencer_spec.types.transfer import Transfer
 
 CHUNK_LENGTH = 4_096
+MAX_INLINE_STATE_BYTES = 2 << 20
 Entries: TypeAlias = tuple[Annotated[tuple[tuple[StateKey, StoredValue], ...], Range(1, CHUNK_LENGTH)], ...]
 """The entries of a state, in chunks."""
 _T = TypeVar("_T")
@@ -44,7 +45,7 @@ def list_in_tree_order(state: Mapping[str, StateValue], depth: int = 0) -> list[
 
 @dataclass(frozen=True)
 class Namespace:
-    """The fields of an element under the exec root, with the state in place of its root unless it is external."""
+    """The fields of an element under the exec root, with the entries of a state that is not external or large."""
 
     namespace: RollupId
     resolved_height: Height

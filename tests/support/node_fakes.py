@@ -34,9 +34,11 @@ from sequencer.protocol.host.peer_messages import (
     GetEpochChanges,
     GetSnapshot,
     GetSnapshotChunk,
+    GetStateNodes,
     PeerMessage,
     SnapshotChunk,
     SnapshotOffer,
+    StateNodes,
     SyncRequest,
 )
 from sequencer.protocol.host.recovery import EMPTY_RECOVERY, RecoveredState
@@ -111,6 +113,9 @@ class GatedStore:
 
     def load_snapshot(self, request: GetSnapshot) -> SnapshotOffer:
         return SnapshotOffer(1, len(self.blocks), None)
+
+    def load_state_nodes(self, request: GetStateNodes) -> StateNodes:
+        return StateNodes(request.digest, ())
 
     def load_snapshot_chunk(self, request: GetSnapshotChunk) -> SnapshotChunk:
         return SnapshotChunk(request.height, request.index, self.snapshot)

@@ -159,7 +159,10 @@ class InMemoryBackend:
     async def read_state(self, height: int, rollup: int, key: str) -> StateReading:
         return self.get_executed_state(rollup).read_state(height, rollup, key)
 
-    async def get_rollup_state(self, height: int) -> None:
+    def check_storage(self) -> None:
+        self.engine.check_storage()
+
+    async def get_rollup_state(self, height: int, paths: Sequence[bytes]) -> None:
         return None
 
     async def get_geth_blocks(self, first: int, last: int) -> list[bytes]:

@@ -36,9 +36,8 @@ class RollupStateResponse(Struct, frozen=True):
     root: Hex32
     executor: Hex32
     signature: Hex
-    size: U64
-    """The length of the encoded state in bytes."""
-    data: Hex
+    nodes: tuple[Hex, ...]
+    """The preimages of the tree nodes at the first requested paths."""
 
 
 class GethBlocksResponse(Struct, frozen=True):

@@ -57,6 +57,7 @@ def simulate(
     executor_recovery: Annotated[_Selection, _feature("Executors that fall behind pruning.")] = None,
     backward_sync: Annotated[_Selection, _feature("A long gap between finalizations.")] = None,
     light_client: Annotated[_Selection, _feature("A light client that verifies receipts.")] = None,
+    stored_states: Annotated[_Selection, _feature("States that are kept in the database.")] = None,
     init_economics: Annotated[_Selection, _feature("The gas budgets and deposits of `init`.")] = None,
     unreliable: Annotated[
         _Selection, _feature("A faulty disk and clock, if need be in place of a Byzantine validator.")
@@ -174,7 +175,7 @@ class NetworkFlags:
             if features["evm"] is None:
                 print_diagnostic(f"Simulating without EVM rollups: {native.LOAD_ERROR}")
         if self.faults not in (None, "all"):  # These features are faults too.
-            selections |= dict.fromkeys(("executor_recovery", "backward_sync", "unreliable"), "never")
+            selections |= dict.fromkeys(("executor_recovery", "backward_sync", "stored_states", "unreliable"), "never")
         if self.behaviours not in (None, "all") or (self.byzantine or 0) > 1:
             selections["unreliable"] = "never"
         selections |= {name: each for name, each in features.items() if each is not None}

@@ -53,6 +53,7 @@ from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address, Digest, Hei
 from sequencer.protocol.security.records import read_progress, read_segment
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import StateTree
+from sequencer.protocol.state.storage import MAX_INLINE_STATE_BYTES
 from sequencer.protocol.state.witness import PartialTree
 from sequencer.vm.evm.execution import Sliced
 from sequencer.vm.interface import BlockContext, LegFailure
@@ -136,6 +137,15 @@ class ExecutedState:
             sealed = [(each.state, each.inputs) for each in self._external_blocks if each.block.rollup == rollup]
             external[rollup] = sealed or [(latest.states[rollup], None)]
         return ExecutedStates(latest.commitment, entries, states, inputs, external)
+
+    def measure_writes(self) -> int:
+        """Return a counter that grows by about the memory of the tree nodes that blocks create in large states."""
+        total = 0
+        for namespace, state in self._latest.states.items():
+            size = self.get_state_bytes(namespace)
+            if size > MAX_INLINE_STATE_BYTES or namespace in self._external_rollups:
+                total += state.replaced_bytes + size
+        return total
 
     def get_state_value(self, rollup: RollupId, key: str) -> StateValue | None:
         """Return a key's latest value, or None if it is absent."""

@@ -4,14 +4,17 @@ A snapshot contains up to 1,024 recent commitments with their outcomes, the root
 system and the embedded rollups, and the unresolved items. `read_snapshot` checks all of these against the commitments.
 A snapshot from a peer must first pass `verify_snapshot`, which ties it to a certified commitment.
 
+A node's snapshots contain only the root of a large state, whose tree is in a `StateStorage`. `bytes(snapshot)` contains
+every state in full.
+
 An executor's snapshot also contains the state of its external rollup. No commitment covers that state, so other
 executors get it apart from the snapshot, with signatures (A49).
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from dataclasses import dataclass
+from collections.abc import Container, Iterable, Iterator, Sequence
+from dataclasses import dataclass, replace
 from itertools import islice, pairwise
 from typing import Annotated, TypeAlias, TypeVar
 
@@ -35,11 +38,14 @@ from sequencer.protocol.codec import (
     encode_array_header,
     join_chunks,
 )
+from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.errors import DecodeError, StoreError
+from sequencer.protocol.items.assets import make_size_key
 from sequencer.protocol.items.leaves import ExecutionEntry
 from sequencer.protocol.items.outcome import OutcomeLeaf
-from sequencer.protocol.primitives import Digest, Height, RollupId, StateKey, StoredValue
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, Height, RollupId, StateKey, StoredValue
 from sequencer.protocol.state.state_tree import StateTree, build_tree
+from sequencer.protocol.state.storage import MAX_INLINE_STATE_BYTES, SplitSnapshot, StateRoot, StateStorage
 
 SNAPSHOT_FORMAT = "ssq-snapshot-3"
 MAX_NAMESPACES = 257
@@ -61,7 +67,10 @@ class _WireNamespace(WireStruct, frozen=True):
     resolved_height: Height
     receipt_root: Digest
     state: _StateEntries | Digest
-    """An external rollup has only its state root here."""
+    """An external rollup or a large state has only its root here."""
+
+
+_WireNamespaces: TypeAlias = Annotated[tuple[_WireNamespace, ...], Meta(min_length=1, max_length=MAX_NAMESPACES)]
 
 
 class _WireExternal(WireStruct, frozen=True):
@@ -69,19 +78,19 @@ class _WireExternal(WireStruct, frozen=True):
     root: Digest | None
     """Serves to detect corruption. It is None if the rollup is frozen."""
     state: _StateEntries
+    """Empty for a large state."""
     audit: AuditRecord
 
 
-class _WireState(WireStruct, frozen=True):
-    entries: _StateEntries
+_WireExternals: TypeAlias = Annotated[tuple[_WireExternal, ...], Meta(max_length=MAX_NAMESPACES)]
 
 
 class _WireSnapshot(WireStruct, frozen=True, tag=SNAPSHOT_FORMAT, tag_field="format"):
     commitment_digest: Digest
     decided: Annotated[tuple[_WireHeight, ...], Meta(min_length=1, max_length=DEPENDENCY_HEIGHTS)]
-    namespaces: Annotated[tuple[_WireNamespace, ...], Meta(min_length=1, max_length=MAX_NAMESPACES)]
+    namespaces: _WireNamespaces
     pending: _Chunked[PendingRecord]
-    external_states: Annotated[tuple[_WireExternal, ...], Meta(max_length=MAX_NAMESPACES)]
+    external_states: _WireExternals
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,12 +125,33 @@ class EngineSnapshot:
     external_states: tuple[ExternalSnapshot, ...] = ()
     """The states of the external rollups that the writing node executes, sorted by rollup."""
 
+    def find_large_states(self, max_inline_bytes: int) -> dict[RollupId, StateTree]:
+        """Return the states that every node holds and whose recorded size exceeds a limit (A28)."""
+        states = {each.entry.namespace: each.state for each in self.namespaces if each.state is not None}
+        return {
+            key: state for key, state in states.items() if _is_large(states[SYSTEM_NAMESPACE], key, max_inline_bytes)
+        }
+
     def estimate_entry_count(self) -> int:
-        """Return the approximate number of outcomes, and of entries in the states that every node holds."""
-        entries = sum(each.state.estimate_entry_count() for each in self.namespaces if each.state is not None)
+        """Return the approximate number of outcomes, and of entries in the small states that every node holds."""
+        large = self.find_large_states(MAX_INLINE_STATE_BYTES)
+        states = (each.state for each in self.namespaces if each.entry.namespace not in large)
+        entries = sum(state.estimate_entry_count() for state in states if state is not None)
         return entries + sum(len(each.outcomes) for each in self.decided)
 
+    def split(self, max_inline_bytes: int) -> SplitSnapshot:
+        """Return the encoding that has only the roots of large states, and those states."""
+        large = self.find_large_states(max_inline_bytes)
+        for each in self.external_states:
+            if each.state is not None and each.state.is_larger_than(max_inline_bytes):
+                large[each.rollup] = each.state
+        return SplitSnapshot(self._encode(large), large)
+
     def __bytes__(self) -> bytes:
+        """Return the encoding that has all states in full."""
+        return self._encode(())
+
+    def _encode(self, omitted: Container[RollupId]) -> bytes:
         """Return the canonical encoding of a `_WireSnapshot`, with state entries in tree order.
 
         One call to the encoder would hold the GIL throughout and stall other threads. The snapshot is therefore encoded
@@ -132,14 +162,14 @@ class EngineSnapshot:
             [encode(SNAPSHOT_FORMAT)],
             [encode(self.decided[-1].commitment.digest)],
             _dump_array(*decided),
-            _dump_array(*map(_dump_namespace, self.namespaces)),
+            _dump_array(*(_dump_namespace(each, omitted) for each in self.namespaces)),
             _dump_chunks(self.pending),
-            _dump_array(*map(_dump_external, self.external_states)),
+            _dump_array(*(_dump_external(each, omitted) for each in self.external_states)),
         )
         return b"".join(parts)
 
     @classmethod
-    def from_bytes(cls, data: bytes) -> EngineSnapshot:
+    def from_bytes(cls, data: bytes, storage: StateStorage | None = None) -> EngineSnapshot:
         """Decode a snapshot and rebuild its state trees, or raise `DecodeError`."""
         wire = decode(data, _WireSnapshot, "snapshot")
         if wire.decided[-1].commitment.digest != wire.commitment_digest:
@@ -149,40 +179,66 @@ class EngineSnapshot:
             tuple(_load_namespace(entry, f"snapshot.namespaces[{i}]") for i, entry in enumerate(wire.namespaces)),
             join_chunks(wire.pending),
             tuple(
-                _load_external(each, f"snapshot.external_states[{i}]") for i, each in enumerate(wire.external_states)
+                _load_external(each, f"snapshot.external_states[{i}]", storage)
+                for i, each in enumerate(wire.external_states)
             ),
         )
 
 
-def read_snapshot(data: bytes, header: BlockHeader, genesis: Genesis) -> EngineSnapshot:
+def read_snapshot(
+    data: bytes, header: BlockHeader, genesis: Genesis, storage: StateStorage | None = None
+) -> EngineSnapshot:
     """Decode the snapshot taken after `header`. Raise `StoreError` if it is corrupt or belongs to another block."""
     try:
-        snapshot = EngineSnapshot.from_bytes(data)
+        snapshot = EngineSnapshot.from_bytes(data, storage)
     except DecodeError as error:
         raise StoreError(f"snapshot of height {header.height}: {error}") from None
+    if storage is not None:
+        large = {key: storage.open(key, root) for key, root in _find_omitted(snapshot.namespaces, genesis, storage)}
+        opened = (replace(each, state=large.get(each.entry.namespace, each.state)) for each in snapshot.namespaces)
+        snapshot = replace(snapshot, namespaces=tuple(opened))
     problem = _find_problem(snapshot, header, genesis)
     if problem is not None:
         raise StoreError(f"snapshot of height {header.height}: {problem}")
     return snapshot
 
 
-def extract_external_state(snapshot: bytes, rollup: RollupId) -> tuple[Digest, bytes] | None:
-    """Return the root and the encoded entries of a rollup from an executor's own snapshot, unless it is frozen."""
-    fields = msgpack.decode(snapshot, type=list[Raw])
-    for each, root, entries, _ in msgpack.decode(fields[-1], type=list[tuple[int, bytes | None, Raw, Raw]]):
-        if each == rollup and root is not None:
-            return root, bytes(entries)
-    return None
+def iterate_omitted_states(verified: bytes, genesis: Genesis, storage: StateStorage) -> Iterator[StateRoot]:
+    """Yield the large states of a snapshot that has passed `verify_snapshot`, or raise `DecodeError`.
+
+    Store each before asking for the next, because the system state determines the others.
+    """
+    fields = msgpack.decode(verified, type=list[Raw])
+    wires = decode(bytes(fields[3]), _WireNamespaces, "snapshot.namespaces")
+    needed = (each for each in wires if each.namespace == SYSTEM_NAMESPACE or isinstance(each.state, bytes))
+    yield from _find_omitted([_load_namespace(each, "snapshot.namespaces") for each in needed], genesis, storage)
 
 
-def encode_state(state: StateTree) -> bytes:
-    """Return a tree's entries as a snapshot holds them."""
-    return b"".join(_dump_chunks(state.iterate_encoded_entries()))
+def _find_omitted(
+    namespaces: Sequence[NamespaceSnapshot], genesis: Genesis, storage: StateStorage
+) -> Iterator[StateRoot]:
+    roots = {each.entry.namespace: each.entry.state_root for each in namespaces if each.state is None}
+    if (system := namespaces[0].state) is None:
+        yield SYSTEM_NAMESPACE, namespaces[0].entry.state_root
+        system = storage.open(SYSTEM_NAMESPACE, namespaces[0].entry.state_root)
+    for rollup in read_amended_genesis(system.get, genesis).rollups if roots else ():
+        if (
+            rollup.id in roots
+            and not rollup.supports.attestations
+            and _is_large(system, rollup.id, storage.max_inline_bytes)
+        ):
+            yield rollup.id, roots[rollup.id]
 
 
-def decode_state(data: bytes) -> StateTree:
-    """Build a tree from the result of `encode_state` or `extract_external_state`, or raise `DecodeError`."""
-    return _load_state(decode(b"\x91" + data, _WireState, "state").entries, "state")
+def _is_large(system: StateTree, namespace: RollupId, max_inline_bytes: int) -> bool:
+    return int(system.get(make_size_key(namespace)) or 0) > max_inline_bytes
+
+
+def extract_external_state(snapshot: bytes, rollup: RollupId, storage: StateStorage) -> StateTree | None:
+    """Return the state of a rollup from an executor's own snapshot, unless it is frozen."""
+    path = "snapshot.external_states"
+    wires = decode(bytes(msgpack.decode(snapshot, type=list[Raw])[-1]), _WireExternals, path)
+    return next((_load_external(each, path, storage).state for each in wires if each.rollup == rollup), None)
 
 
 def _find_problem(snapshot: EngineSnapshot, header: BlockHeader, genesis: Genesis) -> str | None:
@@ -222,20 +278,23 @@ def _dump_chunks(values: Iterable[object]) -> list[bytes]:
     return _dump_array(*chunks)
 
 
-def _dump_namespace(namespace: NamespaceSnapshot) -> list[bytes]:
-    entry, tree = namespace.entry, namespace.state
+def _dump_namespace(namespace: NamespaceSnapshot, omitted: Container[RollupId]) -> list[bytes]:
+    entry, tree = namespace.entry, None if namespace.entry.namespace in omitted else namespace.state
     fields = (entry.namespace, entry.resolved_height, entry.receipt_root)
     state = [encode(entry.state_root)] if tree is None else _dump_chunks(tree.iterate_encoded_entries())
     return _dump_array(*([encode(field)] for field in fields), state)
 
 
-def _dump_external(external: ExternalSnapshot) -> list[bytes]:
+def _dump_external(external: ExternalSnapshot, omitted: Container[RollupId]) -> list[bytes]:
     tree = external.state
-    root, entries = (None, ()) if tree is None else (tree.root, tree.iterate_encoded_entries())
+    root = None if tree is None else tree.root
+    entries = () if tree is None or external.rollup in omitted else tree.iterate_encoded_entries()
     return _dump_array([encode(external.rollup)], [encode(root)], _dump_chunks(entries), [encode(external.audit)])
 
 
-def _load_external(wire: _WireExternal, path: str) -> ExternalSnapshot:
+def _load_external(wire: _WireExternal, path: str, storage: StateStorage | None) -> ExternalSnapshot:
+    if storage is not None and wire.root is not None and wire.root != ZERO_DIGEST and not wire.state:
+        return ExternalSnapshot(wire.rollup, storage.open(wire.rollup, wire.root), wire.audit)
     state = None if wire.root is None else _load_state(wire.state, f"{path}.state")
     if state is not None and state.root != wire.root:
         raise DecodeError(f"{path}.root", "does not match the entries")

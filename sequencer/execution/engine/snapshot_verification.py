@@ -16,7 +16,7 @@ from collections.abc import Iterator
 from sequencer.execution.atomicity.decisions import DEPENDENCY_HEIGHTS
 from sequencer.execution.atomicity.pending_record import read_pending_leaf
 from sequencer.execution.engine.commitments import compute_exec_root, compute_pending_root
-from sequencer.execution.engine.snapshot import MAX_NAMESPACES, SNAPSHOT_FORMAT, decode_state, read_namespace
+from sequencer.execution.engine.snapshot import MAX_NAMESPACES, SNAPSHOT_FORMAT, read_namespace
 from sequencer.protocol.chain.commitment import Commitment
 from sequencer.protocol.codec import CHUNK_LENGTH, MAX_ARRAY_LENGTH, convert, encode
 from sequencer.protocol.codec.stream import MAX_SCALAR_BYTES, ValueStream
@@ -26,7 +26,7 @@ from sequencer.protocol.items.bundle import MAX_KEY_BYTES
 from sequencer.protocol.items.leaves import ExecutionEntry
 from sequencer.protocol.items.outcome import MAX_REASON_BYTES
 from sequencer.protocol.primitives import MAX_VALUE_BYTES, Digest
-from sequencer.protocol.state.state_tree import StateEntry, StateTree, compute_ordered_root
+from sequencer.protocol.state.state_tree import StateEntry, compute_ordered_root
 
 MAX_COMMITMENT_BYTES = 1_024
 MAX_OUTCOME_BYTES = MAX_REASON_BYTES + MAX_SCALAR_BYTES
@@ -41,14 +41,6 @@ def verify_snapshot(data: bytes, certified: Commitment) -> None:
         problem = str(error)
     if problem is not None:
         raise StoreError(f"snapshot of height {certified.height}: {problem}")
-
-
-def read_rollup_state(data: bytes, root: Digest) -> StateTree:
-    """Return the state of an external rollup from another executor. Raise `DecodeError` unless it has this root."""
-    stream = ValueStream(data, "state")
-    if _compute_state_root(stream) != root or stream.remaining:
-        raise DecodeError("state", "does not match the offered root")
-    return decode_state(data)
 
 
 def _find_problem(stream: ValueStream, certified: Commitment) -> str | None:

@@ -11,18 +11,19 @@ import trio
 from structlog.typing import FilteringBoundLogger
 
 from sequencer.api.methods import GET_ROLLUP_STATE, RollupStateParams
-from sequencer.execution.engine.snapshot import encode_state, extract_external_state
-from sequencer.execution.engine.snapshot_verification import read_rollup_state
 from sequencer.node.home.config import ExecutionConfig
-from sequencer.node.runtime.driver import run_abandonable
 from sequencer.node.store.node_store import NodeStore
 from sequencer.node.store.snapshots import RETAINED_SNAPSHOTS
 from sequencer.protocol.chain.rollup_state import MAX_ROLLUP_STATE_BYTES, StateOffer, StateRequirement
+from sequencer.protocol.chain.snapshot import MAX_STATE_NODES_BYTES
 from sequencer.protocol.crypto.signatures import verify_ed25519
-from sequencer.protocol.errors import DecodeError
+from sequencer.protocol.errors import DecodeError, PeerError
 from sequencer.protocol.primitives import Digest, Height
-from sequencer.protocol.state.state_tree import StateTree
+from sequencer.protocol.state.state_tree import EMPTY, StateTree, encode_node
+from sequencer.protocol.state.storage import StateStorage
+from sequencer.protocol.state.witness import InvalidWitnessError, parse_node
 from sequencer.replica.attestation.attester import ExecutorIdentity
+from sequencer.replica.sync.tree_download import MissingNodes
 from sequencer.sdk.errors import ResponseError, UnreachableError
 from sequencer.sdk.transport import Endpoint
 
@@ -33,7 +34,7 @@ MIN_BYTES_PER_SECOND = 250_000
 GRACE_SECONDS = 30.0
 """A download that is this much slower than the minimum rate is abandoned, so that no executor can stall a recovery."""
 MAX_RESPONSE_BYTES = 4 << 20
-_FAILURES = (UnreachableError, ResponseError, DecodeError)
+_FAILURES = (UnreachableError, ResponseError, DecodeError, PeerError, InvalidWitnessError)
 _PROBLEM = "cannot sync: peers have pruned the next block, and the rollup has changed since this executor stopped"
 
 
@@ -43,40 +44,50 @@ class StateServer:
     def __init__(self, network_id: Digest, identity: ExecutorIdentity, store: NodeStore) -> None:
         self._network_id, self._identity, self._store = network_id, identity, store
         self._load = lru_cache(RETAINED_SNAPSHOTS)(self._read)
-        self._latest: tuple[StateOffer, bytes] | None = None
-        """The last state that came from memory. Its download may take longer than the engine retains it."""
+        self._latest: tuple[StateOffer, StateTree] | None = None
+        """The last state that was offered. Its download may take longer than the engine or the store retains it."""
 
-    def get(self, height: Height, retained: StateTree | None) -> tuple[StateOffer, bytes] | None:
+    def get(
+        self, height: Height, retained: StateTree | None, paths: Sequence[bytes]
+    ) -> tuple[StateOffer, list[bytes]] | None:
+        """Return an offer, and the preimages at the first paths of its tree that have a node and fit one response."""
+        if (found := self._find(height, retained)) is None:
+            return None
+        self._latest = offer, state = found
+        preimages, size = [], 0
+        for node in map(state.get_node, paths):
+            if node is EMPTY or (size := size + len(preimage := encode_node(node))) > MAX_STATE_NODES_BYTES:
+                break
+            preimages.append(preimage)
+        return offer, preimages
+
+    def _find(self, height: Height, retained: StateTree | None) -> tuple[StateOffer, StateTree] | None:
         """Return the state at a height if the engine has `retained` it, or else that of a snapshot near the height.
 
         Nodes with other storage settings take their snapshots at other heights. A frozen rollup has no state.
         """
         if (latest := self._latest) is not None and latest[0].height == height:
             return latest
-        if retained is not None and height not in self._store.snapshot_heights:
-            offer = StateOffer.sign(
-                self._network_id, self._identity.rollup, height, retained.root, self._identity.signer
-            )
-            self._latest = latest = offer, encode_state(retained)
-            return latest
+        if retained is not None:
+            return self._offer(height, retained)
         if not (heights := self._store.snapshot_heights):
             return None
         return self._load(max((each for each in heights if each <= height), default=heights[0]))
 
-    def _read(self, height: Height) -> tuple[StateOffer, bytes] | None:
-        stored, (rollup, signer) = self._store.load_until(height), (self._identity.rollup, self._identity.signer)
-        if stored.snapshot is None or stored.snapshot_header is None:
-            return None
-        if (found := extract_external_state(stored.snapshot, rollup)) is None:
-            return None
-        return StateOffer.sign(self._network_id, rollup, stored.snapshot_header.height, found[0], signer), found[1]
+    def _read(self, height: Height) -> tuple[StateOffer, StateTree] | None:
+        found = self._store.load_external_state(height, self._identity.rollup)
+        return None if found is None else self._offer(*found)
+
+    def _offer(self, height: Height, state: StateTree) -> tuple[StateOffer, StateTree]:
+        rollup, signer = self._identity.rollup, self._identity.signer
+        return StateOffer.sign(self._network_id, rollup, height, state.root, signer), state
 
 
 class StateFetcher:
     """Downloads the rollup's state from the executors in `executor.peers`."""
 
-    def __init__(self, config: ExecutionConfig, log: FilteringBoundLogger) -> None:
-        self._config, self._log = config, log
+    def __init__(self, config: ExecutionConfig, storage: StateStorage, log: FilteringBoundLogger) -> None:
+        self._config, self._storage, self._log = config, storage, log
 
     async def fetch(self, requirement: StateRequirement) -> StateTree | str:
         """Return a state that meets the requirement, or else a sentence with the problem and its remedy."""
@@ -97,7 +108,7 @@ class StateFetcher:
     async def _try(
         self, endpoints: Sequence[Endpoint], requirement: StateRequirement, is_trusting: bool, problems: dict[str, str]
     ) -> StateTree | None:
-        offers: list[tuple[Endpoint, StateOffer, int]] = []
+        offers: list[tuple[Endpoint, StateOffer]] = []
 
         async def ask(endpoint: Endpoint) -> None:
             try:
@@ -105,34 +116,44 @@ class StateFetcher:
             except _FAILURES as error:
                 problems[endpoint.url] = str(error).removeprefix(f"{endpoint.url}: ")[:200]
                 return
-            offers.append((endpoint, StateOffer(reply.height, reply.root, reply.executor, reply.signature), reply.size))
+            offers.append((endpoint, StateOffer(reply.height, reply.root, reply.executor, reply.signature)))
             problems[endpoint.url] = f"offers root 0x{reply.root.hex()[:8]} at height {reply.height}"
 
         async with trio.open_nursery() as nursery:
             for endpoint in endpoints:
                 nursery.start_soon(ask, endpoint)
-        selected = requirement.select((offer for _, offer, _ in offers), verify_ed25519, is_trusting)
-        for endpoint, offer, size in random.sample(offers, len(offers)):
+        selected = requirement.select((offer for _, offer in offers), verify_ed25519, is_trusting)
+        for endpoint, offer in random.sample(offers, len(offers)):
             if offer in selected:
+                missing = MissingNodes(self._storage, (requirement.rollup, offer.root))
                 try:
-                    state = await _download(endpoint, offer, size)
+                    await _download(endpoint, offer, missing)
                 except (*_FAILURES, trio.TooSlowError) as error:
                     problems[endpoint.url] = str(error)[:200] or "the download is too slow"
                     self._log.warning("rollup_state_rejected", peer=endpoint.url, reason=problems[endpoint.url])
                 else:
-                    self._log.info("rollup_state_downloaded", peer=endpoint.url, height=offer.height, bytes=size)
-                    return state
+                    self._log.info(
+                        "rollup_state_downloaded", peer=endpoint.url, height=offer.height, bytes=missing.stored_bytes
+                    )
+                    return self._storage.open(requirement.rollup, offer.root)
         return None
 
 
-async def _download(endpoint: Endpoint, offer: StateOffer, size: int) -> StateTree:
-    if size > MAX_ROLLUP_STATE_BYTES:
-        raise DecodeError("size", f"exceeds {MAX_ROLLUP_STATE_BYTES} bytes")
-    data, started = bytearray(), trio.current_time()
-    while len(data) < size:
-        with trio.fail_at(started + GRACE_SECONDS + len(data) / MIN_BYTES_PER_SECOND):
-            reply = await endpoint.request(GET_ROLLUP_STATE, RollupStateParams(offer.height, len(data)))
-        if reply.root != offer.root or not reply.data:
+async def _download(endpoint: Endpoint, offer: StateOffer, missing: MissingNodes) -> None:
+    started = trio.current_time()
+    while missing:
+        await trio.lowlevel.checkpoint()
+        if missing.stored_bytes > MAX_ROLLUP_STATE_BYTES:
+            raise DecodeError("state", f"exceeds {MAX_ROLLUP_STATE_BYTES} bytes")
+        if missing.can_search:
+            missing.search()
+            continue
+        nodes = missing.take()
+        paths = tuple(path for path, _ in nodes)
+        with trio.fail_at(started + GRACE_SECONDS + missing.stored_bytes / MIN_BYTES_PER_SECOND):
+            reply = await endpoint.request(GET_ROLLUP_STATE, RollupStateParams(offer.height, paths))
+        if reply.root != offer.root or not reply.nodes:
             raise DecodeError("state", "is no longer offered")
-        data += reply.data
-    return await run_abandonable(lambda: read_rollup_state(bytes(data), offer.root))
+        for path, preimage in zip(paths, reply.nodes, strict=False):
+            parse_node(path, preimage)  # Validators have not computed this root, so it can be that of any bytes.
+        missing.receive(nodes, reply.nodes)

@@ -23,6 +23,7 @@ from sequencer.node.store.node_store import (
     DEFAULT_RETAIN_HEIGHTS,
     MIN_RETAIN_BYTES,
 )
+from sequencer.node.store.states import DEFAULT_CACHE_BYTES
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.light.trust import TrustedEpoch
 
@@ -133,6 +134,8 @@ class StorageConfig:
     """The most empty blocks to keep in addition. An idle network adds about two per second."""
     retain_bytes: Annotated[int, Meta(ge=MIN_RETAIN_BYTES, le=2**63 - 1)] = DEFAULT_RETAIN_BYTES
     """The size of the stored blocks above which the oldest are pruned, even within `retain_heights`."""
+    state_cache_bytes: Annotated[int, Meta(ge=0, le=2**63 - 1)] = DEFAULT_CACHE_BYTES
+    """The memory for recently used parts of the states that are kept on disk."""
 
 
 @dataclass(frozen=True, slots=True)

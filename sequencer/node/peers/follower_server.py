@@ -23,6 +23,7 @@ from sequencer.protocol.host.peer_messages import (
     GetEpochChanges,
     GetSnapshot,
     GetSnapshotChunk,
+    GetStateNodes,
     PeerMessage,
     SyncRequest,
     SyncResponse,
@@ -59,6 +60,7 @@ REQUEST_NAMES: dict[type, str] = {
     GetEpochChanges: "epoch_changes",
     GetSnapshot: "offers",
     GetSnapshotChunk: "chunks",
+    GetStateNodes: "state_nodes",
 }
 """The message types that followers may send, with their names in counters."""
 _RequestKey: TypeAlias = tuple[str, type, int]

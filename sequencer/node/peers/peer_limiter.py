@@ -22,10 +22,12 @@ from sequencer.protocol.host.peer_messages import (
     GetEpochChanges,
     GetSnapshot,
     GetSnapshotChunk,
+    GetStateNodes,
     Hello,
     PeerMessage,
     SnapshotChunk,
     SnapshotOffer,
+    StateNodes,
     SyncRequest,
     SyncResponse,
 )
@@ -44,6 +46,7 @@ REQUEST_COST_BYTES: dict[type, int] = {
     GetEpochChanges: 128 << 10,
     GetSnapshot: 2 << 20,
     GetSnapshotChunk: 64 << 10,
+    GetStateNodes: 256 << 10,
 }
 """The fixed charge for each request type, which covers disk reads. The response's size is charged in addition."""
 HELLOS_PER_SECOND = 4
@@ -62,6 +65,7 @@ _RESPONSE_TYPES: dict[type, type] = {
     GetEpochChanges: EpochChanges,
     GetSnapshot: SnapshotOffer,
     GetSnapshotChunk: SnapshotChunk,
+    GetStateNodes: StateNodes,
 }
 
 

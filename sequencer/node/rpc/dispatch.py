@@ -17,7 +17,7 @@ from sequencer.node.http.jsonrpc import Params
 from sequencer.node.http.limits import RpcLimits
 from sequencer.node.http.metrics import RpcMetrics
 from sequencer.node.rpc.backend import NotExecutedError, RpcBackend, UnavailableError, check_alarm
-from sequencer.protocol.errors import DecodeError, InvariantViolation, LocalError
+from sequencer.protocol.errors import DamagedStateError, DecodeError, InvariantViolation, LocalError
 
 _LOG = logging.getLogger(__name__)
 _CONTROL_PREFIXES = ("anvil_", "evm_", "hardhat_")
@@ -96,7 +96,12 @@ class RpcDispatcher:
         try:
             with self._metrics.call_seconds.labels(method).time():
                 self._check_alarm(handler.method)
-                result = await handler.run(call, handler.method.read_params(params))
+                try:
+                    result = await handler.run(call, handler.method.read_params(params))
+                except RpcError:
+                    self._backend.check_storage()
+                    raise
+                self._backend.check_storage()
                 self._check_alarm(handler.method)  # The alarm may have been raised while the call waited.
                 return result
         except ConditionLimitError as error:
@@ -110,6 +115,8 @@ class RpcDispatcher:
             raise RpcError(ErrorCode.NOT_FOUND, str(error), {"reason": "pruned"}) from None
         except UnavailableError as error:
             raise RpcError(ErrorCode.UNAVAILABLE, str(error)) from None
+        except DamagedStateError:
+            raise RpcError(ErrorCode.UNAVAILABLE, "this node's stored state is damaged; use another node") from None
         except (RpcError, InvariantViolation):
             raise
         except LocalError as error:

@@ -16,15 +16,17 @@ import fcntl
 import os
 import threading
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack, closing
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from sequencer.execution.engine.snapshot import extract_external_state
 from sequencer.node.store.archive import Archive
 from sequencer.node.store.block_reader import BlockReader
 from sequencer.node.store.block_store import BLOCK_DIRECTORY, BlockStore, StoredValue
 from sequencer.node.store.claims import ClaimStore
+from sequencer.node.store.database import RocksDatabase
 from sequencer.node.store.disk import Disk, wrap_os_errors
 from sequencer.node.store.encoding import VoteLogPosition
 from sequencer.node.store.epoch_changes import EpochChangeStore
@@ -33,6 +35,7 @@ from sequencer.node.store.files import MAX_FILE_BYTES
 from sequencer.node.store.index import BlockIndex
 from sequencer.node.store.interface import PersistEffect, StoreEffect
 from sequencer.node.store.snapshots import SnapshotStore, find_provable_snapshot
+from sequencer.node.store.states import DEFAULT_CACHE_BYTES, STATE_DIRECTORY, StateStore
 from sequencer.node.store.vote_log import (
     VIEW_KINDS,
     UnusableVoteLogError,
@@ -69,15 +72,18 @@ from sequencer.protocol.host.peer_messages import (
     GetEpochChanges,
     GetSnapshot,
     GetSnapshotChunk,
+    GetStateNodes,
     SnapshotChunk,
     SnapshotOffer,
+    StateNodes,
     SyncRequest,
 )
 from sequencer.protocol.host.recovery import EMPTY_RECOVERY, FinalizedMark, RecoveredState, VoteRecord
 from sequencer.protocol.host.stored_data import StoredBlocks
 from sequencer.protocol.light.follower import MAX_RECENT_EPOCHS
-from sequencer.protocol.primitives import Digest, Epoch, Height, View
+from sequencer.protocol.primitives import Digest, Epoch, Height, RollupId, View
 from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.protocol.state.state_tree import StateTree
 
 MAX_LOAD_BYTES = 3 << 20
 """A soft limit on the batch payloads or the proofs that are loaded for one response."""
@@ -94,7 +100,7 @@ EPOCH_DIRECTORY = "epochs"
 EVIDENCE_FILE = "evidence.log"
 LOCK_FILE = "lock"
 FORMAT_FILE = "store_format"
-STORE_FORMAT = 6
+STORE_FORMAT = 7
 """The version of the frames in the block files. Version 1 had no `FORMAT_FILE`."""
 ALARM_FILE = "alarm.txt"
 
@@ -113,6 +119,8 @@ class StoreOptions:
     """The number of further heights that are retained if they lie between or above those blocks."""
     is_archive: bool = False
     """Whether the store prunes nothing and keeps the history of the state."""
+    state_cache_bytes: int = DEFAULT_CACHE_BYTES
+    """The memory for recently used nodes of large states."""
 
     def get_file_limits(self) -> tuple[int, int, int]:
         """Return the bytes, the heights and the blocks with content after which a block file is rotated."""
@@ -167,6 +175,8 @@ class NodeStore:
             if self._options.is_archive:
                 self.archive = opened.enter_context(closing(Archive(home, disk.durability)))
             self._snapshots = SnapshotStore(home / "snapshots", disk)
+            database = opened.enter_context(closing(RocksDatabase(home / STATE_DIRECTORY, disk)))
+            self.states = StateStore(database, self._options.state_cache_bytes)
             self._evidence = opened.enter_context(closing(EvidenceLog(home / EVIDENCE_FILE, disk)))
             self._epoch_changes = EpochChangeStore(home / EPOCH_DIRECTORY, disk)
             self._claims = ClaimStore(home, disk)
@@ -217,6 +227,7 @@ class NodeStore:
             snapshot=None if snapshot is None else snapshot.state,
             snapshot_header=None if snapshot is None else snapshot.metadata.header,
             blocks=self.reader.iterate_blocks(base + 1, height + 1),
+            storage=self.states,
         )
 
     def _load(self, index: BlockIndex) -> RecoveredState:
@@ -224,6 +235,7 @@ class NodeStore:
         if snapshot is not None and self._can_complete_archive(snapshot.metadata.header.height):
             snapshot = None
         base = 0 if snapshot is None else snapshot.metadata.header.height
+        self.states.set_newest(base, () if snapshot is None else snapshot.metadata.roots)
         is_from_peers = snapshot is not None and not index.has_block(base)
         if snapshot is not None and is_from_peers:
             # The history up to a snapshot from peers does not connect to later blocks (R2).
@@ -257,6 +269,7 @@ class NodeStore:
             epoch_changes=self._epoch_changes.get_newest(MAX_RECENT_EPOCHS),
             vote_log_epoch=epoch,
             archive_states=None if self.archive is None else self.archive.add,
+            storage=self.states,
         )
 
     def _can_complete_archive(self, height: Height) -> bool:
@@ -376,7 +389,7 @@ class NodeStore:
             elif isinstance(effect, StoreStates) and self.archive is not None:
                 self.archive.add(effect.states)
             elif isinstance(effect, InstallSnapshot):  # Its certificate and its epoch's proof are durable by now (R2).
-                self._save(effect.manifest.header, effect.manifest.commitment, effect.snapshot)
+                self._save(effect.manifest.header, effect.manifest.commitment, effect.snapshot, effect.states)
 
     def _update_mark(self, block: FinalizedBlock) -> None:
         header = block.header
@@ -387,6 +400,7 @@ class NodeStore:
 
     def maintain(self) -> None:
         """Index recent writes and prune old data (L7). Call this periodically from a thread other than the writer's."""
+        self.states.check()
         options = self._options
         if self.archive is not None:
             self.archive.flush()
@@ -416,11 +430,26 @@ class NodeStore:
         """Encode and durably save a snapshot of the node's own state."""
         if self.archive is not None:
             self.archive.flush()  # A restart replays only the blocks above the snapshot.
-        self._save(effect.header, effect.commitment, bytes(effect.snapshot))
-
-    def _save(self, header: BlockHeader, commitment: Commitment, state: bytes) -> None:
+        self._save(effect.header, effect.commitment, *effect.split(self.states.max_inline_bytes))
         with self._snapshot_lock:
-            self._snapshots.save(header, commitment, state, self._get_certified_height())
+            self.states.prune(root for height in self._snapshots.heights for root in self._snapshots.get_roots(height))
+
+    def _save(
+        self, header: BlockHeader, commitment: Commitment, data: bytes, states: Mapping[RollupId, StateTree]
+    ) -> None:
+        """The file is written last, so that a crash leaves either a complete snapshot or none."""
+        with self._snapshot_lock:
+            roots = self.states.save(states)
+            self._snapshots.save(header, commitment, data, roots, self._get_certified_height())
+            self.states.set_newest(header.height, roots)
+
+    def load_external_state(self, max_height: Height, rollup: RollupId) -> tuple[Height, StateTree] | None:
+        """Return the height of an executor's newest snapshot up to a height, and its rollup's state there (A49)."""
+        with self._snapshot_lock:  # Until the tree exists, its nodes could be pruned.
+            if (snapshot := self._snapshots.load_newest(max_height)) is None:
+                return None
+            state = extract_external_state(snapshot.state, rollup, self.states)
+        return None if state is None else (snapshot.metadata.header.height, state)
 
     def load_blocks(self, request: SyncRequest) -> StoredBlocks:
         """Return the requested blocks, and the newest commitment certificate at or below the last one."""
@@ -448,6 +477,11 @@ class NodeStore:
         """Return a snapshot chunk without verifying it. Its data is empty if the chunk does not exist."""
         data = self._snapshots.read_chunk(request.height, request.index)
         return SnapshotChunk(request.height, request.index, data)
+
+    def load_state_nodes(self, request: GetStateNodes) -> StateNodes:
+        """Return as many of the first requested nodes as are intact and fit one message (R2)."""
+        self._snapshots.record_read(request.height)
+        return StateNodes(request.digest, self.states.read_for_peer(request.namespace, request.nodes))
 
     def load_batches(self, request: GetBatches) -> Batches:
         """Return a lane's batches from the requested tip backwards, stopping at the first missing one."""

@@ -20,6 +20,7 @@ from typing import Annotated, NamedTuple
 
 from msgspec import Meta
 
+from sequencer.execution.engine.snapshot import MAX_NAMESPACES
 from sequencer.node.store.block_reader import BlockReader
 from sequencer.node.store.disk import Disk, remove_file, try_read, wrap_os_errors
 from sequencer.node.store.encoding import (
@@ -43,6 +44,7 @@ from sequencer.protocol.codec import U64, U64_MAX, WireStruct, decode, encode
 from sequencer.protocol.crypto.hashing import DIGEST_BYTES
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.primitives import Height
+from sequencer.protocol.state.storage import StateRoot
 
 RETAINED_SNAPSHOTS = 2
 """The newest snapshot and a fallback in case it is corrupt."""
@@ -58,6 +60,8 @@ class SnapshotMetadata(WireStruct, frozen=True):
     commitment: Commitment
     size: U64
     chunks: Annotated[ChunkDigests, Meta(min_length=1, max_length=MAX_FRAME_BODY_BYTES // DIGEST_BYTES)]
+    roots: Annotated[tuple[StateRoot, ...], Meta(max_length=MAX_NAMESPACES)]
+    """The large states, which are in the `StateStore`."""
 
     def validate(self) -> None:
         if len(self.chunks) != count_chunks(self.size):
@@ -94,12 +98,29 @@ class SnapshotStore:
         """Heights of the snapshots on disk, ascending."""
         return tuple(sorted(self._metadata))
 
-    def save(self, header: BlockHeader, commitment: Commitment, state: bytes, certified_height: Height) -> None:
+    def get_roots(self, height: Height) -> tuple[StateRoot, ...]:
+        """Return the roots of a snapshot's large states."""
+        metadata = self._metadata.get(height)
+        return () if metadata is None else metadata.roots
+
+    def record_read(self, height: Height) -> None:
+        """Note that a peer is downloading a snapshot, so that the next `save` retains it."""
+        if height in self._metadata:
+            self._chunk_reads[height] += 1
+
+    def save(
+        self,
+        header: BlockHeader,
+        commitment: Commitment,
+        state: bytes,
+        roots: tuple[StateRoot, ...],
+        certified_height: Height,
+    ) -> None:
         """Durably save a snapshot and prune the others.
 
         The newest two, the newest certified one, and up to two that peers are downloading are retained.
         """
-        metadata = SnapshotMetadata(header, commitment, len(state), compute_chunk_digests(state))
+        metadata = SnapshotMetadata(header, commitment, len(state), compute_chunk_digests(state), roots)
         frame = encode_frame(FrameKind.SNAPSHOT_METADATA, encode(metadata))
         self._disk.replace(self._get_path(header.height), frame, state)
         by_height: dict[Height, SnapshotMetadata | None] = {**self._metadata, header.height: metadata}
@@ -115,6 +136,8 @@ class SnapshotStore:
         for height in self._list_heights():
             if height not in retained:
                 remove_file(self._get_path(height))
+        if any(each and each.roots for each in by_height.values()):
+            self._disk.sync_directory(self._directory)  # A file must not reappear after its nodes are pruned.
 
     def load_newest(self, max_height: Height = U64_MAX) -> StoredSnapshot | None:
         """Return the newest valid snapshot up to a height, or None if the node must start from genesis."""
@@ -151,7 +174,7 @@ class SnapshotStore:
             return b""
         with wrap_os_errors("read", path):
             try:
-                self._chunk_reads[height] += 1
+                self.record_read(height)
                 with path.open("rb") as file:
                     return try_read(partial(_read_chunk, file, index)) or b""
             except FileNotFoundError:  # The snapshot was pruned concurrently.

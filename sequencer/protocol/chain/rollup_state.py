@@ -12,13 +12,13 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from sequencer.protocol.chain.genesis import ExecutorSet
-from sequencer.protocol.chain.snapshot import MAX_SNAPSHOT_CHUNKS, SNAPSHOT_CHUNK_BYTES
 from sequencer.protocol.codec import encode
 from sequencer.protocol.crypto.hashing import Tag, hash_tagged
 from sequencer.protocol.crypto.signatures import Signer, Verifier
 from sequencer.protocol.primitives import Digest, Height, PublicKey, RollupId
 
-MAX_ROLLUP_STATE_BYTES = MAX_SNAPSHOT_CHUNKS * SNAPSHOT_CHUNK_BYTES
+MAX_ROLLUP_STATE_BYTES = 64 << 30
+"""The most tree nodes that an executor downloads. An external rollup has no quota."""
 
 
 class StateOffer(NamedTuple):

@@ -24,6 +24,9 @@ SNAPSHOT_CHUNK_BYTES = 256 << 10
 """The size of every chunk except the last."""
 MAX_SNAPSHOT_CHUNKS = 4_096
 """Limits the download that one manifest can cause to 1 GiB."""
+MAX_STATE_NODES = 1_024
+MAX_STATE_NODES_BYTES = 512 << 10
+"""The limits on the tree nodes of a large state in one response."""
 
 ChunkDigests: TypeAlias = tuple[Digest, ...]
 

@@ -9,8 +9,9 @@ event that responds to it carry the same id.
 from __future__ import annotations
 
 import enum
-from dataclasses import dataclass
-from typing import SupportsBytes, TypeAlias, TypeVar
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import TypeAlias, TypeVar
 
 from msgspec import Struct
 
@@ -29,9 +30,11 @@ from sequencer.protocol.host.recovery import VoteRecord
 from sequencer.protocol.host.stored_data import StoreRequest
 from sequencer.protocol.items.attestation import ExecutorVote
 from sequencer.protocol.items.outcome import Rejection
-from sequencer.protocol.primitives import Digest, Epoch, ValidatorId
+from sequencer.protocol.primitives import Digest, Epoch, RollupId, ValidatorId
 from sequencer.protocol.results.claims import EpochClaims
 from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.protocol.state.state_tree import StateTree
+from sequencer.protocol.state.storage import CapturedSnapshot, SplitSnapshot
 
 
 @dataclass(frozen=True, slots=True)
@@ -148,10 +151,14 @@ class SaveSnapshot:
     """Store the execution state after the block `header`. Older snapshots may then be pruned."""
 
     header: BlockHeader
-    snapshot: SupportsBytes
-    """An immutable capture of the state. Converting it to bytes is slow, and any thread may do so at any time."""
+    snapshot: CapturedSnapshot | bytes
     commitment: Commitment
     """The commitment of that block, whose roots the snapshot matches."""
+
+    def split(self, max_inline_bytes: int) -> SplitSnapshot:
+        """Encode the snapshot without its large states, unless it is encoded already."""
+        snapshot = self.snapshot
+        return SplitSnapshot(snapshot, {}) if isinstance(snapshot, bytes) else snapshot.split(max_inline_bytes)
 
 
 @dataclass(frozen=True, slots=True)
@@ -164,6 +171,8 @@ class InstallSnapshot:
 
     manifest: SnapshotManifest
     snapshot: bytes
+    states: Mapping[RollupId, StateTree] = field(default_factory=dict)
+    """The states of which `snapshot` has only the roots."""
 
 
 @dataclass(frozen=True, slots=True)

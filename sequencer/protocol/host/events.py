@@ -19,6 +19,7 @@ from sequencer.protocol.host.peer_messages import (
     EvidenceMessage,
     PeerMessage,
     SnapshotChunk,
+    StateNodes,
     SyncResponse,
 )
 from sequencer.protocol.host.recovery import RecoveredState
@@ -189,7 +190,9 @@ def estimate_bulk_bytes(event: Event) -> int:
     match event:
         case MessageReceived(_, Batch() as batch):
             return len(batch.payload)
-        case MessageReceived(_, Batches() | SyncResponse() | SnapshotChunk() | EpochChanges() | EvidenceMessage()):
+        case MessageReceived(
+            _, Batches() | SyncResponse() | SnapshotChunk() | StateNodes() | EpochChanges() | EvidenceMessage()
+        ):
             return MAX_MESSAGE_BYTES
         case L1EntriesFinalized(block):
             return sum(map(len, block.entries))

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import enum
 from dataclasses import dataclass
+from hashlib import sha256
 from itertools import pairwise
 from typing import Annotated, TypeAlias
 
@@ -20,14 +21,20 @@ from sequencer.protocol.chain.commitment import CommitmentCertificate, Commitmen
 from sequencer.protocol.chain.epoch_change import EpochChange
 from sequencer.protocol.chain.evidence import Evidence, SignedDigest, decode_evidence, encode_evidence
 from sequencer.protocol.chain.l1 import L1Vote
-from sequencer.protocol.chain.snapshot import SNAPSHOT_CHUNK_BYTES, SnapshotManifest
+from sequencer.protocol.chain.snapshot import (
+    MAX_STATE_NODES,
+    MAX_STATE_NODES_BYTES,
+    SNAPSHOT_CHUNK_BYTES,
+    SnapshotManifest,
+)
 from sequencer.protocol.chain.vote import Certificate, Vote
 from sequencer.protocol.codec import U16, U32, WireStruct, check_size, decode, encode
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.items.inbox import RangeVote
 from sequencer.protocol.parameters import MAX_COMMITTEE_SIZE
-from sequencer.protocol.primitives import Digest, Epoch, Height, Position, ValidatorIndex, View
+from sequencer.protocol.primitives import Digest, Epoch, Height, Position, RollupId, ValidatorIndex, View
 from sequencer.protocol.share_allocation import MAX_BLOCK_SHARE_BYTES, ValidatorShares
+from sequencer.protocol.state.state_tree import MAX_DEPTH
 
 PROTOCOL_VERSION = 12
 MAX_MESSAGE_BYTES = 4 << 20
@@ -230,6 +237,31 @@ class SnapshotChunk(WireStruct, frozen=True):
     data: Annotated[bytes, Meta(max_length=SNAPSHOT_CHUNK_BYTES)]
 
 
+_NodeId: TypeAlias = tuple[Annotated[bytes, Meta(max_length=MAX_DEPTH)], Digest]
+
+
+class GetStateNodes(WireStruct, frozen=True):
+    """Requests tree nodes, by path and digest, of a large state in the snapshot at `height` (R2)."""
+
+    height: Height
+    namespace: RollupId
+    nodes: Annotated[tuple[_NodeId, ...], Meta(min_length=1, max_length=MAX_STATE_NODES)]
+
+    @property
+    def digest(self) -> Digest:
+        """Identifies the request, so that a late response is not mistaken for a wrong one."""
+        return sha256(encode(self)).digest()
+
+
+class StateNodes(WireStruct, frozen=True):
+    """The preimages of the first nodes that a `GetStateNodes` names, or none if the sender lacks the first."""
+
+    request: Digest
+    preimages: Annotated[
+        tuple[Annotated[bytes, Meta(max_length=MAX_STATE_NODES_BYTES)], ...], Meta(max_length=MAX_STATE_NODES)
+    ]
+
+
 @dataclass(frozen=True, slots=True)
 class EvidenceMessage:
     """Evidence against a validator, sent in its file format. The receiver verifies it before storing it (X1-X7)."""
@@ -257,6 +289,8 @@ PeerMessage: TypeAlias = (
     | SnapshotOffer
     | GetSnapshotChunk
     | SnapshotChunk
+    | GetStateNodes
+    | StateNodes
     | EvidenceMessage
     | SignedDigest
     | GetEpochChanges
@@ -293,6 +327,8 @@ MESSAGE_TYPES: tuple[tuple[int, type, Stream], ...] = (
     (25, L1Vote, Stream.VOTES),
     (26, RangeVote, Stream.VOTES),
     (27, DecryptionShares, Stream.VOTES),
+    (28, GetStateNodes, Stream.DATA),
+    (29, StateNodes, Stream.DATA),
 )
 FIXED_SIZE_TYPES = frozenset(
     [
@@ -328,6 +364,7 @@ _TYPES_WITH_EPOCH = frozenset(
 _SIZE_LIMITS: dict[type | None, int] = {
     **dict.fromkeys(FIXED_SIZE_TYPES, MAX_FIXED_SIZE_MESSAGE_BYTES),
     DecryptionShares: MAX_SHARES_MESSAGE_BYTES,
+    GetStateNodes: 128 * MAX_STATE_NODES,
 }
 MESSAGE_NUMBERS = {kind: number for number, kind, _ in MESSAGE_TYPES}
 _STREAMS = {kind: stream for _, kind, stream in MESSAGE_TYPES}

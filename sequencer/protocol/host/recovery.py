@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Callable, Container, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from sequencer.protocol.chain.batch import Batch
 from sequencer.protocol.chain.block import BlockHeader, FinalizedBlock
@@ -19,6 +19,7 @@ from sequencer.protocol.chain.vote import Certificate
 from sequencer.protocol.codec import WireStruct
 from sequencer.protocol.host.executed_states import ExecutedStates
 from sequencer.protocol.primitives import Digest, Epoch, Height, Position, ValidatorIndex, View
+from sequencer.protocol.state.storage import StateStorage
 
 
 class RecordKind(enum.IntEnum):
@@ -99,6 +100,8 @@ class RecoveredState:
     """The initial state of a continuation. It is needed only if there is no snapshot (U4)."""
     archive_states: Callable[[ExecutedStates], None] | None = None
     """If set, it receives the states from which replay starts, and then those after each replayed block."""
+    storage: StateStorage | None = field(default=None, compare=False)
+    """Holds the large states, of which `snapshot` has only the roots."""
 
 
 EMPTY_RECOVERY = RecoveredState(None, None, (), None, None, (), (), None, None)

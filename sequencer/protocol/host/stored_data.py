@@ -15,8 +15,10 @@ from sequencer.protocol.host.peer_messages import (
     GetEpochChanges,
     GetSnapshot,
     GetSnapshotChunk,
+    GetStateNodes,
     SnapshotChunk,
     SnapshotOffer,
+    StateNodes,
     SyncRequest,
 )
 from sequencer.protocol.primitives import Height
@@ -36,8 +38,8 @@ class StoredBlocks:
     """The stored proof for the last block, if that closes its epoch. The blocks never continue past a closing one."""
 
 
-StoreRequest: TypeAlias = SyncRequest | GetBatches | GetEpochChanges | GetSnapshot | GetSnapshotChunk
-StoredData: TypeAlias = StoredBlocks | Batches | EpochChanges | SnapshotOffer | SnapshotChunk
+StoreRequest: TypeAlias = SyncRequest | GetBatches | GetEpochChanges | GetSnapshot | GetSnapshotChunk | GetStateNodes
+StoredData: TypeAlias = StoredBlocks | Batches | EpochChanges | SnapshotOffer | SnapshotChunk | StateNodes
 """What a store has for a request. Blocks and batches may exceed the size of a message."""
 
 
@@ -62,6 +64,9 @@ class ServingStore(Protocol):
     def load_snapshot_chunk(self, request: GetSnapshotChunk) -> SnapshotChunk:
         """Return a snapshot chunk without verifying it. Its data is empty if the chunk does not exist."""
 
+    def load_state_nodes(self, request: GetStateNodes) -> StateNodes:
+        """Return as many of the first requested nodes as are intact and fit one message (R2)."""
+
 
 def load_requested(store: ServingStore, request: StoreRequest) -> StoredData:
     """Read what a request asks for. This blocks if the store does."""
@@ -76,3 +81,5 @@ def load_requested(store: ServingStore, request: StoreRequest) -> StoredData:
             return store.load_snapshot(request)
         case GetSnapshotChunk():
             return store.load_snapshot_chunk(request)
+        case GetStateNodes():
+            return store.load_state_nodes(request)

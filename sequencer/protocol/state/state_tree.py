@@ -10,6 +10,9 @@ contents. An update copies the affected paths and shares all other nodes with th
 
 A bucket is stored as its encoding, and a branch as a plain tuple that includes its children's digests. An update thus
 touches few objects, which matters because a large state misses the CPU cache, and the garbage collector tracks none.
+
+A child that is None is not in memory. It is loaded by its path and digest from the tree's *source* whenever it is
+needed, so every operation on such a tree can raise `DamagedStateError`.
 """
 
 from __future__ import annotations
@@ -17,9 +20,10 @@ from __future__ import annotations
 from binascii import hexlify
 from bisect import bisect_left
 from collections import deque
-from collections.abc import Iterable, Iterator, Mapping
-from itertools import chain, islice, takewhile
-from typing import Any, TypeAlias
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import accumulate, chain, islice, takewhile
+from struct import Struct
+from typing import Any, Protocol, TypeAlias
 
 import msgspec
 
@@ -40,6 +44,8 @@ Writes: TypeAlias = Mapping[str, StateValue | None]
 TreeNode: TypeAlias = bytes | tuple[Any, ...]
 """A bucket's encoded entries, or a branch's 16 child nodes followed by the concatenation of their digests."""
 EMPTY = encode(())
+DIGITS = [bytes([index]) for index in range(BRANCH_WIDTH)]
+"""The step of a path to each child."""
 
 _PathEntry: TypeAlias = tuple[bytes, StateEntry]
 _Write: TypeAlias = tuple[bytes, str, StateValue | None]
@@ -48,9 +54,12 @@ _Write: TypeAlias = tuple[bytes, str, StateValue | None]
 _BUCKET, _NODE, _KEY = bytes(Tag.STATE_BUCKET), bytes(Tag.STATE_NODE), bytes(Tag.STATE_KEY)
 _HEX_VALUES = bytes.maketrans(b"0123456789abcdef", bytes(range(BRANCH_WIDTH)))
 _DIGEST_SLICES = [slice(index * DIGEST_BYTES, (index + 1) * DIGEST_BYTES) for index in range(BRANCH_WIDTH)]
+_UNLOADED = (None,) * BRANCH_WIDTH
+_NO_DIGESTS = (ZERO_DIGEST,) * BRANCH_WIDTH
 _BRANCH_MEMORY_BYTES = 750
 _BUCKET_OVERHEAD_BYTES = 40
 
+_split_digests = Struct(f"{DIGEST_BYTES}s" * BRANCH_WIDTH).unpack
 _split_bucket = msgspec.msgpack.Decoder(list[msgspec.Raw]).decode
 _decode_bucket = msgspec.msgpack.Decoder(list[tuple[str, Any]]).decode
 
@@ -70,13 +79,44 @@ def compute_branch_digest(child_digests: Iterable[Digest]) -> Digest:
     return hash_prefixed(_NODE, b"".join(child_digests))
 
 
+def encode_node(node: TreeNode) -> bytes:
+    """Return the preimage of a node's digest."""
+    preimage: bytes = _BUCKET + node if isinstance(node, bytes) else _NODE + node[-1]
+    return preimage
+
+
+def decode_node(preimage: bytes) -> TreeNode:
+    """Reverse `encode_node` for the preimage of a trusted digest. A branch's children are not in memory."""
+    return (*_UNLOADED, preimage[len(_NODE) :]) if preimage.startswith(_NODE) else preimage[len(_BUCKET) :]
+
+
+def list_child_digests(node: TreeNode) -> tuple[Digest, ...]:
+    """Return the 16 digests in a branch, or 16 zero digests for a bucket."""
+    return _NO_DIGESTS if isinstance(node, bytes) else _split_digests(node[-1])
+
+
+class NodeSource(Protocol):
+    """Holds the nodes that a tree does not have in memory."""
+
+    def load(self, path: bytes, digest: Digest) -> TreeNode:
+        """Return the node at a path after checking its digest, or raise `DamagedStateError`."""
+
+
 class StateTree:
     """One immutable version of a state."""
 
-    __slots__ = ("node", "replaced_bytes", "root")
+    __slots__ = ("node", "replaced_bytes", "root", "source")
 
-    def __init__(self, node: TreeNode = EMPTY, root: Digest = ZERO_DIGEST, replaced_bytes: int = 0) -> None:
+    def __init__(
+        self,
+        node: TreeNode = EMPTY,
+        root: Digest = ZERO_DIGEST,
+        replaced_bytes: int = 0,
+        source: NodeSource | None = None,
+    ) -> None:
         self.node = node
+        self.source = source
+        """None if the whole tree is in memory."""
         self.root = root
         """The Merkle root, which commitments carry as the state root."""
         self.replaced_bytes = replaced_bytes
@@ -85,10 +125,10 @@ class StateTree:
     def get(self, key: str) -> StateValue | None:
         """Return the value, or None if the key is absent."""
         node: Any = self.node
-        for index in compute_key_path(key):
-            if type(node) is bytes:
-                break
-            node = node[index]
+        path, depth = compute_key_path(key), 0
+        while type(node) is not bytes:
+            node = node[path[depth]] or _get_child(self.source, node, path[: depth + 1])
+            depth += 1
         value: StateValue
         for name, value in _decode_bucket(node):
             if name == key:
@@ -97,24 +137,34 @@ class StateTree:
 
     def get_path(self, key: str) -> tuple[list[list[Digest]], tuple[StateEntry, ...]]:
         """Return the child digests of each branch from the root to the key's bucket, and that bucket's entries."""
-        node, indexes, branches = self.node, iter(compute_key_path(key)), []
+        node, path, branches = self.node, compute_key_path(key), []
         while isinstance(node, tuple):
-            branches.append([node[-1][part] for part in _DIGEST_SLICES])
-            node = node[next(indexes)]
+            branches.append(list(list_child_digests(node)))
+            node = _get_child(self.source, node, path[: len(branches)])
         return branches, tuple(_decode_bucket(node))
+
+    def get_node(self, path: bytes) -> TreeNode:
+        """Return the node at a path of child indexes, or `EMPTY` if there is none."""
+        node = self.node
+        for depth, index in enumerate(path):
+            if isinstance(node, bytes) or index >= BRANCH_WIDTH:
+                return EMPTY
+            node = _get_child(self.source, node, path[: depth + 1])
+        return node
 
     def get_entries(self) -> list[StateEntry]:
         """Return all entries in tree order: buckets by path, and each bucket's entries by key."""
-        return _gather(self.node)
+        return _gather(self.source, self.node, b"")
 
     def scan(self, prefixes: tuple[str, ...]) -> Iterator[tuple[int, list[StateEntry]]]:
         """Walk the tree in short steps. Yield the number of entries visited, and those whose key has a prefix."""
-        stack = [self.node]
+        stack = [(self.node, b"")]
         while stack:
             buckets: list[bytes] = []
             while stack and len(buckets) < BUCKETS_PER_SCAN_STEP:
-                if isinstance(node := stack.pop(), tuple):
-                    stack += node[:-1]
+                node, path = stack.pop()
+                if isinstance(node, tuple):
+                    stack += zip(_list_children(self.source, node, path), [path + each for each in DIGITS], strict=True)
                 elif node is not EMPTY:
                     buckets.append(node)
             entries = list(chain.from_iterable(map(_decode_bucket, buckets)))
@@ -122,14 +172,32 @@ class StateTree:
 
     def iterate_encoded_entries(self) -> Iterator[msgspec.Raw]:
         """Yield the encoding of each entry in tree order."""
-        return chain.from_iterable(map(_split_bucket, _list_buckets((self.node,), [])))
+        return chain.from_iterable(map(_split_bucket, _iterate_buckets(self.source, self.node, b"")))
 
     def estimate_entry_count(self) -> int:
         """Extrapolate the number of entries from the subtree of one 256th of the paths."""
-        node, scale = self.node, 1
-        while isinstance(node, tuple) and scale < BRANCH_WIDTH**2:
-            node, scale = node[0], scale * BRANCH_WIDTH
-        return scale * len(_gather(node))
+        node, path = self.node, b""
+        while isinstance(node, tuple) and len(path) < 2:
+            path += DIGITS[0]
+            node = _get_child(self.source, node, path)
+        return len(_gather(self.source, node, path)) << 4 * len(path)
+
+    def is_larger_than(self, size: int) -> bool:
+        """Return whether the encoded buckets exceed `size` bytes. This reads no more than that."""
+        return any(total > size for total in accumulate(map(len, _iterate_buckets(self.source, self.node, b""))))
+
+    def unload(self, saved: StateTree) -> StateTree:
+        """Return an equal tree that loads the nodes it shares with a stored version from that version's source."""
+
+        def visit(path: bytes, node: TreeNode, old: TreeNode) -> TreeNode:
+            if isinstance(node, bytes):
+                return node
+            children: list[TreeNode | None] = list(_UNLOADED)
+            for below, _, before, after in _pair_children(saved, self, path, old, node):
+                children[below[-1]] = visit(below, after, before)
+            return (*children, node[-1])
+
+        return StateTree(visit(b"", self.node, saved.node), self.root, self.replaced_bytes, saved.source)
 
     def update(self, writes: Writes) -> StateTree:
         """Return a new version with `writes` applied. Each affected node is copied and hashed once."""
@@ -139,8 +207,8 @@ class StateTree:
         if isinstance(self.node, bytes):
             node, root, replaced_bytes = _update_bucket(self.node, with_path, 0)
         else:
-            node, root, replaced_bytes = _update_branch(self.node, with_path, 0, None in writes.values())
-        return StateTree(node, root, self.replaced_bytes + replaced_bytes)
+            node, root, replaced_bytes = _update_branch(self.source, self.node, with_path, 0, None in writes.values())
+        return StateTree(node, root, self.replaced_bytes + replaced_bytes, self.source)
 
 
 def build_tree(entries: Iterable[StateEntry]) -> StateTree:
@@ -150,16 +218,42 @@ def build_tree(entries: Iterable[StateEntry]) -> StateTree:
 
 def iterate_changes(old: StateTree, new: StateTree) -> Iterator[tuple[str, StateValue | None]]:
     """Yield the writes that turn `old` into `new`. Nodes that the two versions share are skipped."""
-    pairs = [(old.node, new.node)]
+    pairs = [(b"", old.node, new.node)]
     while pairs:
-        before, after = pairs.pop()
+        path, before, after = pairs.pop()
         if isinstance(before, tuple) and isinstance(after, tuple):
-            pairs += [pair for pair in zip(before[:-1], after[:-1], strict=True) if pair[0] is not pair[1]]
+            for digit, left, right in zip(DIGITS, _split_digests(before[-1]), _split_digests(after[-1]), strict=True):
+                if left != right:
+                    below = path + digit
+                    pairs.append((below, _get_child(old.source, before, below), _get_child(new.source, after, below)))
         elif before is not after:
-            removed = dict(_gather(before))
-            for bucket in _list_buckets((after,), []):
+            removed = dict(_gather(old.source, before, path))
+            for bucket in _iterate_buckets(new.source, after, path):
                 yield from ((key, value) for key, value in _decode_bucket(bucket) if removed.pop(key, None) != value)
             yield from ((key, None) for key in removed)
+
+
+def iterate_new_nodes(old: StateTree, new: StateTree) -> Iterator[tuple[bytes, Digest, TreeNode]]:
+    """Yield the path, digest and node wherever `new` has a node that `old` lacks. Parents precede their children."""
+    stack = [] if new.root in (old.root, ZERO_DIGEST) else [(b"", new.root, old.node, new.node)]
+    while stack:
+        path, digest, before, after = stack.pop()
+        yield path, digest, after
+        if isinstance(after, tuple):
+            stack += reversed(_pair_children(old, new, path, before, after))
+
+
+def _pair_children(
+    old: StateTree, new: StateTree, path: bytes, before: TreeNode, after: tuple[Any, ...]
+) -> list[tuple[bytes, Digest, TreeNode, TreeNode]]:
+    """Return (path, digest, predecessor, child) for a branch's new children. A bucket's predecessor is not loaded."""
+    pairs = []
+    for digit, old_digest, digest in zip(DIGITS, list_child_digests(before), _split_digests(after[-1]), strict=True):
+        if digest not in (old_digest, ZERO_DIGEST):
+            child = _get_child(new.source, after, below := path + digit)
+            are_branches = isinstance(child, tuple) and isinstance(before, tuple)
+            pairs.append((below, digest, _get_child(old.source, before, below) if are_branches else EMPTY, child))
+    return pairs
 
 
 def compute_ordered_root(entries: Iterable[StateEntry]) -> Digest | None:
@@ -199,7 +293,7 @@ class _OrderedEntries:
 
 
 def _update_branch(
-    branch: tuple[Any, ...], writes: list[_Write], depth: int, may_collapse: bool
+    source: NodeSource | None, branch: tuple[Any, ...], writes: list[_Write], depth: int, may_collapse: bool
 ) -> tuple[TreeNode, Digest, int]:
     """Return the new subtree, its digest and the memory of the nodes that it replaces."""
     groups: dict[int, list[_Write]] = {}
@@ -211,16 +305,16 @@ def _update_branch(
             groups[index] = [write]
     copy, digests, replaced_bytes = list(branch), bytearray(branch[-1]), _BRANCH_MEMORY_BYTES
     for index, group in groups.items():
-        child = branch[index]
+        child: Any = branch[index] or _get_child(source, branch, group[0][0][: depth + 1])
         if type(child) is bytes:
             copy[index], digest, size = _update_bucket(child, group, depth + 1)
         else:
-            copy[index], digest, size = _update_branch(child, group, depth + 1, may_collapse)
+            copy[index], digest, size = _update_branch(source, child, group, depth + 1, may_collapse)
         digests[_DIGEST_SLICES[index]] = digest
         replaced_bytes += size
-    if may_collapse and _fits_in_bucket(copy[:-1]):
-        return *_make_bucket(sorted(_gather(tuple(copy)))), replaced_bytes
     copy[-1] = bytes(digests)
+    if may_collapse and _fits_in_bucket(source, copy, path := writes[0][0][:depth]):
+        return *_make_bucket(sorted(_gather(source, tuple(copy), path))), replaced_bytes
     return tuple(copy), hash_prefixed(_NODE, copy[-1]), replaced_bytes
 
 
@@ -237,9 +331,11 @@ def _update_bucket(bucket: bytes, writes: list[_Write], depth: int) -> tuple[Tre
     return node, digest, _BUCKET_OVERHEAD_BYTES + len(bucket)
 
 
-def _fits_in_bucket(nodes: list[TreeNode]) -> bool:
+def _fits_in_bucket(source: NodeSource | None, branch: list[Any], path: bytes) -> bool:
+    if BRANCH_WIDTH - _split_digests(branch[-1]).count(ZERO_DIGEST) > MAX_BUCKET_ENTRIES:
+        return False
     count = 0
-    for node in nodes:
+    for node in _list_children(source, branch, path):
         if isinstance(node, tuple) or (count := count + len(_decode_bucket(node))) > MAX_BUCKET_ENTRIES:
             return False
     return True
@@ -269,15 +365,27 @@ def _make_bucket(entries: list[StateEntry]) -> tuple[TreeNode, Digest]:
     return bucket, hash_prefixed(_BUCKET, bucket)
 
 
-def _gather(node: TreeNode) -> list[StateEntry]:
-    return [entry for bucket in _list_buckets((node,), []) for entry in _decode_bucket(bucket)]
+def _get_child(source: NodeSource | None, branch: Sequence[Any], path: bytes) -> TreeNode:
+    """Return a branch's child, given the child's path."""
+    child: TreeNode | None = branch[path[-1]]
+    if child is not None:
+        return child
+    assert source is not None
+    return source.load(path, branch[-1][_DIGEST_SLICES[path[-1]]])
 
 
-def _list_buckets(nodes: Iterable[TreeNode], found: list[bytes]) -> list[bytes]:
-    """Append the non-empty buckets of the subtrees to `found` and return it."""
-    for node in nodes:
-        if isinstance(node, tuple):
-            _list_buckets(node[:-1], found)
-        elif node is not EMPTY:
-            found.append(node)
-    return found
+def _list_children(source: NodeSource | None, branch: Sequence[Any], path: bytes) -> Sequence[TreeNode]:
+    return branch[:-1] if source is None else [_get_child(source, branch, path + digit) for digit in DIGITS]
+
+
+def _gather(source: NodeSource | None, node: TreeNode, path: bytes) -> list[StateEntry]:
+    return [entry for bucket in _iterate_buckets(source, node, path) for entry in _decode_bucket(bucket)]
+
+
+def _iterate_buckets(source: NodeSource | None, node: TreeNode, path: bytes) -> Iterator[bytes]:
+    """Yield the non-empty buckets of a subtree in the order of their paths."""
+    for index, child in enumerate((node,) if isinstance(node, bytes) else _list_children(source, node, path)):
+        if isinstance(child, tuple):
+            yield from _iterate_buckets(source, child, path + DIGITS[index])
+        elif child is not EMPTY:
+            yield child

@@ -7,10 +7,9 @@ untrusted evidence. Both check and count them with the same code, so they agree 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from functools import partial
 from hashlib import sha256
 from itertools import pairwise
-from typing import Annotated, Any, Self, TypeAlias
+from typing import Annotated, Self, TypeAlias
 
 from msgspec import Meta
 
@@ -29,6 +28,7 @@ from sequencer.protocol.state.state_tree import (
     compute_branch_digest,
     compute_bucket_digest,
     compute_key_path,
+    encode_node,
 )
 
 NODE_FRAMING_BYTES = 3
@@ -96,7 +96,7 @@ class NodeStore:
     def _fetch(self, path: bytes, digest: Digest) -> _Node:
         if (preimage := self._source(path, digest)) is None:
             raise InvalidWitnessError(f"the node {digest.hex()} is missing")
-        node = _parse_node(path, preimage)
+        node = parse_node(path, preimage)
         self.witness.append(preimage)
         self.size += len(preimage) + NODE_FRAMING_BYTES
         if self.size > MAX_WITNESS_BYTES:
@@ -118,7 +118,7 @@ class PartialTree(StateTree):
     @classmethod
     def from_tree(cls, tree: StateTree) -> Self:
         """Return a view of a full tree, which records a witness."""
-        return cls(NodeStore(partial(_find_preimage, tree)), tree.root)
+        return cls(NodeStore(lambda path, _: encode_node(tree.get_node(path))), tree.root)
 
     @classmethod
     def from_witness(cls, root: Digest, witness: Sequence[bytes]) -> Self:
@@ -176,19 +176,12 @@ def measure_witness(witness: Sequence[bytes]) -> int:
     return sum(map(len, witness)) + NODE_FRAMING_BYTES * len(witness)
 
 
-def _find_preimage(tree: StateTree, path: bytes, digest: Digest) -> bytes:
-    node: Any = tree.node
-    for index in path:
-        node = node[index]
-    preimage: bytes = _BUCKET_TAG + node if isinstance(node, bytes) else _BRANCH_TAG + node[-1]
-    return preimage
-
-
 def _sort(entries: dict[str, StateValue]) -> tuple[StateEntry, ...]:
     return tuple(sorted(entries.items()))
 
 
-def _parse_node(path: bytes, preimage: bytes) -> _Node:
+def parse_node(path: bytes, preimage: bytes) -> _Node:
+    """Decode an untrusted preimage, or raise `InvalidWitnessError` unless it is a valid node for that path."""
     if preimage.startswith(_BRANCH_TAG) and len(preimage) == _BRANCH_BYTES and len(path) < MAX_DEPTH:
         return [preimage[at : at + DIGEST_BYTES] for at in range(len(_BRANCH_TAG), _BRANCH_BYTES, DIGEST_BYTES)]
     if not preimage.startswith(_BUCKET_TAG):

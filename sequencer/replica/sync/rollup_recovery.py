@@ -8,7 +8,7 @@ from sequencer.execution.atomicity.audit import AuditRecord
 from sequencer.execution.atomicity.system.system_state import make_changed_key
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.engine.genesis_state import make_initial_state
-from sequencer.execution.engine.snapshot import ExternalSnapshot
+from sequencer.execution.engine.snapshot import EngineSnapshot, ExternalSnapshot
 from sequencer.protocol.chain.rollup_state import StateRequirement
 from sequencer.protocol.primitives import RollupId
 from sequencer.protocol.state.state_tree import StateTree
@@ -55,12 +55,12 @@ class RollupRecovery:
         root = restored.get_committed_entry(rollup.id).state_root if is_certified else None
         return StateRequirement(genesis.network_id, rollup.id, first_height, restored.height, root, rollup.executor_set)
 
-    def make_snapshot(self, downloaded: StateTree | None) -> bytes:
+    def make_snapshot(self, downloaded: StateTree | None) -> EngineSnapshot:
         """Return the snapshot to install. It keeps the executor's disputes, and its steps if it has missed none."""
         external = ExternalSnapshot(self._rollup, downloaded, self._audit)
         if downloaded is None:
             external = ExternalSnapshot(self._rollup, self._state, replace(self._audit, steps=self._steps))
-        return bytes(replace(self._snapshot, external_states=(external,)))
+        return replace(self._snapshot, external_states=(external,))
 
 
 def _has_started(engine: ExecutionEngine, rollup: RollupId) -> bool:

@@ -27,6 +27,7 @@ from sequencer.protocol.host.peer_messages import (
     BlockShares,
     PeerMessage,
     SnapshotChunk,
+    StateNodes,
     SyncRequest,
     SyncResponse,
 )
@@ -76,7 +77,7 @@ class StoreServer:
         if key not in self.open:
             return None
         self.open.remove(key)
-        self.chunks_served += isinstance(data, SnapshotChunk)
+        self.chunks_served += isinstance(data, SnapshotChunk | StateNodes)
         return (
             None if isinstance(data, Batches) and not data.batches else Send(loaded.peer, make_response(data, paused))
         )

@@ -6,14 +6,16 @@ manifest. A provider whose chunk does not match has contradicted its own offer a
 
 from __future__ import annotations
 
+from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Iterable
 from dataclasses import dataclass
+from typing import Generic, TypeVar
 
 from sequencer.protocol.chain.snapshot import SnapshotManifest, compute_chunk_digest
 from sequencer.protocol.errors import PeerError
 from sequencer.protocol.host.effects import Send
-from sequencer.protocol.host.peer_messages import GetSnapshotChunk, SnapshotChunk
+from sequencer.protocol.host.peer_messages import GetSnapshotChunk, GetStateNodes, SnapshotChunk
 from sequencer.protocol.primitives import ValidatorId
 
 MAX_OPEN_REQUESTS = 8
@@ -25,15 +27,17 @@ DOWNLOAD_BASE_MS = 10_000
 """The initial time allowance of a download. Each received chunk adds `DOWNLOAD_MS_PER_CHUNK`."""
 DOWNLOAD_MS_PER_CHUNK = 500
 
+_R = TypeVar("_R", bound=GetSnapshotChunk | GetStateNodes)
+
 
 @dataclass(slots=True)
-class _ChunkRequest:
-    index: int
+class _OpenRequest(Generic[_R]):
+    request: _R
     until_ms: int
 
 
-class SnapshotDownload:
-    """Assigns chunks to providers and collects the responses."""
+class Download(ABC, Generic[_R]):
+    """Assigns requests to providers, and drops the providers that do not respond."""
 
     def __init__(
         self, manifest: SnapshotManifest, providers: Iterable[ValidatorId], now_ms: int, timeout_factor: int = 1
@@ -49,24 +53,19 @@ class SnapshotDownload:
         self._timeouts = dict.fromkeys(self.providers, 0)
         """The number of consecutive timeouts of each remaining provider."""
         self._idle: deque[ValidatorId] = deque(self.providers)
-        self._open: dict[ValidatorId, _ChunkRequest] = {}
-        self._missing: deque[int] = deque(range(len(manifest.chunks)))
-        self._chunks: dict[int, bytes] = {}
+        self._open: dict[ValidatorId, _OpenRequest[_R]] = {}
 
     @property
     def deadline_ms(self) -> int:
         """The time at which to give up. Only received chunks extend it, since a manifest can claim any size."""
-        return self._started_ms + self._timeout_factor * (DOWNLOAD_BASE_MS + DOWNLOAD_MS_PER_CHUNK * len(self._chunks))
+        return self._started_ms + self._timeout_factor * (
+            DOWNLOAD_BASE_MS + DOWNLOAD_MS_PER_CHUNK * self._received_chunks
+        )
 
     @property
     def has_peers(self) -> bool:
         """Whether any provider remains."""
         return bool(self._timeouts)
-
-    def describe(self) -> str:
-        """Return a progress message."""
-        received, count = len(self._chunks), len(self.manifest.chunks)
-        return f"fetching the snapshot of height {self.manifest.height}: {received} of {count} chunks"
 
     def drop(self, peer: ValidatorId) -> None:
         """Stop using a provider and requeue its outstanding chunk."""
@@ -75,27 +74,7 @@ class SnapshotDownload:
             self._idle.remove(peer)
         request = self._open.pop(peer, None)
         if request is not None:
-            self._missing.appendleft(request.index)
-
-    def on_chunk(self, peer: ValidatorId, chunk: SnapshotChunk) -> int:
-        """Store a requested chunk and return 1, or ignore an unrequested or empty one and return 0.
-
-        Raises:
-            PeerError: The chunk does not match its digest in the manifest.
-        """
-        request = self._open.get(peer)
-        if request is None or (chunk.height, chunk.index) != (self.manifest.height, request.index):
-            return 0
-        if not chunk.data:
-            self.drop(peer)  # The peer no longer has this snapshot.
-            return 0
-        if compute_chunk_digest(chunk.data) != self.manifest.chunks[chunk.index]:
-            raise PeerError(f"chunk {chunk.index} of snapshot {chunk.height} does not match the manifest")
-        del self._open[peer]
-        self._timeouts[peer] = 0
-        self._idle.append(peer)
-        self._chunks[chunk.index] = chunk.data
-        return 1
+            self._requeue(request.request)
 
     def poll(self, now_ms: int) -> list[Send]:
         """Expire overdue requests and assign missing chunks to idle providers."""
@@ -103,21 +82,15 @@ class SnapshotDownload:
         for peer in [peer for peer, request in self._open.items() if now_ms >= request.until_ms]:
             self._on_timeout(peer)
         sends = []
-        while self._missing and self._idle and len(self._open) < MAX_OPEN_REQUESTS:
-            peer, index = self._idle.popleft(), self._missing.popleft()
-            self._open[peer] = _ChunkRequest(index, now_ms + CHUNK_TIMEOUT_MS * self._timeout_factor)
-            sends.append(Send(peer, GetSnapshotChunk(self.manifest.height, index)))
+        while self._idle and len(self._open) < MAX_OPEN_REQUESTS and (request := self._take_request()) is not None:
+            peer = self._idle.popleft()
+            self._open[peer] = _OpenRequest(request, now_ms + CHUNK_TIMEOUT_MS * self._timeout_factor)
+            sends.append(Send(peer, request))
         return sends
 
     def get_timer(self) -> int:
         """Return the monotonic time in milliseconds at which `poll` is next due."""
         return min((request.until_ms for request in self._open.values()), default=self.deadline_ms)
-
-    def assemble(self) -> bytes | None:
-        """Return the complete snapshot, or None if chunks are missing."""
-        if len(self._chunks) < len(self.manifest.chunks):
-            return None
-        return b"".join(self._chunks[index] for index in range(len(self.manifest.chunks)))
 
     def _on_timeout(self, peer: ValidatorId) -> None:
         """Requeue the peer's chunk, and keep the peer unless it has reached the timeout limit."""
@@ -126,3 +99,81 @@ class SnapshotDownload:
         if timeouts < MAX_CHUNK_TIMEOUTS:
             self._timeouts[peer] = timeouts
             self._idle.append(peer)
+
+    def _on_served(self, peer: ValidatorId) -> None:
+        del self._open[peer]
+        self._timeouts[peer] = 0
+        self._idle.append(peer)
+
+    @property
+    @abstractmethod
+    def is_complete(self) -> bool:
+        """Whether everything has arrived."""
+
+    @abstractmethod
+    def describe(self) -> str:
+        """Return a progress message."""
+
+    @property
+    @abstractmethod
+    def _received_chunks(self) -> int:
+        """The progress in units of `SNAPSHOT_CHUNK_BYTES`."""
+
+    @abstractmethod
+    def _take_request(self) -> _R | None:
+        """Return a request for missing data that no open request covers, if there is any."""
+
+    @abstractmethod
+    def _requeue(self, request: _R) -> None:
+        """Undo `_take_request`."""
+
+
+class SnapshotDownload(Download[GetSnapshotChunk]):
+    """Collects the chunks that a manifest lists."""
+
+    def __init__(
+        self, manifest: SnapshotManifest, providers: Iterable[ValidatorId], now_ms: int, timeout_factor: int = 1
+    ) -> None:
+        super().__init__(manifest, providers, now_ms, timeout_factor)
+        self._missing: deque[int] = deque(range(len(manifest.chunks)))
+        self._chunks: dict[int, bytes] = {}
+
+    @property
+    def is_complete(self) -> bool:
+        return len(self._chunks) == len(self.manifest.chunks)
+
+    @property
+    def _received_chunks(self) -> int:
+        return len(self._chunks)
+
+    def describe(self) -> str:
+        """Return a progress message."""
+        received, count = len(self._chunks), len(self.manifest.chunks)
+        return f"fetching the snapshot of height {self.manifest.height}: {received} of {count} chunks"
+
+    def on_chunk(self, peer: ValidatorId, chunk: SnapshotChunk) -> int:
+        """Store a requested chunk and return 1, or ignore an unrequested or empty one and return 0.
+
+        Raises:
+            PeerError: The chunk does not match its digest in the manifest.
+        """
+        if peer not in self._open or self._open[peer].request != GetSnapshotChunk(chunk.height, chunk.index):
+            return 0
+        if not chunk.data:
+            self.drop(peer)  # The peer no longer has this snapshot.
+            return 0
+        if compute_chunk_digest(chunk.data) != self.manifest.chunks[chunk.index]:
+            raise PeerError(f"chunk {chunk.index} of snapshot {chunk.height} does not match the manifest")
+        self._on_served(peer)
+        self._chunks[chunk.index] = chunk.data
+        return 1
+
+    def assemble(self) -> bytes:
+        """Return the snapshot once it is complete."""
+        return b"".join(self._chunks[index] for index in range(len(self.manifest.chunks)))
+
+    def _take_request(self) -> GetSnapshotChunk | None:
+        return GetSnapshotChunk(self.manifest.height, self._missing.popleft()) if self._missing else None
+
+    def _requeue(self, request: GetSnapshotChunk) -> None:
+        self._missing.appendleft(request.index)

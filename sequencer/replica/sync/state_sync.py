@@ -1,11 +1,12 @@
 """Catch up by downloading a state snapshot from untrusted peers (R2).
 
-The step loop polls `StateSync` when the next block has been pruned or the node is far behind. Each round has three
+The step loop polls `StateSync` when the next block has been pruned or the node is far behind. Each round has four
 phases:
 
 1. Request offers. An offer contains a manifest, which lists chunk digests and proves a certified commitment.
 2. Download the snapshot that the most voting power offers, checking each chunk against the manifest.
-3. Pass the snapshot to the replica, which checks it against the commitment and installs it.
+3. Pass the snapshot to the replica, which checks it against the commitment.
+4. Download the large states, of which the snapshot has only the roots. The replica then installs it.
 
 Invalid data is always attributable. An invalid chunk implicates its sender, and an invalid snapshot implicates every
 peer that offered its manifest. Faulty peers and failed rounds are retried with exponential backoff.
@@ -14,7 +15,7 @@ peer that offered its manifest. Faulty peers and failed rounds are retried with 
 from __future__ import annotations
 
 import enum
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 
 from sequencer.protocol.chain.snapshot import SnapshotManifest
@@ -22,9 +23,11 @@ from sequencer.protocol.committee import Committee, CommitteeSource
 from sequencer.protocol.crypto.signatures import Verifier
 from sequencer.protocol.errors import PeerError, UnknownEpochError
 from sequencer.protocol.host.effects import BanPeer, OutputQueue, Send
-from sequencer.protocol.host.peer_messages import GetSnapshot, SnapshotChunk, SnapshotOffer
+from sequencer.protocol.host.peer_messages import GetSnapshot, SnapshotChunk, SnapshotOffer, StateNodes
 from sequencer.protocol.primitives import Digest, Epoch, Height, Instant, ValidatorId
+from sequencer.protocol.state.storage import StateRoot
 from sequencer.replica.sync.snapshot_download import SnapshotDownload
+from sequencer.replica.sync.tree_download import MissingNodes, TreeDownload
 
 CONNECT_WAIT_MS = 1_000
 """The first round waits this long for all validators to connect, so that their offers can be compared."""
@@ -98,12 +101,14 @@ class StateSyncCounters:
 
 @dataclass(frozen=True, slots=True)
 class FetchedSnapshot:
-    """A snapshot that matches its manifest but has not yet been checked against the certified commitment."""
+    """A snapshot that matches its manifest and must also be checked against the certified commitment."""
 
     manifest: SnapshotManifest
     data: bytes
     providers: tuple[ValidatorId, ...]
     """The peers that offered the manifest."""
+    omitted: Iterator[StateRoot] | None = None
+    """Once it has been checked, the large states that remain to be downloaded."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -146,7 +151,12 @@ class StateSync:
         self._pause_ms = MIN_ROUND_PAUSE_MS
         self._timeout_factor = 1
         self._connect_deadline_ms: int | None = None
-        self._download: SnapshotDownload | None = None
+        self._download: SnapshotDownload | TreeDownload | None = None
+        self._fetched: FetchedSnapshot | None = None
+        self._trees: list[MissingNodes] = []
+        """The round's large states. Referring to them protects them from pruning."""
+        self._earlier_ms = 0
+        """The duration of the round's earlier downloads."""
         self._last_failure: str | None = None
         self.output = StateSyncOutput()
         self.has_requested = False
@@ -163,7 +173,7 @@ class StateSync:
         if (
             need is not SnapshotNeed.BLOCKS_PRUNED
             and download is not None
-            and download.age_ms >= MAX_BLOCK_SYNC_PAUSE_MS
+            and self._earlier_ms + download.age_ms >= MAX_BLOCK_SYNC_PAUSE_MS
         ):
             return self._phase is StateSyncPhase.INSTALLING or self._is_weak_quorum(download.providers)
         return self._phase is not StateSyncPhase.IDLE or (need is SnapshotNeed.FAR_BEHIND and not self.has_requested)
@@ -235,21 +245,33 @@ class StateSync:
             raise
         state.manifest = manifest
 
-    def on_chunk(self, peer: ValidatorId, chunk: SnapshotChunk, now: Instant) -> None:
+    def on_chunk(self, peer: ValidatorId, chunk: SnapshotChunk | StateNodes, now: Instant) -> None:
         """Pass a chunk to the current download.
 
         Raises:
-            PeerError: The chunk does not match the manifest.
+            PeerError: The chunk does not match the manifest, or a node does not match its digest.
         """
         if self._download is None:
             return
         try:
-            self.counters.chunks_received += self._download.on_chunk(peer, chunk)
+            if isinstance(chunk, SnapshotChunk) and isinstance(self._download, SnapshotDownload):
+                self.counters.chunks_received += self._download.on_chunk(peer, chunk)
+            elif isinstance(chunk, StateNodes) and isinstance(self._download, TreeDownload):
+                self.counters.chunks_received += self._download.on_nodes(peer, chunk)
         except PeerError as error:
             self.counters.chunks_invalid += 1
             self._download.drop(peer)
             self._record_fault(peer, str(error), now)
             raise
+
+    def fetch_tree(self, fetched: FetchedSnapshot, missing: MissingNodes, now: Instant) -> list[Send]:
+        """Return the first requests for a large state. Its snapshot is output again once the state is stored."""
+        providers = [peer for peer in fetched.providers if peer in self._peers and not self._is_excluded(peer, now)]
+        self._earlier_ms += 0 if self._download is None else self._download.age_ms
+        self._download = TreeDownload(fetched.manifest, providers, now.mono_ms, self._timeout_factor, missing)
+        self._phase, self._fetched = StateSyncPhase.CHUNKS, fetched
+        self._trees.append(missing)
+        return self._download.poll(now.mono_ms)
 
     def on_installed(self, now: Instant) -> None:
         """End the round after a successful installation and reset the backoff."""
@@ -365,16 +387,18 @@ class StateSync:
         best = max(groups, key=lambda key: (self._get_power(responsive[key]), manifests[key].height, key))
         return manifests[best], groups[best]
 
-    def _fetch(self, download: SnapshotDownload, now: Instant) -> list[Send]:
+    def _fetch(self, download: SnapshotDownload | TreeDownload, now: Instant) -> list[Send]:
         if now.mono_ms >= download.deadline_ms:
             self._record_slow(download.providers, now)
             self._increase_timeouts()
             self._fail(f"abandoned the snapshot of height {download.manifest.height}: too slow", now)
             return []
         sends = download.poll(now.mono_ms)
-        data = download.assemble()
-        if data is not None:
-            self.output.fetched.append(FetchedSnapshot(download.manifest, data, download.providers))
+        if download.is_complete:
+            if isinstance(download, SnapshotDownload):
+                self._fetched = FetchedSnapshot(download.manifest, download.assemble(), download.providers)
+            assert self._fetched is not None
+            self.output.fetched.append(self._fetched)
             self._phase = StateSyncPhase.INSTALLING
         elif not download.has_peers:
             self._record_slow(download.providers, now)  # Otherwise an offer that is never served could win every round.
@@ -393,6 +417,7 @@ class StateSync:
 
     def _end_round(self, next_round_ms: int) -> None:
         self._phase, self._download = StateSyncPhase.IDLE, None
+        self._fetched, self._trees, self._earlier_ms = None, [], 0
         self.output.fetched.clear()
         self._next_round_ms = next_round_ms
         for state in self._peers.values():

@@ -19,6 +19,7 @@ from sequencer.protocol.host.peer_messages import (
     PeerMessage,
     SnapshotChunk,
     SnapshotOffer,
+    StateNodes,
     SyncResponse,
 )
 from sequencer.protocol.signing import SignatureKind, encode_signers
@@ -41,6 +42,9 @@ class ForgingServer(Behaviour):
             return (Send(effect.peer, replace(message, finalized_height=message.finalized_height + HEIGHT_OFFSET)),)
         if isinstance(message, SnapshotOffer | SnapshotChunk):
             return (Send(effect.peer, self.track(self._corrupt_snapshot(message))),)
+        if isinstance(message, StateNodes):
+            preimages = self.rng.choice(((), message.preimages[1:], (*message.preimages[:-1], b"?")))
+            return (Send(effect.peer, self.track(replace(message, preimages=preimages))),)
         if isinstance(message, Batches | BlockHeaders | SyncResponse):
             return (Send(effect.peer, self.track(self._corrupt(message))),)
         return (effect,)

@@ -32,6 +32,7 @@ FEATURES = {
     "executor_recovery": Feature(0.2, "external"),
     "backward_sync": Feature(0.2),
     "light_client": Feature(0.5),
+    "stored_states": Feature(0.25),
     "init_economics": Feature(0.25),
     "unreliable": Feature(0.17),
 }

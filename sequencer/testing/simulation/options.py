@@ -106,6 +106,8 @@ class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
     """An outage after which executors need their rollups' states from the other executors (A49)."""
     backward_sync: Selection = "never"
     light_client: Selection = "never"
+    stored_states: Selection = "never"
+    """Every state is treated as large, so it is read from the database and synced node by node."""
     init_economics: Selection = "never"
     """The gas budgets, deposits, bonds and unbonding period of `sequencer init`."""
     unreliable: Selection = "never"

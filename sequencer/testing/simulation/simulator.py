@@ -19,6 +19,7 @@ from sequencer.protocol.host.events import ExecutorVotesReceived, ItemsGossiped
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.item import CheckedItem, check_item, check_plaintext
 from sequencer.protocol.private_keys import PrivateKeys
+from sequencer.protocol.state.storage import MAX_INLINE_STATE_BYTES
 from sequencer.replica.attestation.attester import ExecutorIdentity
 from sequencer.replica.config import ReplicaConfig
 from sequencer.testing.simulated_proofs import accept_simulated_proofs
@@ -225,6 +226,7 @@ class Simulation:
             self.genesis.time_ms,
             self._check_item,
             self.history.owners,
+            0 if options.has("stored_states", seed) else MAX_INLINE_STATE_BYTES,
         )
         self.nodes = [
             self._make_node(environment, index, scheme.make_signer(f"val{index}")) for index in range(self._size)
@@ -518,6 +520,7 @@ class Simulation:
         rare = Counter(
             state_sync=sum(node.snapshots_installed for node in self.correct),
             pruned=sum(node.blocks_pruned for node in self.correct),
+            damaged_state=sum(node.states_discarded for node in self.correct),
             backward_sync=0 if self.gap is None else len(self.gap.synced),
             executor_recovery=sum(node.downloads for node in self.executors.nodes),
         )

@@ -408,6 +408,8 @@ def _list_message_cases() -> list[Case]:
         messages.SnapshotOffer(1, 9, messages.SnapshotManifest(HEADER, 3, (fill(1),), CHAIN)),
         messages.GetSnapshotChunk(5, 0),
         messages.SnapshotChunk(5, 0, b"abc"),
+        messages.GetStateNodes(5, 1, ((b"\3", fill(1)),)),
+        messages.StateNodes(fill(2), (b"abc",)),
         messages.EvidenceMessage(equivocation),
         SignedDigest(2, 0, 1, 2, HEADER.digest, SIGNATURE),
         messages.GetCertificates(1, 1),

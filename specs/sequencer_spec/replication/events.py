@@ -94,6 +94,8 @@ def _dispatch(node: Node, peer: int, message: Any) -> None:
             state_sync.on_offer(node, peer, message)
         case messages.SnapshotChunk():
             state_sync.on_chunk(node, peer, message)
+        case messages.StateNodes():
+            state_sync.on_nodes(node, peer, message)
         case messages.GetEpochChanges(first):
             node.send(peer, messages.EpochChanges(tuple(node.changes[first:][:32])))
         case messages.EpochChanges():

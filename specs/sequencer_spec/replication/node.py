@@ -7,8 +7,9 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from sequencer_spec.execution.decryption import Decryption
-from sequencer_spec.peer_messages import DecryptionShares, SnapshotManifest
+from sequencer_spec.peer_messages import DecryptionShares, GetStateNodes, SnapshotManifest
 from sequencer_spec.replication.ledger import Ledger
+from sequencer_spec.snapshots import MAX_INLINE_STATE_BYTES
 from sequencer_spec.types.block import BlockHeader, FinalizedBlock
 from sequencer_spec.types.commitment import CommitmentCertificate, CommitmentVote
 from sequencer_spec.types.committee import Committee
@@ -30,6 +31,7 @@ class Settings:
     is_observer: bool = False
     trust: tuple[Epoch, Digest] | None = None
     last_epoch: Epoch | None = None
+    max_inline_bytes: int = MAX_INLINE_STATE_BYTES
 
 
 @dataclass
@@ -69,6 +71,9 @@ class StateSync:
     """When the wait for offers ends. It is None between rounds."""
     chosen: SnapshotManifest | None = None
     chunks: list[bytes] = field(default_factory=list)
+    request: GetStateNodes | None = None
+    preimages: dict[Digest, bytes] = field(default_factory=dict)
+    """The verified nodes of large states."""
 
 
 @dataclass

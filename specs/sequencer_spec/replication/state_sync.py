@@ -2,15 +2,24 @@
 
 from __future__ import annotations
 
+from hashlib import sha256
 from itertools import pairwise
 
-from sequencer_spec.encoding import InvalidError, require
-from sequencer_spec.hashing import Tag, hash_tagged
+from sequencer_spec.encoding import InvalidError, decode, encode, require
+from sequencer_spec.hashing import ZERO_DIGEST, Tag, hash_tagged
 from sequencer_spec.light_client import DEVELOPMENT_TIME_MS
-from sequencer_spec.peer_messages import GetSnapshot, GetSnapshotChunk, SnapshotChunk, SnapshotManifest, SnapshotOffer
+from sequencer_spec.peer_messages import (
+    GetSnapshot,
+    GetSnapshotChunk,
+    GetStateNodes,
+    SnapshotChunk,
+    SnapshotManifest,
+    SnapshotOffer,
+    StateNodes,
+)
 from sequencer_spec.replication.node import EpochState, Node, StateSync
-from sequencer_spec.snapshots import verify_snapshot
-from sequencer_spec.types.primitives import Epoch
+from sequencer_spec.snapshots import Snapshot, verify_snapshot
+from sequencer_spec.types.primitives import Digest, Epoch, StateKey, StateValue, StoredValue
 
 OFFER_TIMEOUT_MS = 2_000
 ROUND_PAUSE_MS = 1_000
@@ -96,7 +105,7 @@ def choose_offer(node: Node) -> None:
 def on_chunk(node: Node, peer: int, chunk: SnapshotChunk) -> None:
     """Check a requested chunk against the manifest, and then request the next one or install the snapshot."""
     sync, manifest = node.state_sync, node.state_sync.chosen
-    if manifest is None or (peer, chunk.index) != (_list_providers(sync)[0], len(sync.chunks)):
+    if manifest is None or sync.request or (peer, chunk.index) != (_list_providers(sync)[0], len(sync.chunks)):
         return
     if hash_tagged(Tag.SNAPSHOT_CHUNK, chunk.data) != manifest.chunks[chunk.index]:
         _end_round(node)
@@ -108,16 +117,61 @@ def on_chunk(node: Node, peer: int, chunk: SnapshotChunk) -> None:
         install(node, manifest)
 
 
+def on_nodes(node: Node, peer: int, response: StateNodes) -> None:
+    """Check requested nodes against the digests in their parents, and continue the download (R2)."""
+    sync, request = node.state_sync, node.state_sync.request
+    if sync.chosen is None or request is None or peer != _list_providers(sync)[0]:
+        return
+    if response.request != sha256(encode(request)).digest():
+        return
+    digests = [sha256(each).digest() for each in response.preimages]
+    if not digests or digests != [digest for _, digest in request.nodes[: len(digests)]]:
+        _end_round(node)
+        require(not digests, "a node does not match its digest")
+        return
+    sync.preimages.update(zip(digests, response.preimages, strict=True))
+    install(node, sync.chosen)
+
+
+def read_tree(sync: StateSync, path: bytes, digest: Digest, state: dict[str, StateValue]) -> list[tuple[bytes, Digest]]:
+    """Add a subtree's downloaded entries to `state`, and return its missing nodes."""
+    if digest not in sync.preimages:
+        return [] if digest == ZERO_DIGEST else [(path, digest)]
+    if (preimage := sync.preimages[digest]).startswith(Tag.STATE_BUCKET.value):
+        state.update(decode(preimage.removeprefix(Tag.STATE_BUCKET.value), tuple[tuple[StateKey, StoredValue], ...]))
+        return []
+    body = preimage.removeprefix(Tag.STATE_NODE.value)
+    return [each for i in range(16) for each in read_tree(sync, path + bytes([i]), body[32 * i :][:32], state)]
+
+
+def find_request(node: Node, snapshot: Snapshot) -> GetStateNodes | None:
+    """Return the next request for a large state, if any. The system state is first, and has the sizes of all (A28)."""
+    system = snapshot.states.get(0, {})
+    for each in snapshot.namespaces:
+        size_key, limit = f"state_bytes/{each.namespace}", node.settings.max_inline_bytes
+        if isinstance(each.state, bytes) and (each.namespace == 0 or int(system.get(size_key, 0)) > limit):
+            missing = read_tree(node.state_sync, b"", each.state, {} if each.namespace else system)
+            if missing:
+                return GetStateNodes(snapshot.decided[-1][0].height, each.namespace, tuple(missing[:1_024]))
+        if size_key in system:
+            require(isinstance(each.state, bytes) == (int(system[size_key]) > limit), "the snapshot is not canonical")
+    return None
+
+
 def install(node: Node, manifest: SnapshotManifest) -> None:
     """Continue from the downloaded snapshot, or ban all of its providers if it does not match the roots (R2)."""
     sync, commitment = node.state_sync, manifest.chain.commitments[0]
-    _end_round(node)
     try:
-        verify_snapshot(b"".join(sync.chunks), commitment)
+        sync.request = find_request(node, verify_snapshot(b"".join(sync.chunks), commitment))
     except InvalidError:
+        _end_round(node)
         for peer in _list_providers(sync):
             node.ban(peer)
         return
+    if sync.request is not None:
+        node.send(_list_providers(sync)[0], sync.request)
+        return
+    _end_round(node)
     node.head, node.commitment, node.certificate = manifest.header, commitment, manifest.chain.certificate
     node.epoch, node.stored, node.waiting, node.decryption = EpochState(commitment.epoch), [], [], None
     node.block_sync.deadline_ms, node.block_sync.pruned = None, set()

@@ -74,6 +74,8 @@ OBJECTS = {
         snapshot.SnapshotManifest,
         peer_messages.GetSnapshotChunk,
         peer_messages.SnapshotChunk,
+        peer_messages.GetStateNodes,
+        peer_messages.StateNodes,
     )
 }
 CONDITIONS = (

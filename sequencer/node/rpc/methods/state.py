@@ -27,7 +27,6 @@ from sequencer.node.rpc.methods.blocks import raise_not_found
 from sequencer.protocol.primitives import Height
 
 MAX_ENTRIES_PER_QUERY = 5_000
-STATE_PART_BYTES = 1 << 20
 
 
 @handles(methods.GET_STATE)
@@ -42,13 +41,12 @@ async def get_state(call: CallContext, params: StateParams) -> StateResponse:
 
 @handles(methods.GET_ROLLUP_STATE)
 async def get_rollup_state(call: CallContext, params: RollupStateParams) -> RollupStateResponse:
-    """Return this executor's offer of its rollup's state, with the part that starts at an offset."""
-    if (found := await call.backend.get_rollup_state(params.height)) is None:
+    """Return this executor's offer of its rollup's state, with some nodes of its tree."""
+    if (found := await call.backend.get_rollup_state(params.height, params.paths)) is None:
         message = "this node has no snapshot of an external rollup; ask one of the rollup's executors"
         raise RpcError(ErrorCode.NOT_FOUND, message, {"reason": "unknown"})
-    offer, state = found
-    part = b"" if params.offset is None else state[params.offset : params.offset + STATE_PART_BYTES]
-    return RollupStateResponse(*offer, len(state), part)
+    offer, nodes = found
+    return RollupStateResponse(*offer, tuple(nodes))
 
 
 @handles(methods.GET_GETH_BLOCKS)

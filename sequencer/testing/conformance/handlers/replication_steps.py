@@ -22,6 +22,7 @@ from sequencer.protocol.items.item import check_items
 from sequencer.protocol.light.trust import TrustedEpoch
 from sequencer.protocol.primitives import Instant
 from sequencer.protocol.private_keys import PrivateKeys
+from sequencer.protocol.state.storage import MAX_INLINE_STATE_BYTES, SplitSnapshot
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.replica import Replica
 from sequencer.testing.conformance.handlers.replica_driver import CLOCK_ORIGIN_MS, ReplicaDriver
@@ -30,7 +31,7 @@ from sequencer.testing.conformance.handlers.validator_steps import (
     read_message,
 )
 from sequencer.testing.conformance.vectors import Json, from_hex
-from sequencer.testing.simulation.runtime.store import SimulatedSnapshot, SimulatedStore
+from sequencer.testing.simulation.runtime.store import SimulatedStore
 
 _VOTES_STREAM = tuple(kind for _, kind, stream in messages.MESSAGE_TYPES if stream is messages.Stream.VOTES)
 
@@ -53,7 +54,7 @@ class _Driver(ReplicaDriver):
     """Performs the replica's effects at once and in order (G5)."""
 
     def __init__(self, given: Json) -> None:
-        config, self._store = _read_config(given), SimulatedStore()
+        config, self._store = _read_config(given), SimulatedStore(given.get("max_inline_bytes", MAX_INLINE_STATE_BYTES))
         if given.get("observer"):
             self._store.lose_vote_log("the case makes the validator an observer")
         self._genesis, self._time_ms, self._observed = config.genesis, given["start_ms"], given["observe"]
@@ -132,9 +133,9 @@ class _Driver(ReplicaDriver):
                 self._store.append(record)
             case out.StoreEvidence(evidence):
                 self._evidence.append(to_hex(compute_evidence_id(evidence)))
-            case out.InstallSnapshot(manifest, snapshot):
+            case out.InstallSnapshot(manifest, snapshot, states):
                 self._store.append(manifest.chain.certificate)
-                self._store.append(SimulatedSnapshot(manifest.header, snapshot, manifest.commitment))
+                self._store.append_snapshot(manifest.header, manifest.commitment, SplitSnapshot(snapshot, states))
 
     def _respond(self, effect: out.Effect) -> events.Event | None:
         """Return the event that an effect causes, if any."""
@@ -188,6 +189,8 @@ def _describe(message: messages.PeerMessage) -> tuple[object, ...]:
             return ("get_snapshot",)
         case messages.GetSnapshotChunk():
             return "get_snapshot_chunk", message.height, message.index
+        case messages.GetStateNodes():
+            return "get_state_nodes", message.namespace, len(message.nodes)
         case messages.GetEpochChanges():
             return "get_epoch_changes", message.first
         case messages.EpochChanges():

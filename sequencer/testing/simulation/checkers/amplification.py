@@ -15,9 +15,11 @@ from sequencer.protocol.host.peer_messages import (
     GetBlockHeaders,
     GetSnapshot,
     GetSnapshotChunk,
+    GetStateNodes,
     PeerMessage,
     SnapshotChunk,
     SnapshotOffer,
+    StateNodes,
     SyncRequest,
     SyncResponse,
 )
@@ -40,6 +42,7 @@ _REQUEST_TYPES: dict[type, type] = {
     SyncResponse: SyncRequest,
     SnapshotOffer: GetSnapshot,
     SnapshotChunk: GetSnapshotChunk,
+    StateNodes: GetStateNodes,
 }
 
 

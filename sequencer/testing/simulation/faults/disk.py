@@ -73,19 +73,28 @@ def _inject_vote_log_corruption(fault: Fault, context: FaultContext) -> None:
 
 
 def _inject_bit_rot(fault: Fault, context: FaultContext) -> None:
-    """Make one stored block or batch unreadable, and restart the node half of the time."""
+    """Damage one stored block or batch and any stored states, and restart the node half of the time."""
     for node in fault.nodes:
+        context.nodes[node].store.corrupt_states(context.rng)
+        context.nodes[node].on_damaged_state = partial(_on_damaged_state, context, node)
         if context.nodes[node].store.corrupt_record(context.rng):
             context.record_fired(node)
             if context.rng.random() < 0.5:
                 context.crash(node, Survival.PREFIX, fault.end_us)
 
 
+def _on_damaged_state(context: FaultContext, node: int) -> None:
+    """Follow the advice in the error with which the node has stopped."""
+    context.crash(node, Survival.PREFIX, context.scheduler.now_us + 300 * MILLISECOND)
+    context.nodes[node].store.discard_states()
+    context.nodes[node].states_discarded += 1
+
+
 def _inject_empty_disk(fault: Fault, context: FaultContext) -> None:
     """Restart the node on an empty disk. Without a vote log it must sync as a non-voting observer."""
     for node in fault.nodes:
         context.crash(node, Survival.NOTHING, fault.end_us)
-        context.nodes[node].store = make_empty_disk()
+        context.nodes[node].store = make_empty_disk(context.nodes[node].store.states.max_inline_bytes)
         context.record_fired(node)
 
 

@@ -13,6 +13,7 @@ from sequencer.protocol.items.inbox import ETHER
 from sequencer.protocol.items.steps import L1_DESTINATION, MIN_WITHDRAWAL_GWEI, Applied, StepResult, Void
 from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.primitives import Height
+from sequencer.protocol.state.state_tree import StateTree
 from sequencer.testing.byzantine.faulty_executor import falsify
 from sequencer.testing.simulation.executors.behaviours import DeadExecutor, Executor, LyingExecutor
 from sequencer.testing.simulation.optimistic.allocation import PAYEE
@@ -29,7 +30,7 @@ def get_first_lie_us(genesis: Genesis) -> int:
 
 
 class _DishonestSeat(LyingExecutor):
-    def offer_state(self, height: Height) -> tuple[StateOffer, bytes] | None:
+    def offer_state(self, height: Height) -> tuple[StateOffer, StateTree] | None:
         """Offer the true state. A false one could frame the honest seat, which is a stated limit of the guarantee."""
         return Executor.offer_state(self, height)
 

@@ -31,6 +31,7 @@ from sequencer.protocol.chain.evidence import Evidence, encode_evidence
 from sequencer.protocol.codec import encode
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.host.effects import PersistEpoch, PersistVote
+from sequencer.protocol.state.storage import StateRoot
 
 SECTOR_BYTES = 512
 """The unit in which a disk writes atomically."""
@@ -43,6 +44,8 @@ class SimulatedSnapshot:
     header: BlockHeader
     state: bytes
     commitment: Commitment
+    roots: tuple[StateRoot, ...] = ()
+    """The states that are in the database instead."""
 
 
 StoreRecord: TypeAlias = (

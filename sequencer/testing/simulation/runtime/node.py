@@ -18,7 +18,7 @@ from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate
 from sequencer.protocol.chain.evidence import Evidence
 from sequencer.protocol.chain.genesis import ItemRules
-from sequencer.protocol.errors import SequencerError
+from sequencer.protocol.errors import DamagedStateError, SequencerError
 from sequencer.protocol.host.effects import (
     BanPeer,
     Broadcast,
@@ -64,6 +64,7 @@ from sequencer.protocol.host.stored_data import StoreRequest, load_requested
 from sequencer.protocol.items.item import CheckedItem
 from sequencer.protocol.primitives import Instant, PublicKey
 from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.protocol.state.storage import MAX_INLINE_STATE_BYTES, SplitSnapshot
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.replica import Replica
 from sequencer.testing.simulation.runtime.clock import NodeClock
@@ -72,7 +73,7 @@ from sequencer.testing.simulation.runtime.follower_server import SimulatedFollow
 from sequencer.testing.simulation.runtime.network import Link, Route, SimulatedNetwork
 from sequencer.testing.simulation.runtime.peers import PeerDirectory
 from sequencer.testing.simulation.runtime.scheduler import MILLISECOND, Scheduler
-from sequencer.testing.simulation.runtime.store import SimulatedSnapshot, SimulatedStore, StoreRecord
+from sequencer.testing.simulation.runtime.store import SimulatedStore, StoreRecord
 
 SYNC_US = (300, 3 * MILLISECOND)
 """The range of the duration of a sync on a healthy disk."""
@@ -166,6 +167,8 @@ class Environment:
     """The stateless checks of one item."""
     owners: dict[PublicKey, int] = field(default_factory=dict)
     """The node that holds each consensus key. By default, a validator's id is its node number."""
+    max_inline_bytes: int = MAX_INLINE_STATE_BYTES
+    """The size above which a state is kept in the database."""
 
 
 @dataclass(eq=False, slots=True)
@@ -182,7 +185,9 @@ class SimulatedNode:
 
     def __init__(self, environment: Environment, config: ReplicaConfig, index: int, wall_offset_ms: int) -> None:
         self.index = index
-        self.store = SimulatedStore()
+        self.store = SimulatedStore(environment.max_inline_bytes)
+        self.on_damaged_state: Callable[[], None] | None = None
+        """Called when the replica stops because of damage that a fault has caused."""
         self.replica: Replica | None = None
         self.is_running = False
         self.clock = NodeClock(environment.scheduler, environment.wall_base_ms + wall_offset_ms)
@@ -200,6 +205,7 @@ class SimulatedNode:
         self.snapshots_installed = 0
         """The number of times that the node caught up by state sync."""
         self.blocks_pruned = 0
+        self.states_discarded = 0
         self._event_queue: deque[tuple[Callable[..., None], tuple[object, ...]]] = deque()
         self._on_late: Callable[[], None] | None = None
         self._environment = environment
@@ -271,8 +277,9 @@ class SimulatedNode:
         self._environment.observer.on_crash(self)
 
     def heal(self) -> None:
-        """Cancel any scheduled crash, full disk or pause. A crashed node still needs `boot`."""
+        """Cancel any scheduled crash, full disk, damaged state or pause. A crashed node still needs `boot`."""
         self.scheduled_crash = self.on_disk_full = None
+        self.store.database.damaged.clear()
         self.resume()
 
     def get_instant(self) -> Instant:
@@ -347,11 +354,17 @@ class SimulatedNode:
         if self.is_paused:
             self._defer(self._handle_if_current, self._incarnation, event)
             return
+        self.store.database.shows_damage = True
         try:
             effects = self.replica.handle(event, self.clock.read())
         except SequencerError as error:
-            self._fail(error)
+            self.store.database.shows_damage = False
+            if isinstance(error, DamagedStateError) and self.on_damaged_state and self.store.database.damaged:
+                self.on_damaged_state()
+            else:
+                self._fail(error)
             return
+        self.store.database.shows_damage = False
         self._environment.observer.on_handled(self, event, effects)
         if effects:
             self._accept(effects)
@@ -463,7 +476,8 @@ class SimulatedNode:
             self.store.append(effect)
         elif isinstance(effect, InstallSnapshot):
             self.store.append(effect.manifest.chain.certificate)
-            self.store.append(SimulatedSnapshot(effect.manifest.header, effect.snapshot, effect.manifest.commitment))
+            snapshot = SplitSnapshot(effect.snapshot, effect.states)
+            self.store.append_snapshot(effect.manifest.header, effect.manifest.commitment, snapshot)
 
     def _on_synced(self, incarnation: int, covered: int) -> None:
         if incarnation != self._incarnation or not self.is_running:
@@ -523,7 +537,7 @@ class SimulatedNode:
         self._environment.observer.on_evidence(self, effect.evidence)
 
     def _on_save_snapshot(self, effect: SaveSnapshot) -> None:
-        self.store.append(SimulatedSnapshot(effect.header, bytes(effect.snapshot), effect.commitment))
+        self.store.append_snapshot(effect.header, effect.commitment, effect.split(self.store.states.max_inline_bytes))
 
     def _on_installed(self, effect: InstallSnapshot) -> None:
         """Notify the replica that a snapshot from state sync is durable (R2)."""

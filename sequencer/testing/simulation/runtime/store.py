@@ -12,6 +12,7 @@ from dataclasses import dataclass, field, replace
 
 from sequencer.node.store.encoding import encode_certificate, encode_header, encode_vote_record, read_frame
 from sequencer.node.store.interface import list_header_only_heights
+from sequencer.node.store.states import ROOTS_KEY, StateStore
 from sequencer.node.store.vote_log import UnusableVoteLogError, parse_file
 from sequencer.protocol.chain.batch import Batch
 from sequencer.protocol.chain.block import BlockHeader, FinalizedBlock
@@ -32,13 +33,16 @@ from sequencer.protocol.host.peer_messages import (
     GetEpochChanges,
     GetSnapshot,
     GetSnapshotChunk,
+    GetStateNodes,
     SnapshotChunk,
     SnapshotOffer,
+    StateNodes,
     SyncRequest,
 )
 from sequencer.protocol.host.recovery import EMPTY_RECOVERY, RecordKind, RecoveredState, VoteRecord
 from sequencer.protocol.host.stored_data import StoredBlocks
 from sequencer.protocol.primitives import Digest, Epoch, Height, View
+from sequencer.protocol.state.storage import MAX_INLINE_STATE_BYTES, SplitSnapshot
 from sequencer.testing.simulation.runtime.corruption import (
     SimulatedSnapshot,
     StoreRecord,
@@ -50,9 +54,12 @@ from sequencer.testing.simulation.runtime.corruption import (
     lose_sector,
 )
 from sequencer.testing.simulation.runtime.crash_points import Survival
+from sequencer.testing.simulation.runtime.database import SimulatedDatabase
 
 __all__ = ["DurableIndex", "SimulatedSnapshot", "SimulatedStore", "StoreRecord"]
 
+STATE_CACHE_BYTES = 16 << 10
+"""So small that even a simulated state is read from the database."""
 _VIEW_KINDS = frozenset({RecordKind.PROPOSAL, RecordKind.NOTARIZE, RecordKind.NULLIFY, RecordKind.FINALIZE})
 
 
@@ -99,7 +106,9 @@ class DurableIndex:
 class SimulatedStore:
     """The disk of one node, which outlives the node's crashes."""
 
-    def __init__(self) -> None:
+    def __init__(self, max_inline_bytes: int = MAX_INLINE_STATE_BYTES) -> None:
+        self.database = SimulatedDatabase()
+        self.states = StateStore(self.database, STATE_CACHE_BYTES, max_inline_bytes)
         self.vote_log: list[VoteRecord] = []
         self.durable = DurableIndex()
         self.lost_count = 0
@@ -114,6 +123,7 @@ class SimulatedStore:
         self._last_synced: list[VoteRecord] = []
         self._corrupted: set[Digest] = set()
         """Digests of batches and blocks that cannot be read any more."""
+        self._has_lost_snapshots = False
         self._unsynced_batches: list[Batch] = []
         self._unsynced_votes: list[PersistVote] = []
         self._unsynced_records: list[StoreRecord] = []
@@ -128,6 +138,10 @@ class SimulatedStore:
             self._unsynced_batches.append(record)
         else:
             self._unsynced_records.append(record)
+
+    def append_snapshot(self, header: BlockHeader, commitment: Commitment, snapshot: SplitSnapshot) -> None:
+        """Save the large states now, and the rest of the snapshot at the next `sync`."""
+        self.append(SimulatedSnapshot(header, snapshot.data, commitment, self.states.save(snapshot.states)))
 
     @property
     def unsynced_count(self) -> int:
@@ -151,6 +165,9 @@ class SimulatedStore:
             kept = rng.randint(0, written)
         votes, records = self._make_durable(kept)
         self._unsynced_batches, self._unsynced_votes, self._unsynced_records = [], [], []
+        if self.database.unsynced:
+            own = random.Random(len(self.database.records))  # The other faults must not depend on the database.
+            self.database.crash(own.randint(0, len(self.database.unsynced)))
         self.lost_count += written - kept
         return votes, records, written - kept
 
@@ -232,10 +249,22 @@ class SimulatedStore:
             self._corrupted.add(digest)
         return True
 
+    def corrupt_states(self, rng: random.Random) -> None:
+        """Flip a bit in about a quarter of the stored tree nodes."""
+        nodes = sorted(key for key in self.database.records if key != ROOTS_KEY)
+        self.database.damaged.update(key for key in nodes if rng.random() < 0.25)
+        self.is_corrupted |= bool(self.database.damaged)
+
+    def discard_states(self) -> None:
+        """Delete the snapshots and the database of a stopped node, as the error about damage advises."""
+        self.database, self.durable.snapshots, self._has_lost_snapshots = SimulatedDatabase(), {}, True
+
     def drop_unreadable(self) -> None:
         """At startup, drop unreadable records and all blocks above the first gap (R1)."""
-        if not self._corrupted:
+        self.states = StateStore(self.database, STATE_CACHE_BYTES, self.states.max_inline_bytes)
+        if not (self._corrupted or self._has_lost_snapshots):
             return
+        self._has_lost_snapshots = False
         blocks = self.durable.blocks
         height = 0 if self.durable.snapshot is None else self.durable.snapshot.header.height
         while height + 1 in blocks and self._is_readable(blocks[height + 1]):
@@ -272,11 +301,18 @@ class SimulatedStore:
             self.durable.certificates.update(((c.kind, c.view), c) for c in effect.certificates)
         for record in records:
             self._index(record)
+        if any(isinstance(record, SimulatedSnapshot) for record in others):
+            self._select_newest_states()
+            self.states.prune(root for each in self.durable.snapshots.values() for root in each.roots)
         if any(isinstance(record, FinalizedBlock) for record in others):
             self._log_floor = len(self.vote_log)
         if self._corrupted:
             self._corrupted.difference_update(digest for record in records for digest in _get_digests(record))
         return votes, records
+
+    def _select_newest_states(self) -> None:
+        if (snapshot := self.durable.snapshot) is not None:
+            self.states.set_newest(snapshot.header.height, snapshot.roots)
 
     def _index(self, record: StoreRecord) -> None:
         durable = self.durable
@@ -373,6 +409,10 @@ class SimulatedStore:
         data = chunks[request.index] if request.index < len(chunks) else b""
         return SnapshotChunk(request.height, request.index, data)
 
+    def load_state_nodes(self, request: GetStateNodes) -> StateNodes:
+        """Return the first requested nodes of a large state (R2)."""
+        return StateNodes(request.digest, self.states.read_for_peer(request.namespace, request.nodes))
+
     def read_blocks(self, from_height: Height, count: int) -> tuple[FinalizedBlock, ...]:
         """Return up to `count` consecutive durable blocks from `from_height` on."""
         blocks = []
@@ -436,8 +476,9 @@ class SimulatedStore:
         """Return the state from which a replica recovers (R1)."""
         durable = self.durable
         if not (self.vote_log or durable.blocks or durable.batches or durable.snapshots or durable.epoch_changes):
-            return replace(EMPTY_RECOVERY, observer_reason=self._observer_reason)
+            return replace(EMPTY_RECOVERY, observer_reason=self._observer_reason, storage=self.states)
         base = 0 if durable.snapshot is None else durable.snapshot.header.height
+        self._select_newest_states()
         self._drop_blocks_below(base)
         finalized = self._get_newest_finalization()
         finalized_view = 0 if finalized is None or finalized[1].epoch != durable.epoch else finalized[1].view
@@ -456,6 +497,7 @@ class SimulatedStore:
             evidence=tuple(durable.evidence),
             epoch_changes=tuple(durable.epoch_changes),
             vote_log_epoch=durable.epoch,
+            storage=self.states,
         )
 
     def _get_votes(self, finalized_view: View) -> tuple[VoteRecord, ...]:
@@ -505,8 +547,8 @@ def _get_digests(record: StoreRecord) -> tuple[Digest, ...]:
             return ()
 
 
-def make_empty_disk() -> SimulatedStore:
+def make_empty_disk(max_inline_bytes: int = MAX_INLINE_STATE_BYTES) -> SimulatedStore:
     """Return a replacement for a lost disk. A node that starts on it must not sign anything (D1)."""
-    store = SimulatedStore()
+    store = SimulatedStore(max_inline_bytes)
     store.lose_vote_log("vote log is missing")
     return store

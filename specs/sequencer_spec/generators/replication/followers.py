@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from hashlib import sha256
 from typing import Any
 
 from sequencer_spec.encoding import encode
@@ -12,8 +13,19 @@ from sequencer_spec.generators.replication.network import STAKE_UNIT, Network
 from sequencer_spec.generators.replication.scenario import Rows, Scenario, collect_cases, prove_by_last
 from sequencer_spec.generators.samples import ALICE, BOB, fill, make_leg
 from sequencer_spec.hashing import ZERO_DIGEST
-from sequencer_spec.peer_messages import EpochChanges, GetEpochChanges, SnapshotChunk, SnapshotManifest, SnapshotOffer
+from sequencer_spec.peer_messages import (
+    EpochChanges,
+    GetEpochChanges,
+    GetStateNodes,
+    SnapshotChunk,
+    SnapshotManifest,
+    SnapshotOffer,
+    StateNodes,
+)
+from sequencer_spec.replication.node import StateSync
+from sequencer_spec.replication.state_sync import read_tree
 from sequencer_spec.snapshots import Snapshot
+from sequencer_spec.state_tree import list_preimages
 from sequencer_spec.types.block import FinalizedBlock
 from sequencer_spec.types.bundle import Operation
 from sequencer_spec.types.inbox import InboxBody
@@ -27,7 +39,7 @@ NO_OFFER = SnapshotOffer(0, 0, None)
 
 def list_cases() -> list[Case]:
     """Return the cases of `sync_steps`."""
-    groups = (_verify_blocks, _rotate, _verify_snapshots, _cross_epochs, _fetch_changes, _trust)
+    groups = (_verify_blocks, _rotate, _verify_snapshots, _fetch_large_states, _cross_epochs, _fetch_changes, _trust)
     return collect_cases(group() for group in groups)
 
 
@@ -208,6 +220,45 @@ def _verify_snapshots() -> Rows:
 
     s = download(encode(alter_state(1)), data, 1).expect(banned=[1], height=0)
     yield "A chunk that differs from the manifest bans its sender", "R2", s
+
+
+def _fetch_large_states() -> Rows:
+    n = Network(retain_heights=2)
+    n.extend(n.make_item())
+    n.grow(1)
+    snapshot = n.ledger.take_snapshot()
+    n.grow(3)
+    roots = tuple(replace(each, state=each.entry.state_root) for each in snapshot.namespaces)
+    preimages = {sha256(each).digest(): each for state in snapshot.states.values() for each in list_preimages(state)}
+    received, responses = StateSync(), []
+    for each in roots:
+        while missing := read_tree(received, b"", each.entry.state_root, {}):
+            nodes = {digest: preimages[digest] for _, digest in missing}
+            request = GetStateNodes(2, each.namespace, tuple(missing))
+            responses.append(StateNodes(sha256(encode(request)).digest(), tuple(nodes.values())))
+            received.preimages |= nodes
+
+    def download(offered: Snapshot, *responses: StateNodes, max_inline_bytes: int = 0) -> Scenario:
+        s = Scenario(n, "get_state_nodes", max_inline_bytes=max_inline_bytes)
+        _offer(s, n.make_manifest(encode(offered), 2), 1).receive(1, SnapshotChunk(2, 0, encode(offered)))
+        for response in responses:
+            s.receive(1, response)
+        return s
+
+    large, (*others, last) = replace(snapshot, namespaces=roots), responses
+    yield (
+        "A snapshot is installed once its large states have arrived",
+        "R2.12",
+        download(large, *responses).expect(height=2),
+    )
+    for fault, wrong in ("an altered", (*last.preimages[:-1], b"node")), ("an additional", (*last.preimages, b"node")):
+        s = download(large, *others, replace(last, preimages=wrong)).expect(banned=[1], height=0)
+        yield f"A response with {fault} node bans its sender", "R2.11", s
+    s = download(large, *others, responses[0]).expect(height=0).receive(1, last).expect(height=2)
+    yield "A response to an earlier request for nodes is ignored", "R2.12", s
+    yield "A snapshot with the entries of a large state bans its providers", "R2", download(snapshot).expect(banned=[1])
+    s = download(replace(snapshot, namespaces=(snapshot.namespaces[0], roots[1])), max_inline_bytes=1 << 20)
+    yield "A snapshot with only the root of a small state bans its providers", "R2", s.expect(banned=[1])
 
 
 def _cross_epochs() -> Rows:

@@ -11,6 +11,7 @@ from sequencer_spec.generators.consensus.steps import make_first_hello, read_mes
 from sequencer_spec.generators.samples import read_genesis
 from sequencer_spec.replication import events, inbox
 from sequencer_spec.replication.node import Node, Settings
+from sequencer_spec.snapshots import MAX_INLINE_STATE_BYTES
 from sequencer_spec.types.block import FinalizedBlock
 from sequencer_spec.types.commitment import CommitmentCertificate, CommitmentVote
 from sequencer_spec.types.inbox import RangeVote
@@ -21,6 +22,8 @@ DESCRIPTION = """
     no time. The node is a full node, unless `validator` gives its index and `secret_key`, `l1_key` and `decryption_key`
     its keys. It is an observer (D1) if `observer` is true. `trust` (E13) is {epoch, digest}, and `last_epoch` is that
     of U1. The other genesis validators are connected, and are named by id. A validator has their first HELLOs.
+    `max_inline_bytes` replaces the size above which a state is large. The node downloads such states by ascending
+    namespace, and requests all nodes that it knows to be missing at once, by ascending path.
     A banned peer is disconnected. Wherever the node takes peers in turn, it starts with the lowest id, and a new epoch
     or a snapshot does not change its turn. The L1 is unreachable apart from the steps that name it. The steps are:
     - {from, message}: each of the peers in the list `from` sends the encoded [number, body].
@@ -41,7 +44,7 @@ DESCRIPTION = """
     HEIGHT..., which names the blocks and then those whose shares it carries in any field; get_snapshot;
     get_snapshot_chunk HEIGHT INDEX; get_epoch_changes FIRST; epoch_changes EPOCH...; commitment_vote HEIGHT SIGNATURE;
     commitment_certificate HEIGHT; l1_vote EPOCH SIGNATURE; decryption_shares HEIGHT BYTES, which is their length;
-    range_vote EPOCH END_INDEX SIGNATURE.
+    range_vote EPOCH END_INDEX SIGNATURE; get_state_nodes NAMESPACE COUNT.
     """
 
 
@@ -54,7 +57,9 @@ class Run:
         secret_key, l1_key, decryption_key = keys
         trust = trust and (trust["epoch"], from_hex(trust["digest"]))
         options = given.get("observer", False), trust, given.get("last_epoch")
-        settings = Settings(index, secret_key, l1_key, decryption_key, *options)
+        settings = Settings(
+            index, secret_key, l1_key, decryption_key, *options, given.get("max_inline_bytes", MAX_INLINE_STATE_BYTES)
+        )
         self.node = Node(genesis, settings, genesis.time_ms + given["start_ms"])
         self._observed = given["observe"]
         for peer in (each for each in range(genesis.committee.size) if each != index):
@@ -114,6 +119,8 @@ def _describe(message: Any) -> tuple[Any, ...]:
             return ("get_snapshot",)
         case messages.GetSnapshotChunk():
             return "get_snapshot_chunk", message.height, message.index
+        case messages.GetStateNodes():
+            return "get_state_nodes", message.namespace, len(message.nodes)
         case messages.GetEpochChanges():
             return "get_epoch_changes", message.first
         case messages.EpochChanges():

@@ -6,13 +6,9 @@ from dataclasses import replace
 
 import pytest
 
-from sequencer.execution.engine.snapshot_verification import read_rollup_state
 from sequencer.protocol.chain.genesis import ExecutorSet
 from sequencer.protocol.chain.rollup_state import StateOffer, StateRequirement
-from sequencer.protocol.codec import encode
 from sequencer.protocol.crypto.signatures import Ed25519Signer, verify_ed25519
-from sequencer.protocol.errors import DecodeError
-from sequencer.protocol.state.state_tree import build_tree
 
 NETWORK_ID, TRUE, FALSE = (bytes([number]) * 32 for number in range(3))
 *MEMBERS, OUTSIDER = (Ed25519Signer(bytes([number]) * 32) for number in range(4))
@@ -53,11 +49,3 @@ def test_A49_certified_root_overrules_signatures_and_trust() -> None:
 def test_A49_trusting_executor_believes_one_offer_unless_it_is_stale() -> None:
     offers = [offer(MEMBERS[0]), offer(MEMBERS[1], 9, FALSE)]
     assert REQUIRED.select(offers, verify_ed25519, is_trusting=True) == offers[:1]
-
-
-def test_A49_downloaded_state_must_have_the_offered_root() -> None:
-    root = build_tree([("a", 1)]).root
-    assert read_rollup_state(encode(((("a", 1),),)), root).root == root
-    for data in (encode(((("a", 2),),)), encode(((("a", 1),),)) + b"\x00", b"\xc1"):
-        with pytest.raises(DecodeError):
-            read_rollup_state(data, root)

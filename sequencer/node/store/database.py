@@ -1,0 +1,109 @@
+"""A key-value database in RocksDB, which is created when it is first written."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Iterable
+from pathlib import Path
+from typing import TYPE_CHECKING, Protocol, TypeAlias, cast
+
+from sequencer.node.store.disk import Disk, Durability
+from sequencer.protocol.errors import StoreError
+
+if TYPE_CHECKING:
+    from rocksdict import Rdict
+
+MAX_OPEN_FILES = 64
+WRITE_BUFFER_BYTES = 16 << 20
+WRITE_BUFFERS = 4
+"""A write blocks while all of them wait to be flushed."""
+_FILTER_BITS_PER_KEY = 10
+_LOG_BYTES = 1 << 20
+
+Record: TypeAlias = tuple[bytes, bytes | None]
+"""A key and its new value. None deletes the key."""
+
+
+class Database(Protocol):
+    """Any thread may call these methods, which raise `StoreError`. A crash preserves a prefix of the writes."""
+
+    def read(self, key: bytes) -> bytes | None:
+        """Return the value, or None if the key is absent."""
+
+    def write(self, records: Iterable[Record]) -> None:
+        """Write atomically. This holds the GIL, so the records should be few."""
+
+    def sync(self) -> None:
+        """Make all writes durable."""
+
+
+class RocksDatabase:
+    """Implements `Database`. The handlers are broad because `rocksdict` raises plain `Exception` for every failure."""
+
+    def __init__(self, directory: Path, disk: Disk) -> None:
+        self._directory, self._disk = directory, disk
+        self._exists = directory.exists()
+        self._opened: Rdict | None = None
+        self._is_closed = False
+        self._lock = threading.Lock()
+
+    def read(self, key: bytes) -> bytes | None:
+        try:
+            return cast("bytes | None", self._open().get(key)) if self._exists else None
+        except Exception as error:
+            raise self._describe("read", error) from error
+
+    def write(self, records: Iterable[Record]) -> None:
+        from rocksdict import WriteBatch
+
+        batch = WriteBatch(raw_mode=True)
+        for key, value in records:
+            if value is None:
+                batch.delete(key)
+            else:
+                batch.put(key, value)
+        try:
+            self._open().write(batch)
+        except Exception as error:
+            raise self._describe("write", error) from error
+
+    def sync(self) -> None:
+        try:
+            # Unlike a synchronous write, this releases the GIL.
+            self._open().flush_wal(self._disk.durability is Durability.FSYNC)
+        except Exception as error:
+            raise self._describe("sync", error) from error
+
+    def close(self) -> None:
+        """Close the files as soon as no call is in progress."""
+        with self._lock:
+            self._opened, self._is_closed = None, True
+
+    def _describe(self, action: str, error: Exception) -> StoreError:
+        check = "disk.corrupt" if str(error).startswith("Corruption") else f"disk.{action}"
+        return StoreError(f"cannot {action} {self._directory}: {error}", check=check)
+
+    def _open(self) -> Rdict:
+        with self._lock:
+            if self._is_closed:
+                raise StoreError("the database is closed")
+            if self._opened is None:
+                self._opened, self._exists = _open_rocksdb(self._directory), True
+                self._disk.sync_directory(self._directory.parent)
+            return self._opened
+
+
+def _open_rocksdb(directory: Path) -> Rdict:
+    from rocksdict import BlockBasedOptions, DBCompressionType, Options, Rdict
+
+    options, table = Options(raw_mode=True), BlockBasedOptions()
+    table.set_bloom_filter(_FILTER_BITS_PER_KEY, False)
+    options.set_block_based_table_factory(table)
+    options.set_compression_type(DBCompressionType.lz4())
+    options.set_write_buffer_size(WRITE_BUFFER_BYTES)
+    options.set_max_write_buffer_number(WRITE_BUFFERS)
+    options.set_max_open_files(MAX_OPEN_FILES)
+    options.set_target_file_size_base(256 << 20)  # With few open files, smaller ones would often be reopened.
+    options.set_max_log_file_size(_LOG_BYTES)
+    options.set_keep_log_file_num(2)
+    return Rdict(str(directory), options, {"default": options})

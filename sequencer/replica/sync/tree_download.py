@@ -1,0 +1,129 @@
+"""Download a large state from the root downwards, verifying and storing each node when it arrives (R2).
+
+Nodes that are already stored and intact are not requested. A download therefore resumes after a restart, and one of a
+newer root fetches only what has changed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from hashlib import sha256
+
+from sequencer.protocol.chain.snapshot import MAX_STATE_NODES, SNAPSHOT_CHUNK_BYTES, SnapshotManifest
+from sequencer.protocol.crypto.hashing import ZERO_DIGEST
+from sequencer.protocol.errors import PeerError
+from sequencer.protocol.host.effects import Send
+from sequencer.protocol.host.peer_messages import GetStateNodes, StateNodes
+from sequencer.protocol.primitives import ValidatorId
+from sequencer.protocol.state.state_tree import DIGITS, decode_node, list_child_digests
+from sequencer.protocol.state.storage import NodeId, StateRoot, StateStorage
+from sequencer.replica.sync.snapshot_download import Download
+
+
+class MissingNodes:
+    """The frontier of a depth-first walk, whose size depends only on the depth of the tree."""
+
+    def __init__(self, storage: StateStorage, state: StateRoot) -> None:
+        self.namespace, root = state
+        self._import = storage.begin_import(*state)
+        self._unchecked: list[NodeId] = [] if root == ZERO_DIGEST else [(b"", root)]
+        self._wanted: list[NodeId] = []
+        self.stored_bytes = 0
+        """The size of the nodes that have been found or received."""
+
+    def __bool__(self) -> bool:
+        return bool(self._unchecked or self._wanted)
+
+    @property
+    def can_search(self) -> bool:
+        """Whether `search` has work to do before the next request."""
+        return bool(self._unchecked) and len(self._wanted) < MAX_STATE_NODES
+
+    def search(self) -> None:
+        """Look up a bounded number of nodes in the storage."""
+        for _ in range(MAX_STATE_NODES):
+            if not self.can_search:
+                break
+            node = self._unchecked.pop()
+            if (preimage := self._import.read(node)) is None:
+                self._wanted.append(node)
+            else:
+                self._expand(node[0], preimage)
+
+    def take(self) -> tuple[NodeId, ...]:
+        """Remove the nodes for one request. Pass them to `receive` even if it fails."""
+        taken, self._wanted = self._wanted[:MAX_STATE_NODES], self._wanted[MAX_STATE_NODES:]
+        return tuple(taken)
+
+    def receive(self, requested: Sequence[NodeId], preimages: Sequence[bytes]) -> None:
+        """Store the preimages of the first requested nodes. Raise `PeerError` and change nothing if one is wrong."""
+        if [sha256(each).digest() for each in preimages] != [digest for _, digest in requested[: len(preimages)]]:
+            raise PeerError(f"a node of the state of namespace {self.namespace} does not match its digest")
+        received = list(zip(requested, preimages, strict=False))
+        self._import.write(received)
+        for (path, _), preimage in reversed(received):
+            self._expand(path, preimage)
+        self._wanted[:0] = requested[len(preimages) :]
+
+    def _expand(self, path: bytes, preimage: bytes) -> None:
+        self.stored_bytes += len(preimage)
+        if isinstance(node := decode_node(preimage), tuple):
+            children = zip(DIGITS, list_child_digests(node), strict=True)
+            self._unchecked += reversed([(path + digit, child) for digit, child in children if child != ZERO_DIGEST])
+
+
+class TreeDownload(Download[GetStateNodes]):
+    """Requests the missing nodes of one state from the providers of a snapshot."""
+
+    def __init__(
+        self,
+        manifest: SnapshotManifest,
+        providers: Iterable[ValidatorId],
+        now_ms: int,
+        timeout_factor: int,
+        missing: MissingNodes,
+    ) -> None:
+        super().__init__(manifest, providers, now_ms, timeout_factor)
+        self._missing = missing
+
+    @property
+    def is_complete(self) -> bool:
+        return not (self._missing or self._open)
+
+    @property
+    def _received_chunks(self) -> int:
+        return self._missing.stored_bytes // SNAPSHOT_CHUNK_BYTES
+
+    def describe(self) -> str:
+        progress = f"{self._missing.stored_bytes >> 20} MiB of the state of namespace {self._missing.namespace}"
+        return f"fetching the snapshot of height {self.manifest.height}: {progress}"
+
+    def on_nodes(self, peer: ValidatorId, response: StateNodes) -> int:
+        """Store requested nodes and return 1, or ignore a late or empty response and return 0.
+
+        Raises:
+            PeerError: A node does not match its digest.
+        """
+        if peer not in self._open or (request := self._open[peer].request).digest != response.request:
+            return 0
+        if not response.preimages:
+            self.drop(peer)
+            return 0
+        self._missing.receive(request.nodes, response.preimages)
+        self._on_served(peer)
+        return 1
+
+    def poll(self, now_ms: int) -> list[Send]:
+        self._missing.search()
+        return super().poll(now_ms)
+
+    def get_timer(self) -> int:
+        has_work = self._missing.can_search or self.is_complete
+        return self._started_ms + self.age_ms + 1 if has_work else super().get_timer()
+
+    def _take_request(self) -> GetStateNodes | None:
+        nodes = self._missing.take()
+        return GetStateNodes(self.manifest.height, self._missing.namespace, nodes) if nodes else None
+
+    def _requeue(self, request: GetStateNodes) -> None:
+        self._missing.receive(request.nodes, ())
