@@ -44,7 +44,7 @@ MAX_GOSSIP_PEER_QUEUE: Final = 512
 """Outgoing packets per peer. libp2p's default of 32 drops bursts."""
 MAX_GOSSIP_PEER_QUEUE_BYTES: Final = 4 << 20
 
-MAX_FOLLOWER_MESSAGE_BYTES: Final = 1 << 10
+MAX_FOLLOWER_MESSAGE_BYTES: Final = 64 << 10
 """The limit for untrusted followers. They send only requests, which are far smaller."""
 MAX_STRIKES: Final = 3
 """The number of invalid messages that causes a ban."""

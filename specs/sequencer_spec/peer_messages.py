@@ -14,7 +14,7 @@ from sequencer_spec.types.encryption import MAX_SHARES, ValidatorShares
 from sequencer_spec.types.epoch_change import EpochChange
 from sequencer_spec.types.inbox import RangeVote
 from sequencer_spec.types.l1 import L1Vote
-from sequencer_spec.types.primitives import Digest, Epoch, Height, Position, ValidatorIndex, View
+from sequencer_spec.types.primitives import Digest, Epoch, Height, Position, RollupId, ValidatorIndex, View
 from sequencer_spec.types.vote import Certificate, Vote
 
 PROTOCOL_VERSION = 12

@@ -53,6 +53,8 @@ The peer requests one block at a time, so a weight alone would not put it first.
 """
 MIN_RESPONSE_COST_BYTES = 80 << 10
 """The minimum charge for a response, because even an empty one needs a store read."""
+STATE_NODE_COST_BYTES = 512
+"""The minimum charge for each requested tree node."""
 
 REQUEST_NAMES: dict[type, str] = {
     SyncRequest: "blocks",
@@ -167,7 +169,8 @@ class FollowerServer:
                 if payload is None:
                     self._requeue(key, pending)
                     continue
-                cost = max(len(payload), MIN_RESPONSE_COST_BYTES)
+                reads = len(pending.request.nodes) if isinstance(pending.request, GetStateNodes) else 0
+                cost = max(len(payload), MIN_RESPONSE_COST_BYTES, reads * STATE_NODE_COST_BYTES)
                 if self._network.send(key[0], "open", payload):
                     self.counters[f"follower_{REQUEST_NAMES[key[1]]}_served"] += 1
                     self._send_evidence(key[0])

@@ -188,16 +188,8 @@ class StateTree:
 
     def unload(self, saved: StateTree) -> StateTree:
         """Return an equal tree that loads the nodes it shares with a stored version from that version's source."""
-
-        def visit(path: bytes, node: TreeNode, old: TreeNode) -> TreeNode:
-            if isinstance(node, bytes):
-                return node
-            children: list[TreeNode | None] = list(_UNLOADED)
-            for below, _, before, after in _pair_children(saved, self, path, old, node):
-                children[below[-1]] = visit(below, after, before)
-            return (*children, node[-1])
-
-        return StateTree(visit(b"", self.node, saved.node), self.root, self.replaced_bytes, saved.source)
+        node = _unload_shared(saved, self, b"", saved.node, self.node)
+        return StateTree(node, self.root, self.replaced_bytes, saved.source)
 
     def update(self, writes: Writes) -> StateTree:
         """Return a new version with `writes` applied. Each affected node is copied and hashed once."""
@@ -241,6 +233,15 @@ def iterate_new_nodes(old: StateTree, new: StateTree) -> Iterator[tuple[bytes, D
         yield path, digest, after
         if isinstance(after, tuple):
             stack += reversed(_pair_children(old, new, path, before, after))
+
+
+def _unload_shared(old: StateTree, new: StateTree, path: bytes, before: TreeNode, after: TreeNode) -> TreeNode:
+    if isinstance(after, bytes):
+        return after
+    children: list[TreeNode | None] = list(_UNLOADED)
+    for below, _, predecessor, child in _pair_children(old, new, path, before, after):
+        children[below[-1]] = _unload_shared(old, new, below, predecessor, child)
+    return (*children, after[-1])
 
 
 def _pair_children(

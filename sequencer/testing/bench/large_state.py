@@ -1,0 +1,150 @@
+"""A validator and a full node, as real processes, whose EVM chain starts with any number of storage slots."""
+
+from __future__ import annotations
+
+import random
+import sys
+from collections.abc import Sequence
+from contextlib import closing
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import trio
+
+from sequencer.execution.engine.commitments import compute_exec_root
+from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.snapshot import NamespaceSnapshot
+from sequencer.node.home.home import Home
+from sequencer.node.node import open_store
+from sequencer.node.store.states import STATE_DIRECTORY
+from sequencer.protocol.host.effects import SaveSnapshot
+from sequencer.protocol.items.assets import make_size_key
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE
+from sequencer.protocol.state.journal import measure_entry
+from sequencer.sdk.transport import Endpoint
+from sequencer.testing.bench import erc20, slots
+from sequencer.testing.devnet.directory import RunOptions, create
+from sequencer.testing.devnet.fault_types import NodeFaults
+from sequencer.testing.devnet.network import DevnetConfig
+from sequencer.testing.devnet.process import NodeProcess, require_running, spawn_node, stop_nodes, wait_until_listening
+from sequencer.testing.devnet.traffic.signer import EthereumSender
+
+WRITTEN_SLOTS = 700
+_SLOTS_PER_UPDATE = 500_000
+_COMMAND = (sys.executable, "-m", "sequencer", "node", "--stop-when-stdin-closes", "--json", "--home")
+
+
+class LargeNetwork:
+    """Every slot starts with the value 1. Waits are unbounded, and the caller must `stop` the network."""
+
+    def __init__(
+        self, directory: Path, slot_count: int, accounts: int, settings: Sequence[str], **parameters: int
+    ) -> None:
+        """Create the homes. The full node can catch up only by state sync, once the validator has pruned a block."""
+        config = DevnetConfig(1, "evm-a:evm", 1)
+        self.keys = [number.to_bytes(32) for number in range(1, accounts + 1)]
+        self._sender = EthereumSender((accounts + 1).to_bytes(32))
+        network, self.traffic = erc20.prepare(config, self.keys)
+        self.rollup = slots.deploy(erc20.fund(network.genesis.rollups[0], [self._sender.address]))
+        changed = replace(network.genesis.parameters, **parameters)
+        self.genesis = replace(network.genesis, rollups=(self.rollup,), parameters=changed)
+        options = RunOptions(0, "fsync", True, (), (), full_nodes=1, is_archive=False, settings=tuple(settings))
+        self.validator, self.follower = create(directory, config, options, replace(network, genesis=self.genesis))
+        self._processes: list[NodeProcess] = []
+        self._add_slots(slot_count)
+
+    def _add_slots(self, count: int) -> None:
+        """Give the validator a snapshot of height 0 that has the slots, which are too many for a genesis."""
+        engine, rollup = ExecutionEngine(self.genesis), self.rollup.id
+        state, size = (
+            engine.get_state(rollup),
+            engine.get_state_bytes(rollup) + count * measure_entry(*slots.make_entry(0, 1)),
+        )
+        for start in range(0, count, _SLOTS_PER_UPDATE):
+            state = state.update(dict(slots.make_entry(each, 1) for each in range(start, count)[:_SLOTS_PER_UPDATE]))
+        states = engine.get_state(SYSTEM_NAMESPACE).update({make_size_key(rollup): size}), state
+        snapshot = engine.capture_snapshot()
+        namespaces = tuple(
+            NamespaceSnapshot(old.entry._replace(state_root=new.root), new)
+            for old, new in zip(snapshot.namespaces, states, strict=True)
+        )
+        commitment = replace(engine.commitment, exec_root=compute_exec_root([each.entry for each in namespaces]))
+        decided = (snapshot.decided[0]._replace(commitment=commitment),)
+        with closing(open_store(self.validator)) as store:
+            store.save_snapshot(
+                SaveSnapshot(engine.header, replace(snapshot, decided=decided, namespaces=namespaces), commitment)
+            )
+
+    async def start(self, home: Home) -> NodeProcess:
+        """Start a node and return once it serves RPC."""
+        self._processes.append(node := spawn_node(home.config.name, home.path, _COMMAND, NodeFaults()))
+        await wait_until_listening(node, 120)
+        return node
+
+    async def stop(self) -> None:
+        with trio.CancelScope(shield=True):
+            await stop_nodes(self._processes)
+
+    async def call(self, node: NodeProcess, method: str, *params: object) -> Any:
+        async with Endpoint(node.rpc) as endpoint:
+            return await endpoint.call(method, list(params), "/evm/evm-a" if method.startswith("eth_") else "")
+
+    async def wait_for_status(self, node: NodeProcess, field: str, minimum: int) -> None:
+        while (await self.call(node, "seq_status"))[field] < minimum:
+            require_running([node])
+            await trio.sleep(0.2)
+
+    async def read(self, node: NodeProcess, numbers: range) -> int:
+        """Return the sum of some slots."""
+        call = {"to": f"0x{slots.ADDRESS.hex()}", "data": f"0x{slots.make_call(self.rollup, numbers).data.hex()}"}
+        return int(await self.call(node, "eth_call", call, "latest"), 16)
+
+    async def send(self, node: NodeProcess, numbers: range, value: int = 0) -> None:
+        """Return once the node has accepted a transaction that sets some slots, or reads them if the value is 0."""
+        signed = self._sender.sign_plain(slots.make_call(self.rollup, numbers, value))
+        await self.call(node, "eth_sendRawTransaction", f"0x{signed.raw.hex()}")
+
+    async def wait_for_sent(self, node: NodeProcess) -> None:
+        """Wait until the node has executed all accepted transactions."""
+        address, nonce = f"0x{self._sender.address.hex()}", self._sender.nonces[self.rollup.chain_id]
+        while int(await self.call(node, "eth_getTransactionCount", address, "latest"), 16) < nonce:
+            require_running([node])
+            await trio.sleep(0.05)
+
+    async def count_lost_writes(self, validator: NodeProcess, rounds: int) -> int:
+        """Kill the validator while it saves or prunes, and the new full node while it syncs, `rounds` times each.
+
+        Return the number of accepted transactions whose writes either node lacks afterwards.
+        """
+        parts = [range(each * WRITTEN_SLOTS, (each + 1) * WRITTEN_SLOTS) for each in range(rounds)]
+        for part in parts:
+            await self.send(validator, part, 2)
+            await _kill_while_writing(validator)
+            validator = await self.start(self.validator)
+        await self.wait_for_status(validator, "oldest_height", 2)
+        for _ in parts:
+            await _kill_while_writing(await self.start(self.follower))
+        lost = 0
+        for node in (validator, await self.start(self.follower)):
+            await self.wait_for_sent(node)
+            lost += sum([await self.read(node, part) != 2 * len(part) for part in parts])
+        return lost
+
+
+async def _kill_while_writing(node: NodeProcess) -> None:
+    """Send SIGKILL shortly after the write-ahead log of the node's database has grown."""
+
+    def measure() -> int:
+        try:
+            return sum(each.stat().st_size for each in (node.home / STATE_DIRECTORY).glob("*.log"))
+        except FileNotFoundError:
+            return 0
+
+    lowest = measure()
+    while (size := measure()) < (lowest := min(lowest, size)) + 16_384:
+        require_running([node])
+        await trio.sleep(0.002)
+    await trio.sleep(random.uniform(0, 0.05))
+    node.kill()
+    await node.wait()

@@ -1,0 +1,76 @@
+"""Real processes with a state on disk survive kills, and stop on damage instead of computing a wrong result."""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import AsyncIterator
+from contextlib import closing, suppress
+from pathlib import Path
+
+import pytest
+import trio
+from rocksdict import Options, Rdict
+
+from sequencer.sdk.errors import ResponseError, UnreachableError
+from sequencer.testing.bench.large_state import LargeNetwork
+from sequencer.testing.bench.slots import make_entry
+from sequencer.testing.devnet.process import LOG_FILE
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture
+async def network(tmp_path: Path) -> AsyncIterator[LargeNetwork]:
+    network = LargeNetwork(
+        tmp_path, 30_000, 2, ("storage.retain_heights=8", "storage.retain_empty_heights=0"), idle_ms=100
+    )
+    try:
+        yield network
+    finally:
+        await network.stop()
+
+
+async def test_kills_during_saving_and_state_sync_lose_no_accepted_transaction(network: LargeNetwork) -> None:
+    with trio.fail_after(60):
+        assert await network.count_lost_writes(await network.start(network.validator), 2) == 0
+
+
+def damage_slots(home: Path, numbers: range) -> None:
+    """Change the values of slots, in records whose checksums are valid."""
+    with closing(Rdict(str(home / "state"), Options(raw_mode=True))) as database:
+        for name in (make_entry(each, 1)[0].encode() for each in numbers):
+            for key, value in list(database.items()):
+                if name in value:
+                    database[key] = value.replace(name + b"\xc4\1\1", name + b"\xc4\1\7")
+
+
+async def test_damage_stops_the_node_and_the_remedy_restores_the_result(network: LargeNetwork) -> None:
+    with trio.fail_after(60):
+        validator, home, damaged = await network.start(network.validator), network.follower.path, range(5, 6)
+        await network.wait_for_status(validator, "oldest_height", 2)
+        follower = await network.start(network.follower)
+        await network.wait_for_status(follower, "height", 1)
+        await follower.stop()
+        damage_slots(home, damaged)
+
+        follower = await network.start(network.follower)
+        with pytest.raises(ResponseError, match="stored state is damaged"):
+            await network.read(follower, damaged)
+        await follower.wait()
+        assert "move the directories state and snapshots" in (home / LOG_FILE).read_text()
+
+        await network.send(validator, damaged, 3)
+        for name in ("state", "snapshots"):
+            shutil.rmtree(home / name)
+        await network.wait_for_sent(follower := await network.start(network.follower))
+        assert await network.read(follower, damaged) == 3
+
+
+async def test_transaction_that_reads_a_damaged_slot_stops_the_validator(network: LargeNetwork) -> None:
+    with trio.fail_after(60):
+        damage_slots(network.validator.path, range(5, 6))
+        validator = await network.start(network.validator)
+        with suppress(ResponseError, UnreachableError):  # The node may stop before it responds.
+            await network.send(validator, range(5, 6), 3)
+        await validator.wait()
+    assert "stopped: the state of namespace 1 is damaged" in (validator.home / LOG_FILE).read_text()
