@@ -45,7 +45,7 @@ MAX_GOSSIP_PEER_QUEUE: Final = 512
 MAX_GOSSIP_PEER_QUEUE_BYTES: Final = 4 << 20
 
 MAX_FOLLOWER_MESSAGE_BYTES: Final = 64 << 10
-"""The limit for untrusted followers. They send only requests, which are far smaller."""
+"""The limit for untrusted followers. They send only requests, of which that for tree nodes is the largest."""
 MAX_STRIKES: Final = 3
 """The number of invalid messages that causes a ban."""
 BAN_SECONDS: Final = 60.0

@@ -39,7 +39,7 @@ from sequencer.protocol.ethereum.transaction import (
 )
 from sequencer.protocol.ethereum.trie import compute_trie_root
 from sequencer.protocol.items.evm_bundle import EvmBundle, EvmTerms
-from sequencer.protocol.parameters import MAX_STATE_BYTES, Parameters
+from sequencer.protocol.parameters import MAX_STATE_QUOTA, Parameters
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import StateTree, build_tree
 from sequencer.vm.evm.engine import Engine
@@ -49,7 +49,7 @@ from sequencer.vm.interface import BlockContext
 
 Json: TypeAlias = dict[str, Any]
 ROLLUP = Rollup(1, "mainnet", EVM_VM, RollupKind.EMBEDDED, (), chain_id=1)
-CONFIG = ExecutionConfig({}, {}, {}, Parameters(), 0, 0, StakingRules(1, 1, has_l1=False), {ROLLUP.id: MAX_STATE_BYTES})
+CONFIG = ExecutionConfig({}, {}, {}, Parameters(), 0, 0, StakingRules(1, 1, has_l1=False), {ROLLUP.id: MAX_STATE_QUOTA})
 
 
 def main() -> int:

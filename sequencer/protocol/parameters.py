@@ -28,8 +28,9 @@ MAX_LANE_ADVANCE = 16
 MAX_INCLUSION_VIEWS = 1_000
 MAX_LANE_WINDOW = 256
 MAX_UNDECIDED_PER_ROLLUP = 65_535
-MAX_STATE_BYTES = 512 << 20
-"""Limit on the sum of all state quotas. The largest snapshot is twice as large, to hold exits and pending items."""
+MAX_STATE_QUOTA = 1 << 40
+MAX_SCANNED_BYTES = 512 << 20
+"""Limit on the sum of the quotas of the states that may be read in full for the claims of an epoch (A28)."""
 MAX_SYSTEM_STATE_BYTES = 128 << 20
 """Limit on the system's quota. The exits of its accounts can add more than twice as much again (A28)."""
 MAX_STAKE_UNIT = 10**15

@@ -58,6 +58,8 @@ class NetworkConfig:
     """Further accounts that get the fee balance of a service."""
     states: Mapping[str, Mapping[str, StateValue]] = field(default_factory=dict)
     """Further state entries by rollup name. The state files take precedence."""
+    has_l1: bool = False
+    """Whether the genesis will get a contract, which limits the state quotas (A28)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,7 +141,7 @@ def make_genesis(config: NetworkConfig, members: Sequence[Member], accounts: Seq
 def _make_rollups(
     network: NetworkConfig, parameters: Parameters, accounts: Sequence[DevAccount], members: Sequence[Member]
 ) -> Iterator[Rollup]:
-    quotas = divide_state_quota(network.rollups, parameters.system_state_quota)
+    quotas = divide_state_quota(network.rollups, parameters.system_state_quota, network.has_l1)
     files = group_state_files(network.state_files, [config.name for config in network.rollups])
     for number, (config, quota) in enumerate(zip(network.rollups, quotas, strict=True), 1):
         executors = list_genesis_executors(members, config.name)

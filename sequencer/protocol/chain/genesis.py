@@ -32,7 +32,8 @@ from sequencer.protocol.parameters import (
     MAX_COMMITTEE_SIZE,
     MAX_DECIDE_WITHIN,
     MAX_LANES_MEMORY_BYTES,
-    MAX_STATE_BYTES,
+    MAX_SCANNED_BYTES,
+    MAX_STATE_QUOTA,
     Parameters,
 )
 from sequencer.protocol.primitives import (
@@ -155,7 +156,7 @@ class Rollup(WireStruct, frozen=True):
     """None if the VM is built in."""
     recovery_address: OptionalL1Address = b""
     """The L1 address that can claim the rollup's ether that no account with an exit address holds."""
-    state_quota: Annotated[int, Meta(ge=0, le=MAX_STATE_BYTES)] = 32 << 20
+    state_quota: Annotated[int, Meta(ge=0, le=MAX_STATE_QUOTA)] = 32 << 20
     """The size in bytes at which the rollup's state stops growing (A28). It has no effect on an external rollup."""
     call_group: Annotated[int, Meta(ge=0, le=MAX_CALL_GROUP)] = 0
     """Embedded EVM rollups with the same positive number can call each other's contracts (A45)."""
@@ -331,8 +332,8 @@ class Genesis(WireStruct, frozen=True, dict=True):
             raise DecodeError("rollups.executors.account", "must not be a validator's account on a secured rollup")
         if self.predecessor is None and self.l1 is not None and self.l1.first_epoch:
             raise DecodeError("l1.first_epoch", "must be 0 in a genesis without a predecessor")
-        if (total := sum(self.state_quotas.values())) > MAX_STATE_BYTES:
-            detail = f"must add up to at most {MAX_STATE_BYTES} with system_state_quota, not {total}; lower a quota"
+        if (total := self.scanned_bytes) > MAX_SCANNED_BYTES:
+            detail = f"must add up to at most {MAX_SCANNED_BYTES} with system_state_quota, not {total}; lower a quota"
             raise DecodeError("rollups.state_quota", detail)
         # Receivers would never accept a batch that exceeds its lane's share of memory (L3).
         limit = MAX_LANES_MEMORY_BYTES // len(self.validators) - BATCH_OVERHEAD_BYTES
@@ -409,6 +410,12 @@ class Genesis(WireStruct, frozen=True, dict=True):
             directory_digest=self.directory_digest,
             securities={rollup.id: rollup.supports for rollup in self.rollups if rollup.supports.steps},
         )
+
+    @property
+    def scanned_bytes(self) -> int:
+        """The sum of the state quotas, except those of EVM rollups without an L1, which have no claims (A28)."""
+        exempt = sum(each.state_quota for each in self.rollups if each.supports.evm_bundles and self.l1 is None)
+        return sum(self.state_quotas.values()) - exempt
 
     @property
     def state_quotas(self) -> dict[RollupId, int]:

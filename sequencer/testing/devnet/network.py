@@ -95,7 +95,9 @@ def generate_network(config: DevnetConfig, funded: Sequence[Address] = ()) -> Ne
     payers = [*funded, CONTROLLER.public_key] if config.is_development else funded
     states = {rollup.name: _make_state(config, rollup, funded) for rollup in rollups}
     network = create_network(
-        NetworkConfig(config.name, rollups, config.allocations, config.state_files, parameters, payers, states),
+        NetworkConfig(
+            config.name, rollups, config.allocations, config.state_files, parameters, payers, states, bool(config.l1)
+        ),
         [f"val{index}" for index in range(config.validators)],
         seed=config.seed,
         services=[HOT_ACCOUNT, *(f"load{number}" for number in range(LOAD_ACCOUNTS))],

@@ -372,6 +372,11 @@ def _list_genesis_cases() -> list[Case]:
         allowed_validators=keys,
         ethereum_state=name_entries("c"),
     )
+    roomy = rollup(samples.EVM, state_quota=1 << 40)
+    valid.append(("An EVM rollup with the largest state quota and no L1", "18", roomy))
+    invalid.append(
+        ("An EVM rollup with that quota and an L1", "18", replace(with_l1(*addresses), rollups=roomy.rollups))
+    )
     constraints = Constraints()
     constraints.add("A genesis", "objects#genesis", replace(small, allowed_validators=keys[:1]))
     constraints.add("A continuation", "objects#genesis", inherited)

@@ -30,7 +30,7 @@ from sequencer_spec.types.primitives import (
 )
 
 MAX_GENESIS_ENTRIES = 120_000
-MAX_STATE_BYTES = 512 << 20
+MAX_SCANNED_BYTES = 512 << 20
 DATA_VM = "data"
 EVM_VM = "evm"
 GETH_VM = "geth"
@@ -103,7 +103,7 @@ class Rollup:
     chain_id: Annotated[int, Range(0, 2**53 - 1)] = 0
     plugin: Plugin | None = None
     recovery_address: OptionalL1Address = b""
-    state_quota: Annotated[int, Range(0, MAX_STATE_BYTES)] = 32 << 20
+    state_quota: Annotated[int, Range(0, 1 << 40)] = 32 << 20
     call_group: Annotated[int, Range(0, 255)] = 0
     gas_per_second: Annotated[int, Range(0, 50_000_000)] = 0
     security: Security = Security.ATTESTED
@@ -189,7 +189,7 @@ class Genesis:
         require(_are_distinct(accounts), "the validators' stake accounts must be distinct")
         require(self.bonded_accounts.isdisjoint(accounts), "no validator's account owns a seat of a secured rollup")
         require(self.predecessor is None or not self.secured_rollups, "a continuation has no secured rollup")
-        require(sum(self.state_quotas.values()) <= MAX_STATE_BYTES, "the state quotas must fit in a snapshot (A28)")
+        require(self.scanned_bytes <= MAX_SCANNED_BYTES, "the state quotas are too large (A28)")
         lane_share = (64 << 20) // len(self.validators)
         require(self.parameters.max_batch_bytes + 1_024 <= lane_share, "a batch must fit in its lane's memory (L3)")
         has_state = bool(self.fee_balances) or any(rollup.state for rollup in self.rollups)
@@ -234,6 +234,12 @@ class Genesis:
         """The quota of the system state and of each embedded rollup (A28)."""
         rollups = {each.id: each.state_quota for each in self.rollups if not each.executors}
         return {0: self.parameters.system_state_quota, **rollups}
+
+    @property
+    def scanned_bytes(self) -> int:
+        """The sum of the state quotas, except those of EVM rollups without an L1 (A28)."""
+        exempt = {each.id for each in self.rollups if each.vm == EVM_VM and self.l1 is None}
+        return sum(quota for namespace, quota in self.state_quotas.items() if namespace not in exempt)
 
     @property
     def blocking_heights(self) -> int:

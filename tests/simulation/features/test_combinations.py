@@ -69,3 +69,10 @@ def test_I16_executors_that_ignore_their_clients_receipts_are_reported(monkeypat
 def test_E8_receipt_that_the_light_client_refuses_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(receipts, "encode_leg_leaf", lambda *_: b"")
     assert {each.rule for each in run_seed(0, SimulationOptions(faults=(), light_client="always")).violations} == {"E8"}
+
+
+@pytest.mark.slow
+def test_validator_with_a_damaged_state_stops_and_fetches_it_again() -> None:
+    result = run_seed(9, SimulationOptions(faults=("bit_rot",), stored_states="always", unreliable="always"))
+    assert result.violations == ()
+    assert {"damaged_state", "state_sync"} <= result.fired.keys()

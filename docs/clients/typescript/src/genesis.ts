@@ -7,7 +7,7 @@ import { parameters } from "./parameters.js";
 
 const MAX_GENESIS_BYTES = 24 * 1024 * 1024;
 const LANE_MEMORY_BYTES = 64 * 1024 * 1024;
-const MAX_STATE_BYTES = 512 * 1024 * 1024;
+const MAX_SCANNED_BYTES = 512 * 1024 * 1024;
 const MAX_ENTRIES = 120_000;
 
 /** The namespace of fee balances, sequence numbers and system items (A27). */
@@ -56,7 +56,7 @@ const rollup = c.struct({
   evmChainId: c.bigUint(0n, 2n ** 53n - 1n),
   plugin: c.nullable(c.struct({ version: c.pattern(/^[A-Za-z0-9.+_-]{1,32}$/), hasTransfers: c.bool })),
   recoveryAddress: c.bytes(0, 20),
-  stateQuota: c.uint(MAX_STATE_BYTES),
+  stateQuota: c.uint(2 ** 40),
   callGroup: c.uint(255),
   gasPerSecond: c.uint(50_000_000),
   security: c.pattern(/^(attested|optimistic|validity)$/) as c.Codec<"attested" | "optimistic" | "validity">,
@@ -156,9 +156,10 @@ export function decodeGenesis(data: Uint8Array): Genesis {
     "genesis.ethereumState",
     "only the bytes of accounts, code and storage",
   );
-  const stateBytes = rollups.reduce((sum, { kind, stateQuota }) => sum + (kind === "embedded" ? stateQuota : 0), 0);
+  const scanned = rollups.filter(({ kind, vm }) => kind === "embedded" && (vm !== "evm" || fields.l1 !== null));
+  const stateBytes = scanned.reduce((sum, { stateQuota }) => sum + stateQuota, 0);
   c.check(
-    stateBytes + fields.parameters.systemStateQuota <= MAX_STATE_BYTES,
+    stateBytes + fields.parameters.systemStateQuota <= MAX_SCANNED_BYTES,
     "genesis.rollups",
     "given state quotas of at most 512 MiB in total",
   );

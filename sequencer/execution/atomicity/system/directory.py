@@ -38,7 +38,7 @@ from sequencer.protocol.chain.staking import KeyRole
 from sequencer.protocol.codec import U32_MAX, decode, encode
 from sequencer.protocol.items.assets import BURNED_KEY, make_fee_balance_key
 from sequencer.protocol.items.bundle import REGISTER, SET_EXECUTOR
-from sequencer.protocol.parameters import MAX_STATE_BYTES
+from sequencer.protocol.parameters import MAX_SCANNED_BYTES
 from sequencer.protocol.primitives import Epoch, ReadState, RollupId
 from sequencer.protocol.state.journal import Journal
 from sequencer.vm.builtin.context import LegContext, OperationTable, Revert, Value
@@ -61,7 +61,7 @@ class _Operations:
         self._names = {rollup.name for rollup in genesis.rollups}
         self._chain_ids = {rollup.chain_id for rollup in genesis.rollups}
         self._keys = {seat.public_key for rollup in genesis.rollups for seat in rollup.executors}
-        self._free_bytes = MAX_STATE_BYTES - sum(genesis.state_quotas.values())
+        self._free_bytes = MAX_SCANNED_BYTES - genesis.scanned_bytes
 
     def register(self, context: LegContext, arguments: tuple[Value, ...]) -> None:
         request: RollupRequest = parse_encoded(arguments, RollupRequest)

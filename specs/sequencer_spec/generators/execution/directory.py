@@ -171,7 +171,7 @@ def _(s: Scenario) -> None:
     register(s, "alpha", "data", "NO:system:NAME_TAKEN@*")
     register(s, "new", "transfer", seats=(BOB,))
     register(s, "new", "data", "NO:system:NAME_TAKEN@*", BOB)
-    free = (512 << 20) - sum(s.genesis.state_quotas.values())
+    free = (512 << 20) - s.genesis.scanned_bytes
     register(s, "large", "amm", "NO:system:QUOTA_FULL@*", state_quota=free + 1)
     register(s, "large", "amm", state_quota=free)
     register(s, "small", "amm", "NO:system:QUOTA_FULL@*", state_quota=1)
