@@ -61,7 +61,9 @@ def evict_pages(home: Path) -> int:
 
 async def run_stages(network: LargeNetwork, validator: NodeProcess, phase: Phase) -> int:
     """Return the number of transactions without an outcome."""
-    report("start", validator, disk_mb=evict_pages(validator.home) // 10**6)
+    report("start", validator)
+    await network.wait_for_status(validator, "height", 20)  # RocksDB may still be compacting the first state.
+    print_json({"disk_mb": evict_pages(validator.home) // 10**6})
     with measure(f"{READ_SLOTS} cold reads", validator):
         await network.send(validator, range(READ_SLOTS))
         await network.wait_for_sent(validator)

@@ -28,7 +28,7 @@ class SnapshotLimits:
     max_items: int = 100_000
     """Between these bounds, the number of items grows with the state."""
     max_bytes: int = 64 << 20
-    max_unsaved_bytes: int = 128 << 20
+    max_unsaved_bytes: int = 64 << 20
     """Bounds the new nodes of large states, which stay in memory until they are saved."""
 
 

@@ -36,7 +36,7 @@ from sequencer.protocol.state.state_tree import (
 from sequencer.protocol.state.storage import MAX_INLINE_STATE_BYTES, NodeId, StateRoot
 
 STATE_DIRECTORY = "state"
-DEFAULT_CACHE_BYTES = 64 << 20
+DEFAULT_CACHE_BYTES = 32 << 20
 RECORDS_PER_WRITE = 256
 """Writing this many holds the GIL for about a millisecond."""
 REMEDY = (
