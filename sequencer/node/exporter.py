@@ -11,7 +11,7 @@ from sequencer.node.node import add_inherited_state, make_replica_config, open_s
 from sequencer.node.store.block_reader import BlockReader
 from sequencer.protocol.chain.commitment import CommitmentCertificate
 from sequencer.protocol.chain.epoch_change import EpochChange
-from sequencer.protocol.errors import StoreError
+from sequencer.protocol.errors import DamagedStateError, StoreError
 from sequencer.protocol.light.trust import TrustedEpoch
 from sequencer.protocol.primitives import Height
 from sequencer.replica.recovery import recover
@@ -61,13 +61,16 @@ def export_home(home: Home, height: Height | None = None) -> Export:
         stored = add_inherited_state(home, store.load_until(certificate.height))
         try:
             engine = recover(config, stored, lambda block, executed: None).engine
+        except DamagedStateError:
+            raise
         except StoreError:
             engine = None
         if engine is None or engine.commitment.digest != certificate.digest:
             problem = f"the node has pruned or lost the data of height {certificate.height}"
             raise HomeError(home.path, f"{problem}; choose a later height or another node", "pruned")
         changes = _list_changes(home, reader, engine.header.epoch + engine.header.is_closing, engine.header.epoch)
-    return make_export(engine, certificate, changes, None if config.executor is None else config.executor.signer)
+        # Large states are read from the store, so it must still be open.
+        return make_export(engine, certificate, changes, None if config.executor is None else config.executor.signer)
 
 
 def _find_certificate(reader: BlockReader, max_height: Height) -> CommitmentCertificate | None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shutil
+import sys
 from collections.abc import AsyncIterator
 from contextlib import closing, suppress
 from pathlib import Path
@@ -33,6 +34,15 @@ async def network(tmp_path: Path) -> AsyncIterator[LargeNetwork]:
 async def test_kills_during_saving_and_state_sync_lose_no_accepted_transaction(network: LargeNetwork) -> None:
     with trio.fail_after(60):
         assert await network.count_lost_writes(await network.start(network.validator), 2) == 0
+
+
+async def test_export_contains_the_state_on_disk(network: LargeNetwork, tmp_path: Path) -> None:
+    with trio.fail_after(60):
+        await network.wait_for_status(validator := await network.start(network.validator), "certified_height", 1)
+        await validator.stop()
+        options = ("--home", str(network.validator.path), "--output", str(path := tmp_path / "state.export"))
+        await trio.run_process([sys.executable, "-m", "sequencer", "node", "export", *options])
+    assert make_entry(5, 1)[0].encode() in path.read_bytes()
 
 
 def damage_slots(home: Path, numbers: range) -> None:
