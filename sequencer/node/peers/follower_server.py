@@ -23,6 +23,7 @@ from sequencer.protocol.host.peer_messages import (
     GetEpochChanges,
     GetSnapshot,
     GetSnapshotChunk,
+    GetStateNodes,
     PeerMessage,
     SyncRequest,
     SyncResponse,
@@ -52,6 +53,8 @@ The peer requests one block at a time, so a weight alone would not put it first.
 """
 MIN_RESPONSE_COST_BYTES = 80 << 10
 """The minimum charge for a response, because even an empty one needs a store read."""
+STATE_NODE_COST_BYTES = 512
+"""The minimum charge for each requested tree node."""
 
 REQUEST_NAMES: dict[type, str] = {
     SyncRequest: "blocks",
@@ -59,6 +62,7 @@ REQUEST_NAMES: dict[type, str] = {
     GetEpochChanges: "epoch_changes",
     GetSnapshot: "offers",
     GetSnapshotChunk: "chunks",
+    GetStateNodes: "state_nodes",
 }
 """The message types that followers may send, with their names in counters."""
 _RequestKey: TypeAlias = tuple[str, type, int]
@@ -165,7 +169,8 @@ class FollowerServer:
                 if payload is None:
                     self._requeue(key, pending)
                     continue
-                cost = max(len(payload), MIN_RESPONSE_COST_BYTES)
+                reads = len(pending.request.nodes) if isinstance(pending.request, GetStateNodes) else 0
+                cost = max(len(payload), MIN_RESPONSE_COST_BYTES, reads * STATE_NODE_COST_BYTES)
                 if self._network.send(key[0], "open", payload):
                     self.counters[f"follower_{REQUEST_NAMES[key[1]]}_served"] += 1
                     self._send_evidence(key[0])

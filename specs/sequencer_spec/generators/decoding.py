@@ -363,6 +363,11 @@ def _list_genesis_cases() -> list[Case]:
         allowed_validators=keys,
         ethereum_state=name_entries("c"),
     )
+    roomy = rollup(samples.EVM, state_quota=1 << 40)
+    valid.append(("An EVM rollup with the largest state quota and no L1", "18", roomy))
+    invalid.append(
+        ("An EVM rollup with that quota and an L1", "18", replace(with_l1(*addresses), rollups=roomy.rollups))
+    )
     constraints = Constraints()
     constraints.add("A genesis", "objects#genesis", replace(small, allowed_validators=keys[:1]))
     constraints.add("A continuation", "objects#genesis", resumed)
@@ -399,6 +404,8 @@ def _list_message_cases() -> list[Case]:
         messages.SnapshotOffer(1, 9, messages.SnapshotManifest(HEADER, 3, (fill(1),), CHAIN)),
         messages.GetSnapshotChunk(5, 0),
         messages.SnapshotChunk(5, 0, b"abc"),
+        messages.GetStateNodes(5, 1, ((b"\3", fill(1)),)),
+        messages.StateNodes(fill(2), (b"abc",)),
         messages.EvidenceMessage(equivocation),
         SignedDigest(2, 0, 1, 2, HEADER.digest, SIGNATURE),
         messages.GetCertificates(1, 1),
