@@ -7,7 +7,7 @@ from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import NamedTuple
 
-from sequencer.execution.continuation.export import Export, make_export
+from sequencer.execution.continuation.export import make_export
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.node.executor.geth_process import GETH_DIRECTORY, PID_FILE
 from sequencer.node.executor.payloads import PAYLOADS_FILE, copy_payloads
@@ -15,14 +15,16 @@ from sequencer.node.home.config import NodeConfig
 from sequencer.node.home.home import Home, HomeError, read_seat_file, write_home
 from sequencer.node.node import make_replica_config, open_store
 from sequencer.node.store.block_reader import BlockReader
+from sequencer.node.store.export_file import write_export_file
 from sequencer.node.store.node_store import NodeStore
 from sequencer.protocol.chain.block import BlockHeader
-from sequencer.protocol.chain.commitment import CommitmentCertificate
+from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate
 from sequencer.protocol.chain.epoch_change import EpochChange
 from sequencer.protocol.chain.genesis import Genesis
-from sequencer.protocol.errors import StoreError
+from sequencer.protocol.errors import DamagedStateError, StoreError
 from sequencer.protocol.light.trust import TrustedEpoch
 from sequencer.protocol.primitives import Height
+from sequencer.protocol.state.storage import MAX_INLINE_STATE_BYTES
 from sequencer.replica.recovery import recover
 from sequencer.vm.geth.blocks import read_cursor
 
@@ -50,8 +52,8 @@ def read_progress(home: Home) -> Progress:
         )
 
 
-def export_home(home: Home, height: Height | None = None) -> Export:
-    """Export the block at `height`, by default the newest certified one that the node has.
+def export_home(home: Home, path: Path, height: Height | None = None) -> Commitment:
+    """Write the export of the block at `height`, by default the newest certified one that the node has.
 
     Raises:
         LocalError: The node is running, or cannot prove the block.
@@ -70,7 +72,9 @@ def export_home(home: Home, height: Height | None = None) -> Export:
             problem = f"the node has pruned or lost the data of height {certificate.height}"
             raise HomeError(home.path, f"{problem}; choose a later height or another node", "pruned")
         changes = _list_changes(home, reader, engine.header)
-    return make_export(engine, certificate, changes)
+        states = engine.capture_snapshot().find_large_states(MAX_INLINE_STATE_BYTES)
+        write_export_file(path, make_export(engine, certificate, changes).to_bytes(), states)
+    return engine.commitment
 
 
 def upgrade_home(old: Home, genesis: Genesis, config: NodeConfig, path: Path) -> Height:
@@ -126,6 +130,8 @@ def _replay(home: Home, store: NodeStore, height: Height) -> ExecutionEngine | N
     """Return the node's state after a block, or None if it has pruned or lost the data."""
     try:
         engine = recover(make_replica_config(home), store.load_until(height), lambda block, executed: None).engine
+    except DamagedStateError:
+        raise
     except StoreError:
         return None
     return engine if engine.height == height else None

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Annotated
 from typer import Option
 
 from sequencer.api.keys import read_passphrase
-from sequencer.cli.common import CommandError, JsonFlag, NodeHome, PassphraseFile, read_file
+from sequencer.cli.common import CommandError, JsonFlag, NodeHome, PassphraseFile
 from sequencer.cli.output import print_diagnostic, print_result
-from sequencer.protocol.errors import VerificationError
+from sequencer.protocol.errors import StoreError, VerificationError
 
 if TYPE_CHECKING:
     from sequencer.execution.continuation.export import VerifiedExport
@@ -62,15 +62,12 @@ def export(
     The file holds no secrets. Pass it to `sequencer init --export`.
     """
     from sequencer.node.home.home import read_home
-    from sequencer.node.store.disk import Disk
     from sequencer.node.upgrade import export_home, read_progress
 
     if output.exists():
         raise CommandError(f"--output {output}: the file exists; choose another name")
     node = read_home(home, read_passphrase(passphrase_file))
-    exported, progress = export_home(node, height), read_progress(node)
-    Disk().replace(output, exported.to_bytes())
-    commitment = exported.commitment
+    commitment, progress = export_home(node, output, height), read_progress(node)
     if later := max(0, progress.stored_height - commitment.height):
         print_diagnostic(f"warning: the export omits {later} later block(s) of this node", "yellow")
     result = {
@@ -92,7 +89,8 @@ def read_export(
     Raises:
         VerificationError: The export is forged, or omits a block that the node in `predecessor` knows to be certified.
     """
-    from sequencer.execution.continuation.export import MAX_EXPORT_BYTES, Export, verify_export
+    from sequencer.execution.continuation.export import Export, verify_export
+    from sequencer.node.store.export_file import open_export_file
     from sequencer.protocol.crypto.signatures import verify_ed25519
 
     if path is None or predecessor is None:
@@ -100,14 +98,17 @@ def read_export(
             "a continuation needs --export FILE and --predecessor, the exported network's home or genesis"
         )
     genesis, trusted, certified_height = _read_predecessor(predecessor, trust, passphrase)
+    if not path.is_file():
+        raise CommandError(f"--export {path}: expected a file from `sequencer node export`")
     try:
-        exported = Export.from_bytes(read_file(path, min(path.stat().st_size, MAX_EXPORT_BYTES)))
-    except VerificationError as error:
-        raise VerificationError(f"{path} is not an export of this version: {error}", check=error.check) from None
+        data, states = open_export_file(path)
+        exported = Export.from_bytes(data)
+    except (StoreError, VerificationError) as error:
+        raise VerificationError(f"{path} is not an export of this version: {error}", check="export.format") from None
     if (height := exported.header.height) < certified_height:
         problem = f"the export is of height {height}, but {predecessor} has a certificate for {certified_height}"
         raise VerificationError(f"{problem}; use that node's export, or transactions are lost", check="export.stale")
-    return verify_export(exported, genesis, trusted, verify_ed25519)
+    return verify_export(exported, genesis, trusted, verify_ed25519, states)
 
 
 def _read_predecessor(

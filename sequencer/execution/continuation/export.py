@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Annotated
@@ -18,12 +19,11 @@ from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import CHUNK_LENGTH, WireStruct, decode, encode, join_chunks, split_chunks
 from sequencer.protocol.committee import Committee
 from sequencer.protocol.crypto.signatures import Verifier
-from sequencer.protocol.errors import DecodeError, PeerError, StoreError, VerificationError
+from sequencer.protocol.errors import DamagedStateError, DecodeError, PeerError, StoreError, VerificationError
 from sequencer.protocol.light.follower import CommitteeFollower
 from sequencer.protocol.light.trust import TrustedEpoch
-from sequencer.protocol.state.state_tree import StateTree
-
-MAX_EXPORT_BYTES = 2 << 30
+from sequencer.protocol.state.state_tree import StateTree, iterate_new_nodes
+from sequencer.protocol.state.storage import MAX_INLINE_STATE_BYTES, StateStorage
 
 
 class Export(WireStruct, frozen=True, tag="ssq-export-2", tag_field="format"):
@@ -35,14 +35,15 @@ class Export(WireStruct, frozen=True, tag="ssq-export-2", tag_field="format"):
     commitment: Commitment
     certificate: CommitmentCertificate
     snapshot: bytes
+    """It has only the roots of large states, whose tree nodes accompany the export."""
 
     def to_bytes(self) -> bytes:
-        """Return the contents of an export file."""
+        """Return the canonical encoding."""
         return encode(self)
 
     @classmethod
     def from_bytes(cls, data: bytes) -> Export:
-        """Decode an export file, or raise `VerificationError`."""
+        """Decode an export, or raise `VerificationError`."""
         try:
             return decode(data, cls, "export")
         except DecodeError as error:
@@ -72,11 +73,17 @@ def make_export(
     engine: ExecutionEngine, certificate: CommitmentCertificate, epoch_changes: Sequence[EpochChange]
 ) -> Export:
     """Export the engine's latest block, which `certificate` must certify."""
-    snapshot = bytes(replace(engine.capture_snapshot(), external_states=()))
+    snapshot = replace(engine.capture_snapshot(), external_states=()).split(MAX_INLINE_STATE_BYTES).data
     return Export(split_chunks(epoch_changes), engine.header, engine.commitment, certificate, snapshot)
 
 
-def verify_export(export: Export, genesis: Genesis, trust: TrustedEpoch | None, verifier: Verifier) -> VerifiedExport:
+def verify_export(
+    export: Export,
+    genesis: Genesis,
+    trust: TrustedEpoch | None,
+    verifier: Verifier,
+    storage: StateStorage | None = None,
+) -> VerifiedExport:
     """Raise `VerificationError` unless the export is certified under `genesis`, and its history includes `trust`."""
     genesis, changes, commitment = genesis.original, join_chunks(export.epoch_changes), export.commitment
     follower = CommitteeFollower(genesis, verifier, trust=trust)
@@ -93,7 +100,12 @@ def verify_export(export: Export, genesis: Genesis, trust: TrustedEpoch | None, 
     CertifiedChain((commitment,), export.certificate).verify(genesis.hash, committee, verifier)
     try:
         verify_snapshot(export.snapshot, commitment)
-        snapshot = read_snapshot(export.snapshot, export.header, genesis)
+        snapshot = read_snapshot(export.snapshot, export.header, genesis, storage)
+        for state in snapshot.find_large_states(MAX_INLINE_STATE_BYTES).values():
+            deque(iterate_new_nodes(StateTree(), state), maxlen=0)  # Loading a node verifies it.
+    except DamagedStateError:
+        message = "export: a large state is incomplete or altered; copy the file again, or use another node's"
+        raise VerificationError(message, check="export.snapshot") from None
     except StoreError as error:
         raise VerificationError(f"export: {error}", check="export.snapshot") from None
     return VerifiedExport(genesis, commitment, changes, follower.committee, snapshot)

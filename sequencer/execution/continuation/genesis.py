@@ -15,7 +15,7 @@ from sequencer.protocol.chain.genesis import Genesis, Predecessor
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.errors import VerificationError
 from sequencer.protocol.items.assets import BURNED_KEY, FEE_BALANCE_PREFIX
-from sequencer.protocol.parameters import MAX_STATE_BYTES
+from sequencer.protocol.parameters import MAX_SCANNED_BYTES
 
 
 def continue_genesis(draft: Genesis, export: VerifiedExport) -> Genesis:
@@ -85,5 +85,5 @@ def _find_problems(genesis: Genesis, export: VerifiedExport) -> Iterator[tuple[s
         yield "validators", "would raise the supply of fee units beyond 64 bits; lower the stake"
     if genesis.parameters.upload_deposit != export.genesis.parameters.upload_deposit and read(DEPOSITS_KEY):
         yield "parameters", "cannot change upload_deposit while uploads hold deposits; keep its value"
-    if (total := sum(genesis.state_quotas.values()) + ledger.read_amount(read, QUOTAS_KEY)) > MAX_STATE_BYTES:
-        yield "rollups", f"the quotas total {total} with the registered ones, above {MAX_STATE_BYTES}; lower a quota"
+    if (total := genesis.scanned_bytes + ledger.read_amount(read, QUOTAS_KEY)) > MAX_SCANNED_BYTES:
+        yield "rollups", f"the quotas total {total} with the registered ones, above {MAX_SCANNED_BYTES}; lower a quota"

@@ -276,7 +276,7 @@ class Simulation:
             rng = random.Random(f"{seed}/gap")
             self.gap = FinalizationGap(self.scheduler, rng, self.network, rng.choice(self.correct).index)
             self.observers.add(self.gap)
-        self.upgrades = Upgrades(seed, self.history, scheme)
+        self.upgrades = Upgrades(seed, self.history, scheme, environment.max_inline_bytes)
         options.verify_targets(self._size, len(self.executors.nodes))
         self.injector = FaultInjector(seed, self.scheduler, self.network, self._all_nodes, self.history.faulty)
         self.plan = self._draw_plan() if options.plan is None else options.plan

@@ -49,7 +49,6 @@ from sequencer.testing.simulation.runtime.node import Environment, Observer, Sim
 from sequencer.testing.simulation.runtime.peers import find_route
 from sequencer.testing.simulation.runtime.scheduler import MILLISECOND, SECOND, Scheduler
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
-from sequencer.testing.simulation.runtime.store import SimulatedSnapshot
 from sequencer.testing.simulation.vms import VMS, replay
 from sequencer.vm.geth.blocks import read_cursor
 
@@ -74,7 +73,8 @@ class StoppedExecutor(NamedTuple):
 class Upgrades(Observer):
     """Runs the continuations of one seed, and compares their blocks with the reference interpreter's."""
 
-    def __init__(self, seed: int, history: RunHistory, scheme: SimulatedScheme) -> None:
+    def __init__(self, seed: int, history: RunHistory, scheme: SimulatedScheme, max_inline_bytes: int) -> None:
+        self._max_inline_bytes = max_inline_bytes
         self.counts: Counter[str] = Counter()
         self.rng = random.Random(f"{seed}/upgrades")
         self._history, self._scheme, self._verifier = history, scheme, scheme.make_verifier()
@@ -104,7 +104,9 @@ class Upgrades(Observer):
             self._corrupt_rollups |= {rollup} if node.forges else set()
             if (engine := _replay(node, min(height, top))) is not None and not engine.is_frozen(rollup):
                 blocks = node.geth.blocks[: read_cursor(engine.get_state(rollup)).sealed + 1] if node.geth else []
-                self._executors.append(StoppedExecutor(node.identity, engine.capture_snapshot(), blocks))
+                self._executors.append(
+                    StoppedExecutor(node.identity, EngineSnapshot.from_bytes(engine.take_snapshot()), blocks)
+                )
                 self.counts += Counter(upgrade_rollback=top > height, upgrade_executor_behind=top < height)
 
     def run(self) -> None:
@@ -253,7 +255,9 @@ class Upgrades(Observer):
             scheduler, seed, VALIDATORS, DelayProfile(5_000, 10_000, 100_000), len(self._executors)
         )
         owners = {each.public_key: index for index, each in enumerate(genesis.validators)}
-        environment = Environment(scheduler, seed, network, self, gossip, now_ms, self._check_item, owners)
+        environment = Environment(
+            scheduler, seed, network, self, gossip, now_ms, self._check_item, owners, self._max_inline_bytes
+        )
         config = ReplicaConfig(genesis, (), self._verifier, vms=VMS)
         validators = [SimulatedNode(environment, replace(config, keys=(each,)), i, 0) for i, each in enumerate(keys)]
         for validator in validators[1:]:
@@ -301,7 +305,7 @@ def _replay(node: SimulatedNode, height: Height) -> ExecutionEngine | None:
     """Return a node's state after a block, or None if its disk lacks the data."""
     snapshots = node.store.durable.snapshots
     base = max((each for each in snapshots if each <= height), default=0)
-    stored = replace(EMPTY_RECOVERY, blocks=node.store.read_blocks(base + 1, height - base))
+    stored = replace(EMPTY_RECOVERY, blocks=node.store.read_blocks(base + 1, height - base), storage=node.store.states)
     if base:
         stored = replace(stored, snapshot=snapshots[base].state, snapshot_header=snapshots[base].header)
     engine = recover(node.config, stored, lambda block, executed: None).engine
@@ -310,9 +314,8 @@ def _replay(node: SimulatedNode, height: Height) -> ExecutionEngine | None:
 
 def _save(node: SimulatedNode, snapshot: EngineSnapshot) -> None:
     if (last := snapshot.decided[-1].commitment).height:
-        node.store.append(
-            SimulatedSnapshot(replace(node.config.genesis.header, height=last.height), bytes(snapshot), last)
-        )
+        header = replace(node.config.genesis.header, height=last.height)
+        node.store.append_snapshot(header, last, snapshot.split(node.store.states.max_inline_bytes))
         node.store.sync()
 
 

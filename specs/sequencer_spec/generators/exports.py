@@ -18,7 +18,7 @@ from sequencer_spec.generators.samples import ALPHA, BOB, EXTERNAL, fill, to_wir
 from sequencer_spec.signatures import SignatureKind, encode_signers
 from sequencer_spec.snapshots import PendingRecord, Snapshot, list_in_tree_order, split_chunks
 from sequencer_spec.types.epoch_change import EpochChange, L1Certificate
-from sequencer_spec.types.genesis import MAX_STATE_BYTES, Genesis, GenesisValidator, Plugin, Security
+from sequencer_spec.types.genesis import MAX_SCANNED_BYTES, Genesis, GenesisValidator, Plugin, Security
 from sequencer_spec.types.l1 import L1Config
 from sequencer_spec.types.outcome import Status
 from sequencer_spec.types.parameters import Parameters
@@ -212,7 +212,7 @@ def _list_state_checks() -> Iterator[Case]:
     yield case("another deposit during an upload", "U3.7", "deposit", {"upload_deposits": 5}, parameters=parameters)
     powers = HEIR.power + sum(each.power for each in n.genesis.validators)
     units = U64_MAX - powers * n.genesis.parameters.stake_unit - sum(amount for _, amount in n.genesis.fee_balances)
-    room = MAX_STATE_BYTES - sum(n.genesis.state_quotas.values())
+    room = MAX_SCANNED_BYTES - n.genesis.scanned_bytes
     yield case("the largest supply and quotas", "U3.6 U3.8", "", {"burned": units, "rollup_quotas": room})
     yield case("a supply beyond 64 bits", "U3.6", "supply", {"burned": units + 1})
     yield case("no room for the registered quotas", "U3.8", "quotas", {"rollup_quotas": room + 1})

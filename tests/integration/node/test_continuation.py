@@ -19,6 +19,7 @@ from sequencer.node.home.config_file import ConfigError
 from sequencer.node.home.home import change_setting
 from sequencer.node.store.disk import Disk
 from sequencer.node.store.epoch_changes import EpochChangeStore
+from sequencer.node.store.export_file import open_export_file, write_export_file
 from sequencer.protocol.chain.epoch_change import EpochChange
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.items.inbox import WEI_PER_GWEI
@@ -89,9 +90,9 @@ async def test_U2_network_that_lost_its_quorum_continues_with_keys_that_each_ope
     assert assembled["continues"].endswith(f" at {height}")
     assert sorted(path.name for path in net.iterdir()) == ["genesis.bin", "members.json", "peers.txt"]
 
-    data = bytearray((tmp_path / "export").read_bytes())
+    data = bytearray(open_export_file(tmp_path / "export")[0])
     data[data.rindex(gold[1].to_bytes(4)) + 3] ^= 1
-    (tmp_path / "forged").write_bytes(data)
+    write_export_file(tmp_path / "forged", bytes(data), {})
     join = ("init", "--home", new / "val0", "--genesis", net / "genesis.bin")
     for name in ("forged", "stale"):
         await cli(*join, "--export", tmp_path / name, "--predecessor", old / "val0", code=1)

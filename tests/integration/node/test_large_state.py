@@ -12,6 +12,8 @@ import pytest
 import trio
 from rocksdict import Options, Rdict
 
+from sequencer.cli.commands.exports import read_export
+from sequencer.protocol.errors import VerificationError
 from sequencer.sdk.errors import ResponseError, UnreachableError
 from sequencer.testing.bench.large_state import LargeNetwork
 from sequencer.testing.bench.slots import make_entry
@@ -36,13 +38,21 @@ async def test_kills_during_saving_and_state_sync_lose_no_accepted_transaction(n
         assert await network.count_lost_writes(await network.start(network.validator), 2) == 0
 
 
-async def test_export_contains_the_state_on_disk(network: LargeNetwork, tmp_path: Path) -> None:
+async def test_export_has_the_state_on_disk_and_is_refused_if_a_node_is_altered(
+    network: LargeNetwork, tmp_path: Path
+) -> None:
     with trio.fail_after(60):
         await network.wait_for_status(validator := await network.start(network.validator), "certified_height", 1)
         await validator.stop()
         options = ("--home", str(network.validator.path), "--output", str(path := tmp_path / "state.export"))
         await trio.run_process([sys.executable, "-m", "sequencer", "node", "export", *options])
-    assert make_entry(5, 1)[0].encode() in path.read_bytes()
+    (key, value), genesis = make_entry(5, 1), network.validator.path / "genesis.bin"
+    state = read_export(path, genesis, None, None).snapshot.namespaces[1].state
+    assert state is not None
+    assert state.get(key) == value
+    path.write_bytes(path.read_bytes().replace(key.encode() + b"\xc4\1\1", key.encode() + b"\xc4\1\7"))
+    with pytest.raises(VerificationError, match="altered"):
+        read_export(path, genesis, None, None)
 
 
 def damage_slots(home: Path, numbers: range) -> None:

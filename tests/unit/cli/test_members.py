@@ -11,11 +11,10 @@ import pytest
 
 from sequencer.api.genesis_file import read_genesis
 from sequencer.cli.commands.exports import read_export
-from sequencer.cli.common import CommandError
-from sequencer.execution.continuation.export import MAX_EXPORT_BYTES
 from sequencer.protocol.chain.genesis import GenesisExecutor
 from sequencer.protocol.chain.l1 import L1Config
 from sequencer.protocol.crypto.signatures import Ed25519Signer
+from sequencer.protocol.errors import VerificationError
 from tests.support.cli import JsonCli
 
 OUTSIDER = Ed25519Signer(bytes(32)).public_key
@@ -82,13 +81,13 @@ def test_member_file_without_a_member_is_refused(ceremony: Ceremony) -> None:
     assert "member.json" in ceremony.join(code=2)["message"]
 
 
-def test_export_above_the_limit_is_refused_without_being_read(ceremony: Ceremony, tmp_path: Path) -> None:
+def test_huge_file_that_is_no_export_is_refused_without_being_read(ceremony: Ceremony, tmp_path: Path) -> None:
     with (tmp_path / "huge").open("wb") as file:
-        file.truncate(MAX_EXPORT_BYTES + 1)  # The file is sparse.
+        file.truncate(1 << 32)  # The file is sparse.
     tracemalloc.start()
     try:
-        with pytest.raises(CommandError, match="exceeds"):
+        with pytest.raises(VerificationError, match="not an export"):
             read_export(tmp_path / "huge", tmp_path / "net" / "genesis.bin", None, None)
-        assert tracemalloc.get_traced_memory()[1] < MAX_EXPORT_BYTES // 8
+        assert tracemalloc.get_traced_memory()[1] < 1 << 28
     finally:
         tracemalloc.stop()

@@ -100,9 +100,9 @@ def test_U4_waiting_bundle_pays_at_most_its_deposit_after_a_price_has_risen() ->
     chain.run(chain.bundle(write_leg(ALPHA, "a"), write_leg(DELTA, "a")))
     balance = chain.engine.get_fee_balance(ALICE)
     upgrade(chain, fee_per_key_height=10**6)
-    assert len(chain.engine.pending) == 1
+    assert chain.engine.pending[0].deposit
     chain.run_until(2 + DECIDE_WITHIN)
-    assert (chain.engine.pending, chain.engine.get_fee_balance(ALICE)) == ((), balance)
+    assert (len(chain.engine.pending), chain.engine.get_fee_balance(ALICE)) == (0, balance)
 
 
 def test_U4_stakes_stay_bonded_and_only_the_new_validators_are_candidates() -> None:

@@ -1,0 +1,70 @@
+"""The file of an export. It is an SQLite database, so that large states never have to fit in memory (U2).
+
+Its one table holds the encoded export under the key `export`, and the tree nodes of large states as `StateStore` does.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+import weakref
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import closing, contextmanager
+from pathlib import Path
+
+from sequencer.node.store.database import Record
+from sequencer.node.store.states import StateStore
+from sequencer.protocol.errors import StoreError
+from sequencer.protocol.primitives import RollupId
+from sequencer.protocol.state.state_tree import StateTree
+
+_EXPORT_KEY = b"export"
+
+
+def write_export_file(path: Path, export: bytes, states: Mapping[RollupId, StateTree]) -> None:
+    """Create the file atomically, or raise `StoreError`."""
+    partial = path.with_name(f"{path.name}.partial")
+    partial.unlink(missing_ok=True)
+    try:
+        with _wrap_errors(path), closing(sqlite3.connect(partial)) as connection, connection:
+            connection.execute("CREATE TABLE records (key BLOB PRIMARY KEY, value BLOB NOT NULL)")
+            table = _Table(path, connection)
+            table.write([(_EXPORT_KEY, export)])
+            StateStore(table).save(states)
+        partial.replace(path)
+    finally:
+        partial.unlink(missing_ok=True)
+
+
+def open_export_file(path: Path) -> tuple[bytes, StateStore]:
+    """Return the encoded export and its states, or raise `StoreError`. The file stays open while they are in use."""
+    with _wrap_errors(path):
+        connection = sqlite3.connect(f"{path.absolute().as_uri()}?mode=ro", uri=True, check_same_thread=False)
+    table = _Table(path, connection)
+    weakref.finalize(table, connection.close)
+    return table.read(_EXPORT_KEY) or b"", StateStore(table)
+
+
+class _Table:
+    """Implements `Database` for records that are never deleted."""
+
+    def __init__(self, path: Path, connection: sqlite3.Connection) -> None:
+        self._path, self._connection = path, connection
+
+    def read(self, key: bytes) -> bytes | None:
+        with _wrap_errors(self._path):
+            row = self._connection.execute("SELECT value FROM records WHERE key = ?", (key,)).fetchone()
+        return row[0] if row and isinstance(row[0], bytes) else None
+
+    def write(self, records: Iterable[Record]) -> None:
+        self._connection.executemany("INSERT OR REPLACE INTO records VALUES (?, ?)", records)
+
+    def sync(self) -> None:
+        self._connection.commit()
+
+
+@contextmanager
+def _wrap_errors(path: Path) -> Iterator[None]:
+    try:
+        yield
+    except sqlite3.Error as error:
+        raise StoreError(f"{path}: {error}") from None
