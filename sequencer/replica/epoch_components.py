@@ -71,6 +71,7 @@ class EpochComponents:
         recovery = replace(
             self._stored_later,
             snapshot_header=self.engine.header,
+            storage=self.engine.storage,
             commitment=self.certifier.certificate,
             votes=(*self._stored_later.votes, *self.guard.rollback_records),
             batches=(*own, *self._stored_later.batches),
@@ -96,8 +97,7 @@ class EpochComponents:
         unordered = (each for each in stored.batches if each.header.position > head.cut[each.header.lane].position)
         recovery = replace(
             stored,
-            # A block in progress may be waiting for this validator's shares, so it starts again on a copy of the state.
-            snapshot=engine.take_snapshot() if engine.is_busy and header.height else None,
+            storage=engine.storage,
             snapshot_header=header,
             commitment=self.certifier.certificate,
             batches=tuple(unordered),
@@ -105,7 +105,8 @@ class EpochComponents:
             certificates=tuple(each for each in stored.certificates if each.view > head.view),
             vote_log_epoch=epoch,
         )
-        replay = Replay(config, recovery, None if engine.is_busy else engine)
+        # A block in progress may be waiting for this validator's shares, so it starts again on a copy of the state.
+        replay = Replay(config, recovery, (engine.copy() if header.height else None) if engine.is_busy else engine)
         replay.snapshot_schedule = self.snapshot_schedule
         self.services.rebind(replay.engine, self.committee)
         return EpochComponents(config, self.services, recovery, replay, self.committee, head, self)
