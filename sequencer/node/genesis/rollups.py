@@ -22,7 +22,7 @@ from sequencer.protocol.chain.kinds import (
     find_kind,
 )
 from sequencer.protocol.errors import DecodeError, LocalError
-from sequencer.protocol.parameters import MAX_SCANNED_BYTES
+from sequencer.protocol.parameters import MAX_SCANNED_BYTES, MAX_STATE_QUOTA
 from sequencer.protocol.primitives import NAME_PATTERN
 
 MAX_ROLLUPS = 64
@@ -38,9 +38,8 @@ FIRST_CHAIN_ID = 901
 REGISTRATION_BYTES = 64 << 20
 """The default quotas leave this much to the embedded rollups that register later."""
 MAX_DEFAULT_STATE_QUOTA = 128 << 20
-MAX_DEFAULT_EVM_QUOTA = 1 << 30
-MAX_EVM_STATE_BYTES = 1_408 << 20
-"""The total for the EVM rollups of a network without an L1. With more, its states might not fit in an export (U2)."""
+DEFAULT_EVM_QUOTA = 4 << 30
+"""For each EVM rollup of a network without an L1."""
 DEFAULT_CALL_GROUP = 1
 DEFAULT_GAS_PER_SECOND = 15_000_000
 
@@ -56,7 +55,7 @@ class _Option(NamedTuple):
 _OPTIONS = {
     "executors": _Option(1, MAX_EXECUTORS, "attestations", "the number of nodes that execute an external rollup"),
     "chain_id": _Option(1, MAX_CHAIN_ID, "ethereum", "the chain id of an Ethereum rollup"),
-    "state_quota": _Option(1, MAX_EVM_STATE_BYTES, "state_quota", "the largest state of an embedded rollup in bytes"),
+    "state_quota": _Option(1, MAX_STATE_QUOTA, "state_quota", "the largest state of an embedded rollup in bytes"),
     "call_group": _Option(
         0, MAX_CALL_GROUP, "calls", "the group of embedded EVM rollups that call each other (default 1, or 0 for none)"
     ),
@@ -124,22 +123,19 @@ def parse_rollups(text: str, chain_ids: Iterable[int] | None = None) -> tuple[Ro
 
 
 def divide_state_quota(rollups: Sequence[RollupConfig], system_quota: int, has_l1: bool) -> list[int]:
-    """Return each rollup's quota. Those that have state and name none share what the others have left (A28)."""
+    """Return each rollup's quota. Those that count towards the common limit and name none share its rest (A28)."""
     exempt = [each for each in rollups if each.supports.evm_bundles and not has_l1]
-    scanned = [each for each in rollups if each not in exempt]
-    quotas = _divide(scanned, MAX_SCANNED_BYTES - system_quota, REGISTRATION_BYTES, MAX_DEFAULT_STATE_QUOTA)
-    quotas |= _divide(exempt, MAX_EVM_STATE_BYTES, 0, MAX_DEFAULT_EVM_QUOTA)
-    return [quotas[each.name] for each in rollups]
-
-
-def _divide(rollups: Sequence[RollupConfig], total: int, reserved: int, max_share: int) -> dict[str, int]:
-    sharing = [each for each in rollups if each.supports.state_quota and not each.state_quota]
-    left = total - sum(each.state_quota for each in rollups)
+    scanned = [each for each in rollups if each.supports.state_quota and each not in exempt]
+    sharing, limit = [each for each in scanned if not each.state_quota], MAX_SCANNED_BYTES - system_quota
+    left = limit - sum(each.state_quota for each in scanned)
     if left < len(sharing):
-        names = ", ".join(each.name for each in rollups if each.supports.state_quota)
-        raise LocalError(f"--rollups: {names} can have {total} bytes in total; lower a state_quota")
-    share = min(max_share, max(left - reserved, left // 2, len(sharing)) // max(1, len(sharing)))
-    return {each.name: share if each in sharing else each.state_quota for each in rollups}
+        names = ", ".join(each.name for each in scanned)
+        raise LocalError(f"--rollups: {names} can have {limit} bytes in total; lower a state_quota")
+    share = min(
+        MAX_DEFAULT_STATE_QUOTA, max(left - REGISTRATION_BYTES, left // 2, len(sharing)) // max(1, len(sharing))
+    )
+    defaults = {each.name: share for each in sharing} | {each.name: DEFAULT_EVM_QUOTA for each in exempt}
+    return [each.state_quota or defaults.get(each.name, 0) for each in rollups]
 
 
 def _parse_rollup(part: str) -> RollupConfig:

@@ -162,7 +162,7 @@ def test_only_a_devnet_has_well_known_evm_chain_ids() -> None:
     assert min(drawn) >= 2**32
 
 
-@pytest.mark.parametrize(("l1", "quota"), [(None, 704 << 20), ("anvil", 128 << 20)])
+@pytest.mark.parametrize(("l1", "quota"), [(None, 4 << 30), ("anvil", 128 << 20)])
 def test_evm_rollups_have_large_quotas_unless_an_l1_needs_their_claims(l1: str | None, quota: int) -> None:
     genesis = generate_network(DevnetConfig(1, "a:evm,b:evm", 1, l1=l1)).genesis
     assert genesis.state_quotas == {0: 64 << 20, 1: quota, 2: quota}
