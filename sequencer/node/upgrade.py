@@ -16,12 +16,14 @@ from sequencer.node.home.home import Home, HomeError, read_seat_file, write_home
 from sequencer.node.node import make_replica_config, open_store
 from sequencer.node.store.block_reader import BlockReader
 from sequencer.node.store.export_file import write_export_file
+from sequencer.node.store.inherited_head import write_inherited_head
 from sequencer.node.store.node_store import NodeStore
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate
 from sequencer.protocol.chain.epoch_change import EpochChange
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.errors import DamagedStateError, StoreError
+from sequencer.protocol.ethereum.state import read_head
 from sequencer.protocol.light.trust import TrustedEpoch
 from sequencer.protocol.primitives import Height
 from sequencer.protocol.state.storage import MAX_INLINE_STATE_BYTES
@@ -52,8 +54,11 @@ def read_progress(home: Home) -> Progress:
         )
 
 
-def export_home(home: Home, path: Path, height: Height | None = None) -> Commitment:
+def export_home(home: Home, path: Path, height: Height | None = None) -> tuple[Commitment, TrustedEpoch | None]:
     """Write the export of the block at `height`, by default the newest certified one that the node has.
+
+    Returns:
+        The block's commitment, and the newest epoch whose end the export proves.
 
     Raises:
         LocalError: The node is running, or cannot prove the block.
@@ -65,7 +70,8 @@ def export_home(home: Home, path: Path, height: Height | None = None) -> Commitm
         top = _find_top(store)
         certificate = _find_certificate(home, reader, top if height is None else min(height, top))
         if certificate is None or height not in (None, certificate.height):
-            remedy = "let it run first" if certificate is None else f"the next lower one is {certificate.height}"
+            otherwise = "let it run first" if height is None else "choose a later one, or omit --height"
+            remedy = otherwise if certificate is None else f"the next lower one is {certificate.height}"
             raise HomeError(home.path, f"the node has no certified block at this height; {remedy}", "not_certified")
         engine = _replay(home, store, certificate.height)
         if engine is None or engine.commitment.digest != certificate.digest:
@@ -74,7 +80,7 @@ def export_home(home: Home, path: Path, height: Height | None = None) -> Commitm
         changes = _list_changes(home, reader, engine.header)
         states = engine.capture_snapshot().find_large_states(MAX_INLINE_STATE_BYTES)
         write_export_file(path, make_export(engine, certificate, changes).to_bytes(), states)
-    return engine.commitment
+    return engine.commitment, TrustedEpoch(changes[-1].epoch, changes[-1].commitment.digest) if changes else None
 
 
 def upgrade_home(old: Home, genesis: Genesis, config: NodeConfig, path: Path) -> Height:
@@ -103,8 +109,13 @@ def upgrade_home(old: Home, genesis: Genesis, config: NodeConfig, path: Path) ->
         undo.callback(shutil.rmtree, path, ignore_errors=True)
         path.mkdir(mode=0o700, parents=True)
         for rollup in engine.genesis.rollups:
-            if rollup.supports.engine_api and rollup.id in engine.local_rollups and not engine.is_frozen(rollup.id):
-                _copy_geth(old, path, read_cursor(engine.get_state(rollup.id)).sealed)
+            if not rollup.supports.attestations or rollup.id not in engine.local_rollups or engine.is_frozen(rollup.id):
+                continue
+            state = engine.get_state(rollup.id)
+            if rollup.supports.engine_api:
+                _copy_geth(old, path, read_cursor(state).sealed)
+            elif rollup.supports.ethereum and (head := store.reader.find_evm_block(rollup.id, read_head(state).hash)):
+                write_inherited_head(path, head)
         snapshot, seat = engine.capture_snapshot() if engine.height else None, read_seat_file(old.path)
         write_home(
             path, config, old.keys, genesis, old.accounts, passphrase=old.passphrase, snapshot=snapshot, seat=seat

@@ -67,7 +67,7 @@ def export(
     if output.exists():
         raise CommandError(f"--output {output}: the file exists; choose another name")
     node = read_home(home, read_passphrase(passphrase_file))
-    commitment, progress = export_home(node, output, height), read_progress(node)
+    (commitment, trust), progress = export_home(node, output, height), read_progress(node)
     if later := max(0, progress.stored_height - commitment.height):
         print_diagnostic(f"warning: the export omits {later} later block(s) of this node", "yellow")
     result = {
@@ -76,7 +76,7 @@ def export(
         "epoch": commitment.epoch,
         "ends_epoch": commitment.is_closing,
         "commitment": "0x" + commitment.digest.hex(),
-        "trust": progress.trust and str(progress.trust),
+        "trust": trust and str(trust),
     }
     print_result(result, as_json)
 
@@ -105,6 +105,9 @@ def read_export(
         exported = Export.from_bytes(data)
     except (StoreError, VerificationError) as error:
         raise VerificationError(f"{path} is not an export of this version: {error}", check="export.format") from None
+    if (expected := exported.commitment.genesis_hash) != genesis.hash:
+        problem = f"--predecessor {predecessor}: the export was made under another genesis, 0x{expected.hex()}"
+        raise VerificationError(f"{problem}; pass that one or a home that has it", check="export.genesis_hash")
     if (height := exported.header.height) < certified_height:
         problem = f"the export is of height {height}, but {predecessor} has a certificate for {certified_height}"
         raise VerificationError(f"{problem}; use that node's export, or transactions are lost", check="export.stale")

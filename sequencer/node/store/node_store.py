@@ -33,6 +33,7 @@ from sequencer.node.store.epoch_changes import EpochChangeStore
 from sequencer.node.store.evidence_log import EvidenceLog
 from sequencer.node.store.files import MAX_FILE_BYTES
 from sequencer.node.store.index import BlockIndex
+from sequencer.node.store.inherited_head import read_inherited_head
 from sequencer.node.store.interface import PersistEffect, StoreEffect
 from sequencer.node.store.snapshots import SnapshotStore, find_provable_snapshot
 from sequencer.node.store.states import DEFAULT_CACHE_BYTES, STATE_DIRECTORY, StateStore
@@ -187,6 +188,7 @@ class NodeStore:
                 self._claims,
                 self._blocks.update_index,
                 is_consistent,
+                read_inherited_head(home),
             )
             opened.callback(self.reader.close)
             if is_validator:

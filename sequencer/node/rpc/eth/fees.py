@@ -41,9 +41,9 @@ async def get_gas_price(chain: Chain, params: NoParams) -> str:
 
 async def get_fee_history(chain: Chain, params: api.FeeHistoryParams) -> Json:
     """Return the fees of recent blocks. The range is shortened to the limit and to the blocks that the node has."""
-    newest, percentiles = chain.resolve_number(params.newest), params.percentiles
-    if newest > chain.head.number:
-        raise make_error(f"request beyond head block: requested {newest}, head {chain.head.number}")
+    head, newest, percentiles = chain.head, chain.resolve_number(params.newest), params.percentiles
+    if newest > head.number:
+        raise make_error(f"request beyond head block: requested {newest}, head {head.number}")
     if percentiles and list(percentiles) != sorted(percentiles):
         raise DecodeError("$.percentiles", "must be in ascending order")
     headers, rewards = list[Header](), list[list[str]]()
@@ -52,8 +52,10 @@ async def get_fee_history(chain: Chain, params: api.FeeHistoryParams) -> Json:
         try:
             (block,), _ = await chain.read_blocks(range(number, number + 1))
         except RpcError as error:
-            if error.code is not ErrorCode.PRUNED_HISTORY or not headers:
+            if error.code is not ErrorCode.PRUNED_HISTORY or not (headers or number == head.number):
                 raise
+            if not headers:  # The state has the head's header, but rewards would need its transactions.
+                headers, percentiles = [head], ()
             break
         headers.insert(0, block.header)
         if percentiles:
