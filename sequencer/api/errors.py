@@ -181,7 +181,7 @@ def explain_unknown_id(oldest_height: int) -> str:
         return "this node has not seen this id"
     return (
         f"this node has not seen this id or has pruned it (the oldest height kept is {oldest_height}); "
-        "ask a node with a longer retention"
+        "ask a node with a longer retention, or one from before the last upgrade"
     )
 
 

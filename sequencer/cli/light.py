@@ -125,6 +125,7 @@ def follow_node(url: str | None, genesis_file: Path | None, trust: str | None) -
         genesis = Genesis.from_bytes(data)
     else:
         genesis = read_genesis(genesis_file)
+        _check_same_upgrade(url, genesis)
     directory = get_state_directory(genesis)
     try:
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -140,6 +141,16 @@ def follow_node(url: str | None, genesis_file: Path | None, trust: str | None) -
                 path.write_text(json.dumps(list_evidence(error)))
                 print_diagnostic(f"evidence against {len(error.evidence)} validators is saved in {path}")
             raise
+
+
+def _check_same_upgrade(url: str | None, genesis: Genesis) -> None:
+    """Refuse a node on the other side of an upgrade. It would accept transactions, but prove nothing about them."""
+    status = call_node(url, "seq_status", {})
+    if status["network_id"] == "0x" + genesis.network_id.hex() and status["genesis_hash"] != "0x" + genesis.hash.hex():
+        raise CommandError(
+            "--genesis: the node follows another genesis of this network, as after an upgrade; "
+            "get the current genesis.bin from a source that you trust, or use another node"
+        )
 
 
 def _update(

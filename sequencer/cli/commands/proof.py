@@ -57,9 +57,10 @@ def receipt(
     response = call_node(url, "seq_getTransactionReceipt", {"id": bundle_id})
     require_known(url, bundle_id, response["status"])
     if response["proof"] is None:
-        raise CommandError(
-            f"no receipt is available for {bundle_id} (status: {response['status']})", response["status"]
-        )
+        message = f"no receipt is available for {bundle_id} (status: {response['status']})"
+        if response["status"] in ("committed", "aborted"):
+            message += "; it needs a certificate and the block that ordered it, which pruning or an upgrade can remove"
+        raise CommandError(message, response["status"])
     proven, saved = _verify_and_save(
         response["proof"], {"kind": "outcome", "id": bundle_id}, out, genesis_file, trust, url
     )

@@ -86,7 +86,8 @@ class BundleTrace:
     def _get_unordered_status(self) -> BundleStatus:
         if self.dropped is not None:
             return BundleStatus(self.dropped.reason.value)
-        return BundleStatus.UNKNOWN if self.bundle is None and self.evm_bundle is None else BundleStatus.PENDING
+        is_unknown = self.bundle is None and self.evm_bundle is None and self.deadline is None
+        return BundleStatus.UNKNOWN if is_unknown else BundleStatus.PENDING
 
 
 _STATUS_BY_REJECTION = {

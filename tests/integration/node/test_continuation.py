@@ -20,10 +20,12 @@ from sequencer.node.home.home import change_setting
 from sequencer.node.store.disk import Disk
 from sequencer.node.store.epoch_changes import EpochChangeStore
 from sequencer.node.store.export_file import open_export_file, write_export_file
+from sequencer.node.store.inherited_head import INHERITED_HEAD_FILE
 from sequencer.protocol.chain.epoch_change import EpochChange
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.items.inbox import WEI_PER_GWEI
 from sequencer.protocol.items.outcome import Status
+from sequencer.sdk import BundleBuilder, operation, sign_bundle
 from sequencer.sdk.bridge import Bridge, L1Client
 from sequencer.sdk.errors import ResponseError
 from sequencer.sdk.evm import Call, EvmClient
@@ -161,6 +163,7 @@ async def test_U1_nodes_stop_after_their_last_epoch_and_an_external_rollup_conti
             await client.endpoint.request(methods.SEND_TRANSACTION, methods.SendParams(RawTransaction(b"any item")))
     assert refusal.value.code == ErrorCode.UNAVAILABLE
 
+    first_end = await cluster.get_height("val0")
     await restart(-1, *names)
     await cluster.wait_for_height(await cluster.get_height("val0") + 1, *names)
     await commit_transfer(cluster, 5)
@@ -178,6 +181,8 @@ async def test_U1_nodes_stop_after_their_last_epoch_and_an_external_rollup_conti
     assert {(each["epoch"], each["ends_epoch"]) for each in results} == {(last_epoch, True)}
     assert len({each["commitment"] for each in results}) == 1
     create = ("init", "--home", new, "--validators", "val0=127.0.0.1:21000", "--predecessor", old / "val0")
+    early = await cli("node", "export", "--home", old / "val0", "--output", tmp_path / "early", "--height", first_end)
+    assert early["trust"] == f"0:{early['commitment']}"
     await cli(*create, "--export", tmp_path / "val1", "--param", "idle_ms=50")
     upgrade = ("node", "upgrade", "--genesis", new / "genesis.bin", "--output", new / "alpha-0", "--home")
     assert "new keys" in (await cli(*upgrade, old / "val0", code=2))["message"]
@@ -190,13 +195,15 @@ async def test_U1_nodes_stop_after_their_last_epoch_and_an_external_rollup_conti
 
     # The second continuation resumes below the executor's last transfer, which it must therefore forget.
     async with cluster.nodes["val0"].client as client:
-        height, third = (await client.get_status()).certified_height, tmp_path / "third"
+        payment = await client.pay(cluster.accounts["bob"], cluster.accounts["alice"].address, 1)
+    height, third = payment.certified_height, tmp_path / "third"  # The status can name one without a certificate.
     await commit_transfer(cluster, 10)
     await cluster.wait_for_height(await cluster.get_height("val0"), "alpha-0")
     await cluster.kill("val0", "alpha-0")
     await cli("node", "export", "--home", new / "val0", "--output", tmp_path / "second", "--height", height)
-    source = ("--export", tmp_path / "second", "--predecessor", new / "genesis.bin")
-    await cli("init", "--home", third, "--validators", "val0=127.0.0.1:21000", *source)
+    create = ("init", "--home", third, "--validators", "val0=127.0.0.1:21000", "--export", tmp_path / "second")
+    assert "another genesis" in (await cli(*create, "--predecessor", old / "val0", code=1))["message"]
+    await cli(*create, "--predecessor", new / "genesis.bin")
     upgrade = ("node", "upgrade", "--genesis", third / "genesis.bin", "--output", third / "alpha-0", "--home")
     assert "directly follows" in (await cli(*upgrade, old / "alpha-0", code=2))["message"]
     await cli(*upgrade, new / "alpha-0")
@@ -204,6 +211,58 @@ async def test_U1_nodes_stop_after_their_last_epoch_and_an_external_rollup_conti
     await commit_transfer(cluster, 2)
     await cluster.wait_for_height(await cluster.get_height("val0"), "alpha-0")
     assert await cluster.get_gold("alpha-0", "bob") == gold + 3
+
+
+async def test_U4_clients_of_a_continuation_find_a_waiting_bundle_and_the_head_of_an_external_evm_rollup(
+    tmp_path: Path, nursery: trio.Nursery, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
+    old, new, cli = tmp_path / "old", tmp_path / "new", Commands(capsys)
+    rollups, parameters = "absent:executors=1,far:evm:executors=1", {"max_blocking_heights": 256}
+    cluster = NodeCluster(old, nursery, ("val0",), rollups=rollups, parameters=parameters)
+    alice, latest = cluster.accounts["alice"], ("far", "eth_getBlockByNumber", "latest")
+    await cluster.start("val0", "far-0")
+    async with cluster.nodes["far-0"].client as client:
+        evm = EvmClient(client)
+        await evm.transact(Call("far", bytes(20), value=1, key=derive_key(0)), seconds=WAIT_SECONDS)
+        head = await evm.request(*latest, False)
+        builder = BundleBuilder(cluster.genesis)
+        builder.add_leg("absent", alice, [operation("transfer", "gold", alice.address, 1)])
+        waiting = sign_bundle(builder.build(alice, 0, await cluster.get_height("val0"), decide_within=256), [alice])
+        await client.send(waiting)
+        with trio.fail_after(WAIT_SECONDS):
+            while (await client.get_receipt(waiting.id)).height is None:
+                await trio.lowlevel.checkpoint()
+    height = await cluster.get_height("far-0")
+    async with cluster.nodes["far-0"].client as client:
+        await client.pay(cluster.accounts["bob"], alice.address, 1)  # Its receipt needs a later certificate.
+    await cluster.kill("val0", "far-0")
+    assert (await cli("node", "export", "--home", old / "far-0", "--output", tmp_path / "export"))["height"] > height
+    source = ("--export", tmp_path / "export", "--predecessor", old / "val0" / "genesis.bin")
+    await cli("init", "--home", new, "--validators", "val0=127.0.0.1:21000", *source, "--param", "idle_ms=1000")
+    await cli("node", "upgrade", "--home", old / "far-0", "--genesis", new / "genesis.bin", "--output", new / "far-0")
+
+    await start_continuation(cluster, new, "val0", "far-0")
+    async with cluster.nodes["far-0"].client as client:
+        assert (await client.get_receipt(waiting.id)).status == "pending"
+        assert await EvmClient(client).request(*latest, False) == head
+        assert await EvmClient(client).request("far", "eth_getBlockByHash", head["hash"], False) == head
+        trace = await cli("bundle", "trace", "0x" + waiting.id.hex(), "--rpc", client.endpoint.url)
+        assert trace["status"] == "pending"
+        outdated = ("--genesis", old / "val0" / "genesis.bin", "--rpc", client.endpoint.url)
+        assert "after an upgrade" in (await cli("proof", "sync", *outdated, code=2))["message"]
+
+    await cluster.kill("far-0")
+    (new / "far-0" / INHERITED_HEAD_FILE).unlink()  # State sync and pruning also leave only the header.
+    await cluster.start("far-0")
+    async with cluster.nodes["far-0"].client as client:
+        evm = EvmClient(client)
+        del head["transactions"], head["size"]
+        assert await evm.request(*latest, False) == head
+        fees = await evm.request("far", "eth_feeHistory", "0xa", "latest", [20])
+        assert (fees["baseFeePerGas"][0], "reward" in fees) == (head["baseFeePerGas"], False)
+        with pytest.raises(ResponseError, match="pruned history"):
+            await evm.request(*latest, True)
 
 
 COUNTER = bytes.fromhex("67" + "5f546001015f5500" + "5f5260086018f3")

@@ -17,17 +17,25 @@ function describeChange(before, after) {
   return changes.join(", ") || "no change";
 }
 
+/** Returns the oldest recent committee that the node knows. It knows none from before an upgrade. */
+async function findOldest(current) {
+  for (let epoch = Math.max(0, current.epoch - RECENT_EPOCHS); epoch < current.epoch; epoch++) {
+    const found = await call("seq_validators", { epoch }).catch(() => null);
+    if (found) return found;
+  }
+  return current;
+}
+
 let shownEpoch;
 
 /** Redraws when the epoch has changed. `committee` is the result of seq_validators. */
 export async function updateEpochs({ committee }) {
   if (!committee || committee.epoch === shownEpoch) return;
   const { epoch, validators } = committee;
-  const first = Math.max(0, epoch - RECENT_EPOCHS);
-  const [next, oldest, ends] = await Promise.all([
+  const oldest = await findOldest(committee);
+  const [next, ends] = await Promise.all([
     call("seq_validators", { epoch: epoch + 1 }),
-    call("seq_validators", { epoch: first }),
-    call("seq_getEpochChanges", { from: first, limit: RECENT_EPOCHS }),
+    call("seq_getEpochChanges", { from: oldest.epoch, limit: RECENT_EPOCHS }),
   ]);
   render("next-epoch", `Committee of the next epoch: ${describeChange(validators, next.validators)}.`);
   const rows = ends.map((end, index) => [
@@ -38,5 +46,5 @@ export async function updateEpochs({ committee }) {
   ]);
   renderCard("epochs", rows.length, table(["Epoch", "First block", "Began", "Committee"], rows.reverse()));
   // The node may not have stored the newest change yet.
-  if (first + ends.length >= epoch) shownEpoch = epoch;
+  if (oldest.epoch + ends.length >= epoch) shownEpoch = epoch;
 }
