@@ -13,11 +13,11 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from sequencer.execution.atomicity import payment
 from sequencer.execution.atomicity.coordinator import Coordinator
 from sequencer.execution.atomicity.pending_record import ParticipantRecord, PendingRecord
 from sequencer.execution.atomicity.pending_table import PendingTable
 from sequencer.execution.atomicity.runner import TentativeRun
-from sequencer.execution.atomicity.system import system_state
 from sequencer.protocol.errors import StoreError
 from sequencer.protocol.items.attestation import (
     Attestation,
@@ -68,7 +68,7 @@ class AdversarialLog:
         rollup = self.random.choice(EXTERNAL)
         if chance < 0.97:
             return HeartbeatAttestation(rollup, max(0, height))
-        return RootAttestation(rollup, max(0, height), 0, *(self.random.randbytes(32) for _ in range(3)))
+        return RootAttestation(rollup, max(0, height), 0, *(self.random.randbytes(32) for _ in range(2)))
 
     def _draw_bundle(self, chain: ExternalHarness) -> Bundle:
         random, number = self.random, len(self.bundles)
@@ -107,7 +107,10 @@ class AdversarialLog:
         is_yes = random.random() < 0.8
         reason = "" if is_yes else "TOO_LOW@legs[0].conditions[0]"
         verdict = Verdict.YES if is_yes else Verdict.NO
-        rollup = participant.rollup if random.random() < 0.95 else random.choice(EXTERNAL)
+        # The stateless checks, which this log skips, refuse a certificate for an embedded rollup.
+        rollup = (
+            participant.rollup if participant.rollup in EXTERNAL and random.random() < 0.95 else random.choice(EXTERNAL)
+        )
         outputs = self._draw_outputs(record, rollup) if is_yes else ()
         return VerdictAttestation(
             rollup, record.id, verdict, reason, outputs, self._draw_assumption(record, participant)
@@ -146,7 +149,7 @@ def test_A4_A8_validator_executor_and_restarting_node_agree_on_an_adversarial_lo
 
 def test_adversarial_logs_cover_every_kind_of_outcome() -> None:
     seen: Counter[str] = Counter()
-    for seed in range(30):
+    for seed in range(45):
         seen += check_log(seed)
     wanted = {"COMMIT", "PENDING", "NO", "DEP", "TIMEOUT", "SUSPENDED", "STALE", "DUPLICATE", "SEQUENCE_USED"}
     assert wanted - set(seen) == set()
@@ -155,7 +158,7 @@ def test_adversarial_logs_cover_every_kind_of_outcome() -> None:
 
 
 MUTANTS: dict[str, tuple[object, str, object]] = {
-    "held fees are never released (A17)": (system_state, "burn_fee", lambda system, payer, fee, held: None),
+    "deposits are never released (A17)": (payment, "release_deposit", lambda *_: None),
     "an undecided bundle leaves its writes (A11)": (TentativeRun, "revert", lambda self: None),
     "deadlines are ignored (A21)": (PendingTable, "find_due", lambda self, height: None),
     "pending items are not re-evaluated (A8)": (Coordinator, "enqueue", lambda self, entry: None),

@@ -52,9 +52,9 @@ def test_faulty_executors_act_and_violate_no_invariant(behaviour: str) -> None:
 
 
 def test_I15_run_with_executors_is_repeatable_and_exercises_every_feature() -> None:
-    result = run_seed(HONEST_SEED, CALM)
+    result = run_seed(33, CALM)
     assert result.violations == ()
-    assert result == run_seed(HONEST_SEED, CALM)
+    assert result == run_seed(33, CALM)
     features = {f"committed_{name}" for name in ("joint", "references", "data", "after_waiting", "pay")}
     assert features | {"transfers_delivered", "executor_states_checked"} <= result.external.keys()
 

@@ -6,7 +6,6 @@ from collections import Counter
 
 import pytest
 
-from sequencer.execution.atomicity import inbox
 from sequencer.testing.simulation import l1
 from sequencer.testing.simulation.options import SimulationOptions
 from sequencer.testing.simulation.runner import run_seed
@@ -38,7 +37,7 @@ def test_B4_quorum_that_reads_unfinalized_blocks_is_reported(monkeypatch: pytest
 
 
 def test_B5_lost_deposit_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(inbox, "return_deposit", lambda *_: None)
+    monkeypatch.setattr("sequencer.execution.transfers.reserves.record_withdrawal", lambda *_: None)
     assert "B5" in {violation.rule for violation in Simulation(50, QUIET).run().violations}
 
 
