@@ -34,9 +34,11 @@ from sequencer.protocol.host.peer_messages import (
     GetEpochChanges,
     GetSnapshot,
     GetSnapshotChunk,
+    GetStateNodes,
     PeerMessage,
     SnapshotChunk,
     SnapshotOffer,
+    StateNodes,
     SyncRequest,
 )
 from sequencer.protocol.host.recovery import EMPTY_RECOVERY, RecoveredState
@@ -112,6 +114,9 @@ class GatedStore:
     def load_snapshot(self, request: GetSnapshot) -> SnapshotOffer:
         return SnapshotOffer(1, len(self.blocks), None)
 
+    def load_state_nodes(self, request: GetStateNodes) -> StateNodes:
+        return StateNodes(request.digest, ())
+
     def load_snapshot_chunk(self, request: GetSnapshotChunk) -> SnapshotChunk:
         return SnapshotChunk(request.height, request.index, self.snapshot)
 
@@ -186,5 +191,5 @@ def make_send(number: int) -> Send:
 
 
 def make_driver(core: ScriptedCore, store: GatedStore, sink: RecordingSink) -> Driver:
-    rules = ItemRules(bytes(32), frozenset({1}), {}, 6)
+    rules = ItemRules(bytes(32), bytes(32), frozenset({1}), {}, 6)
     return Driver(core, store, sink, lambda: rules, verify_ed25519_batch, CollectorRegistry(), nullcontext)

@@ -159,7 +159,10 @@ class InMemoryBackend:
     async def read_state(self, height: int, rollup: int, key: str) -> StateReading:
         return self.get_executed_state(rollup).read_state(height, rollup, key)
 
-    async def get_rollup_state(self, height: int) -> None:
+    def check_storage(self) -> None:
+        self.engine.check_storage()
+
+    async def get_rollup_state(self, height: int, paths: Sequence[bytes]) -> None:
         return None
 
     async def get_geth_blocks(self, first: int, last: int) -> list[bytes]:
@@ -247,6 +250,7 @@ class InMemoryBackend:
         return StatusResponse(
             name="val0",
             network_id=self._genesis.network_id,
+            genesis_hash=self._genesis.hash,
             network=self._genesis.name,
             role="validator",
             epoch=0,

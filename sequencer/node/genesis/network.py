@@ -10,6 +10,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 
 from sequencer.api.results.state import DevAccount
+from sequencer.execution.engine.snapshot import EngineSnapshot
 from sequencer.node.genesis.accounts import make_accounts, make_fee_balances, make_rollup_state, make_stake_accounts
 from sequencer.node.genesis.allocations import allocate
 from sequencer.node.genesis.evm_accounts import make_standard_contracts
@@ -58,6 +59,8 @@ class NetworkConfig:
     """Further accounts that get the fee balance of a service."""
     states: Mapping[str, Mapping[str, StateValue]] = field(default_factory=dict)
     """Further state entries by rollup name. The state files take precedence."""
+    has_l1: bool = False
+    """Whether the genesis will get a contract, which limits the state quotas (A28)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,8 +75,8 @@ class NetworkSpec:
     """Executors of all external rollups, sorted by name."""
     stake_accounts: tuple[DevAccount, ...] = ()
     """The account that owns each validator's stake, in genesis order."""
-    inherited_state: bytes | None = None
-    """The initial state of a continuation."""
+    snapshot: EngineSnapshot | None = None
+    """The state from which a continuation resumes."""
 
 
 def create_network(
@@ -139,7 +142,7 @@ def make_genesis(config: NetworkConfig, members: Sequence[Member], accounts: Seq
 def _make_rollups(
     network: NetworkConfig, parameters: Parameters, accounts: Sequence[DevAccount], members: Sequence[Member]
 ) -> Iterator[Rollup]:
-    quotas = divide_state_quota(network.rollups, parameters.system_state_quota)
+    quotas = divide_state_quota(network.rollups, parameters.system_state_quota, network.has_l1)
     files = group_state_files(network.state_files, [config.name for config in network.rollups])
     for number, (config, quota) in enumerate(zip(network.rollups, quotas, strict=True), 1):
         executors = list_genesis_executors(members, config.name)

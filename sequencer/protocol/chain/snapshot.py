@@ -24,6 +24,9 @@ SNAPSHOT_CHUNK_BYTES = 256 << 10
 """The size of every chunk except the last."""
 MAX_SNAPSHOT_CHUNKS = 4_096
 """Limits the download that one manifest can cause to 1 GiB."""
+MAX_STATE_NODES = 1_024
+MAX_STATE_NODES_BYTES = 512 << 10
+"""The limits on the tree nodes of a large state in one response."""
 
 ChunkDigests: TypeAlias = tuple[Digest, ...]
 
@@ -48,7 +51,7 @@ class SnapshotManifest(WireStruct, frozen=True):
         """The commitment whose roots the snapshot must match."""
         return self.chain.commitments[0]
 
-    def verify(self, network_id: Digest, committee: Committee, verifier: Verifier) -> None:
+    def verify(self, genesis_hash: Digest, committee: Committee, verifier: Verifier) -> None:
         """Raise `PeerError` unless the manifest is consistent and its commitment is certified."""
         name = f"snapshot {self.height}"
         if len(self.chunks) != count_chunks(self.size):
@@ -60,7 +63,7 @@ class SnapshotManifest(WireStruct, frozen=True):
         if (self.commitment.height, self.commitment.block_digest) != (self.height, self.header.digest):
             raise PeerError(f"{name} has the commitment of another block", check="snapshot.block")
         try:
-            self.chain.verify(network_id, committee, verifier)
+            self.chain.verify(genesis_hash, committee, verifier)
         except VerificationError as error:
             raise PeerError(f"{name}: {error}", check=error.check) from None
 

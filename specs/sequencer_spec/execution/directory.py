@@ -13,7 +13,7 @@ from sequencer_spec.execution.vm import State, require
 from sequencer_spec.hashing import Tag, hash_tagged
 from sequencer_spec.types.bundle import Operation
 from sequencer_spec.types.directory import DirectoryEntry, ExecutorKey, RollupRequest
-from sequencer_spec.types.genesis import MAX_STATE_BYTES, Genesis, GenesisExecutor, Rollup, RollupKind
+from sequencer_spec.types.genesis import MAX_SCANNED_BYTES, Genesis, GenesisExecutor, Rollup, RollupKind
 from sequencer_spec.types.primitives import Address, Epoch, Height, RollupId
 
 OPERATIONS = ("register", "set_executor")
@@ -70,7 +70,7 @@ class Directory:
         require(balances.get(payer, 0) >= deposit, "INSUFFICIENT")
         require(len(known) < 256 and rollup_id <= U32_MAX, "DIRECTORY_FULL")
         require(all(each.name != request.name for each in known), "NAME_TAKEN")
-        require(sum(self._genesis.state_quotas.values()) + quotas <= MAX_STATE_BYTES, "QUOTA_FULL")
+        require(self._genesis.scanned_bytes + quotas <= MAX_SCANNED_BYTES, "QUOTA_FULL")
         digest = hash_tagged(Tag.ROLLUP_CHAIN_ID, self._genesis.network_id + rollup_id.to_bytes(4) + payer)
         chain_id = 2**32 + int.from_bytes(digest) % (2**52 - 2**32 - 20) if request.is_ethereum else 0
         require(not chain_id or all(each.chain_id != chain_id for each in known), "CHAIN_ID_TAKEN")
@@ -122,9 +122,26 @@ class Directory:
             if key in started:
                 self.in_force.append(self.rollups[key])
         self.next_keys = {}
+        self.record_digest()
+        return self._amend_genesis()
+
+    def resume(self, genesis: Genesis) -> Genesis:
+        """Adopt a continuation's quotas and plug-in versions, and return it with the rollups in force (U4)."""
+        self._genesis = genesis
+        for new in genesis.rollups:
+            entry = self.rollups[new.id]
+            rollup = replace(entry.rollup, state_quota=new.state_quota, plugin=new.plugin)
+            self.rollups[new.id] = replace(entry, rollup=rollup)
+        self.in_force = [self.rollups[each.rollup.id] for each in self.in_force]
+        return self._amend_genesis() if self.digest else genesis
+
+    def record_digest(self) -> None:
+        """Write the hash of the directory in force to the system state (A50)."""
         self.entries["directory"] = hash_tagged(Tag.DIRECTORY, encode(self.in_force))
+
+    def _amend_genesis(self) -> Genesis:
         amended = replace(self._genesis, rollups=tuple(map(self._add_state, self.in_force)))
-        vars(amended)["network_id"] = self._genesis.network_id  # The network keeps its identity.
+        vars(amended)["hash"] = self._genesis.hash  # The genesis keeps its identity.
         return amended
 
     def _add_state(self, entry: DirectoryEntry) -> Rollup:

@@ -28,7 +28,7 @@ from sequencer.protocol.chain.l1 import (
     encode_l1_checkpoint,
     encode_l1_committee,
 )
-from sequencer.protocol.committee import Validator
+from sequencer.protocol.committee import Validator, make_committee
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.errors import SequencerError, VerificationError
 from sequencer.protocol.ethereum.hashing import keccak
@@ -103,7 +103,12 @@ class Network:
 
     def make_relayer(self, key: bytes = KEY, replace_seconds: float = 60, **options: Any) -> Relayer:
         return Relayer(
-            self.contract, key, make_validators(0), self.get_epoch_change, replace_seconds=replace_seconds, **options
+            self.contract,
+            key,
+            make_committee(ZERO_DIGEST, 0, make_validators(0)),
+            self.get_epoch_change,
+            replace_seconds=replace_seconds,
+            **options,
         )
 
     async def count_anchored(self) -> int:
@@ -314,7 +319,9 @@ async def test_relayer_reports_an_outage_once_and_stops_when_the_contract_is_fro
         return await network.get_epoch_change(epoch)
 
     with pytest.raises(L1Error) as stop:
-        await Relayer(network.contract, KEY, make_validators(0), fetch).run(reports.append, 0)
+        await Relayer(network.contract, KEY, make_committee(ZERO_DIGEST, 0, make_validators(0)), fetch).run(
+            reports.append, 0
+        )
     assert (stop.value.reason, list(map(type, reports))) == ("Frozen", [UnreachableError, PostedCheckpoint])
 
 
@@ -529,7 +536,7 @@ async def test_U5_contract_is_handed_over_only_by_a_quorum_of_the_committee_that
     contract, heirs = network.contract, compute_l1_committee_hash(make_validators(9))
     config = contract.config
     await contract.post_checkpoint(KEY, network.end_epoch(), make_validators(0))
-    deadline = (await contract.get_status()).freezable_at
+    before = await contract.get_status()
 
     async def hand_over(
         epoch: int = 1, signers: tuple[int, ...] = (1, 2, 3), number: int = 1, to: bytes = heirs
@@ -550,8 +557,9 @@ async def test_U5_contract_is_handed_over_only_by_a_quorum_of_the_committee_that
     assert await hand_over(to=compute_l1_committee_hash(make_validators(1))) == "WrongCommittee"
     assert await hand_over() == "accepted"
     assert await hand_over() == "WrongCommittee"
-    status = await SettlementContract(contract.l1, replace(config, first_epoch=1)).get_status()
-    assert (status.anchored_epochs, status.anchored_height, status.freezable_at) == (0, 0, deadline)
+    status = await contract.get_status()
+    assert (status.anchored_epochs, status.freezable_at) == (1, before.freezable_at)
+    assert status.anchored_height == before.anchored_height > 0
     with pytest.raises(L1Error) as refusal:
         await contract.post_checkpoint(KEY, network.end_epoch(), make_validators(1))
     assert refusal.value.reason == "WrongCommittee"

@@ -44,6 +44,13 @@ def test_seed_with_the_economics_of_init_has_the_default_bond() -> None:
     assert genesis.parameters.executor_bond == Parameters().executor_bond
 
 
+def test_I30_two_upgrades_lose_nothing_and_a_wrong_takeover_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
+    result = run_seed(0, SimulationOptions(faults=(), external="always", upgrades="always"))
+    assert (result.violations, result.fired["upgrade"]) == ((), 2)
+    monkeypatch.setattr("sequencer.execution.engine.takeover.retire_validators", lambda *_: None)
+    assert run_seed(0, SimulationOptions(faults=(), upgrades="always")).violations[0].rule == "I30"
+
+
 def test_R2_validator_that_missed_a_gap_between_finalizations_syncs_backwards() -> None:
     result = run_seed(1, SimulationOptions(faults=(), backward_sync="always"))
     assert (result.violations, result.fired["backward_sync"]) == ((), 1)
@@ -69,3 +76,17 @@ def test_I16_executors_that_ignore_their_clients_receipts_are_reported(monkeypat
 def test_E8_receipt_that_the_light_client_refuses_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(receipts, "encode_leg_leaf", lambda *_: b"")
     assert {each.rule for each in run_seed(0, SimulationOptions(faults=(), light_client="always")).violations} == {"E8"}
+
+
+@pytest.mark.slow
+def test_validator_with_a_damaged_state_stops_and_fetches_it_again() -> None:
+    result = run_seed(9, SimulationOptions(faults=("bit_rot",), stored_states="always", unreliable="always"))
+    assert result.violations == ()
+    assert {"damaged_state", "state_sync"} <= result.fired.keys()
+
+
+@pytest.mark.slow
+def test_states_stay_in_the_database_across_epochs_and_new_seats() -> None:
+    simulation = Simulation(1, SimulationOptions(faults=(), stored_states="always", epochs="always"))
+    assert simulation.run().violations == ()
+    assert all(node.replica and node.replica.engine.storage is node.store.states for node in simulation.nodes)
