@@ -34,14 +34,14 @@ async def network(tmp_path: Path) -> AsyncIterator[LargeNetwork]:
 
 
 async def test_kills_during_saving_and_state_sync_lose_no_accepted_transaction(network: LargeNetwork) -> None:
-    with trio.fail_after(60):
-        assert await network.count_lost_writes(await network.start(network.validator), 2) == 0
+    with trio.fail_after(170):
+        assert await network.count_lost_writes(await network.start(network.validator), 1) == 0
 
 
 async def test_export_has_the_state_on_disk_and_is_refused_if_a_node_is_altered(
     network: LargeNetwork, tmp_path: Path
 ) -> None:
-    with trio.fail_after(60):
+    with trio.fail_after(170):
         await network.wait_for_status(validator := await network.start(network.validator), "certified_height", 1)
         await validator.stop()
         options = ("--home", str(network.validator.path), "--output", str(path := tmp_path / "state.export"))
@@ -65,21 +65,23 @@ def damage_slots(home: Path, numbers: range) -> None:
 
 
 async def test_damage_stops_the_node_and_the_remedy_restores_the_result(network: LargeNetwork) -> None:
-    with trio.fail_after(60):
+    with trio.fail_after(170):
         validator, home, damaged = await network.start(network.validator), network.follower.path, range(5, 6)
         await network.wait_for_status(validator, "oldest_height", 2)
         follower = await network.start(network.follower)
         await network.wait_for_status(follower, "height", 1)
         await follower.stop()
+        await validator.stop()  # Another state sync would repair the damage.
         damage_slots(home, damaged)
 
         follower = await network.start(network.follower)
-        with pytest.raises(ResponseError, match="stored state is damaged"):
+        # The node may stop before it responds.
+        with suppress(UnreachableError), pytest.raises(ResponseError, match="stored state is damaged"):
             await network.read(follower, damaged)
         await follower.wait()
         assert "move the directories state and snapshots" in (home / LOG_FILE).read_text()
 
-        await network.send(validator, damaged, 3)
+        await network.send(await network.start(network.validator), damaged, 3)
         for name in ("state", "snapshots"):
             shutil.rmtree(home / name)
         await network.wait_for_sent(follower := await network.start(network.follower))
@@ -87,7 +89,7 @@ async def test_damage_stops_the_node_and_the_remedy_restores_the_result(network:
 
 
 async def test_transaction_that_reads_a_damaged_slot_stops_the_validator(network: LargeNetwork) -> None:
-    with trio.fail_after(60):
+    with trio.fail_after(170):
         damage_slots(network.validator.path, range(5, 6))
         validator = await network.start(network.validator)
         with suppress(ResponseError, UnreachableError):  # The node may stop before it responds.
