@@ -90,7 +90,10 @@ async def _fetch_account(client: Client) -> Account:
     except ResponseError as error:
         if error.code != ErrorCode.METHOD_NOT_FOUND:
             raise
-    raise FaucetError("only a devnet has a faucet; on this network, use `sequencer account pay` from a funded account")
+    raise FaucetError(
+        "only a devnet has a public faucet; on this network, use `sequencer account pay` from a funded account, "
+        "such as accounts/faucet.pem from `sequencer init`"
+    )
 
 
 def _list_assets(rollup: Rollup, owner: Address) -> list[str]:

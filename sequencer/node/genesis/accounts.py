@@ -26,8 +26,8 @@ STAKE_SUFFIX = "-stake"
 ASSETS = ("copper", "gold", "silver")
 POOLS = (("gold", "silver"), ("copper", "silver"))
 
-USER_FEE_BALANCE = 1_000_000_000
-"""Enough for about a million transactions."""
+USER_FEE_BALANCE = 100_000_000_000
+"""Enough to register a rollup with the most seats at the default deposit, and to fund its gateways."""
 USER_BALANCE = 1_000_000
 SERVICE_BALANCE = 1_000_000_000_000
 """The balance of an account from which a program sends, such as an executor's gateway."""

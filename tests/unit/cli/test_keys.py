@@ -12,6 +12,7 @@ from sequencer.api.keys import read_key
 from sequencer.api.mnemonic import derive_key
 from sequencer.cli.main import main
 from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.chain.kinds import MAX_EXECUTORS
 from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS
 from sequencer.protocol.ethereum.state import read_account
 from sequencer.protocol.ethereum.transaction import get_address
@@ -52,12 +53,19 @@ def init(home: Path, *allocations: str) -> int:
     return main(["init", f"--home={home}", "--validators=a=127.0.0.1:21000", *(f"--alloc={a}" for a in allocations)])
 
 
+def test_alice_can_afford_the_largest_registration_on_a_network_from_init(tmp_path: Path) -> None:
+    assert init(tmp_path / "net") == 0
+    genesis = Genesis.from_bytes((tmp_path / "net" / "genesis.bin").read_bytes())
+    alice = Account(read_key(tmp_path / "net" / "accounts" / "alice.pem")).address
+    assert dict(genesis.fee_balances)[alice] > 2 * MAX_EXECUTORS * genesis.parameters.rollup_deposit
+
+
 def test_genesis_funds_named_keys_and_addresses(tmp_path: Path) -> None:
     assert main(["account", "new", "erin"]) == 0
     erin, other = Account(read_key(tmp_path / "erin.pem")).address, bytes(32)
     assert init(tmp_path / "net", "erin,fees=5,beta/usd=7", "erin,fees=1", f"0x{other.hex()}") == 0
     genesis = Genesis.from_bytes((tmp_path / "net" / "genesis.bin").read_bytes())
-    assert {(erin, 6), (other, 10**9)} <= set(genesis.fee_balances)
+    assert {(erin, 6), (other, 10**11)} <= set(genesis.fee_balances)
     expected = {(f"balance/usd/{erin.hex()}", 7), (f"balance/gold/{other.hex()}", 10**6)}
     assert expected <= set(genesis.get_rollup_by_name("beta").state)
 
