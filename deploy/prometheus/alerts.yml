@@ -65,6 +65,20 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} reports that the executors of {{ $labels.rollup }} do not respond."
+      - alert: SequencerStateFilling
+        expr: max by (job, namespace) (sequencer_state_bytes / (sequencer_state_quota_bytes > 0)) >= 0.8
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.namespace }} uses {{ $value | humanizePercentage }} of its state quota; plan an upgrade that raises it."
+      - alert: SequencerStateFull
+        expr: max by (job, namespace) (sequencer_state_bytes / (sequencer_state_quota_bytes > 0)) >= 0.99
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.namespace }} has almost no room for new accounts or storage; raise its state quota with an upgrade."
       - alert: SequencerSlowDisk
         expr: histogram_quantile(0.99, rate(sequencer_store_write_seconds_bucket[5m])) > 0.1
         for: 10m

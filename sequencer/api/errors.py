@@ -122,9 +122,17 @@ class DroppedData(NotFinalData):
     reason: str | None
 
 
+class RefusedData(TypedDict):
+    """Why a gateway has not sent a bundle. Other errors with this code have no data."""
+
+    reason: str
+    path: NotRequired[str]
+
+
 ERROR_DATA: Mapping[ErrorCode, type] = {
     ErrorCode.INVALID_REQUEST: FieldData,
     ErrorCode.INVALID_PARAMS: FieldData,
+    ErrorCode.SERVER_ERROR: RefusedData,
     ErrorCode.NOT_FOUND: NotFoundData,
     ErrorCode.REJECTED: RejectedData,
     ErrorCode.UNSUPPORTED: UnsupportedData,
@@ -210,7 +218,10 @@ ABORT_SENTENCES = {
     "DEP": "The dependency {} did not commit.",
     "DEPOSIT_UNFUNDED": "The bundle had to wait or starts an upload, but its payer lacks the deposit; fund it.",
     "RESERVE": "The executors of {} certified a burn of more than their rollup holds.",
-    "STATE_FULL": "A rollup or the system state has reached its quota. See seq_status, and delete entries first.",
+    "STATE_FULL": (
+        "A rollup or the system state has no room left in its state quota, which `sequencer status` shows. "
+        "Delete entries, or have the validators upgrade the network with a larger quota."
+    ),
     "STATE_UNFUNDED": "The payer's fee balance does not cover the state that the bundle would add.",
     "SUSPENDED": "{} is suspended after missing a deadline.",
     "TIMEOUT": "{} gave no valid verdict by the deadline.",

@@ -487,6 +487,8 @@ class StepResult(Struct, frozen=True, rename="camel"):
     output: Data = b""
     logs: tuple[LogFields, ...] = ()
     remote_logs: tuple[RemoteLogs, ...] = ()
+    quota_error: str | None = None
+    """Set if the steps succeeded, but an embedded rollup has no room for them. A later step may still make room."""
 
 
 class ArrivalsParams(StrictStruct, frozen=True):

@@ -75,11 +75,16 @@ class HealthMonitor(Collector):
         observe: Callable[[], tuple[ReplicaStatistics, Height]],
         log: FilteringBoundLogger,
         checks: Sequence[Callable[[], Iterable[tuple[Problem, str]]]] = (),
+        get_warnings: Callable[[], dict[str, str]] = dict,
     ) -> None:
         """`observe` returns the replica's statistics and the highest height that is executed and stored.
 
-        Each of the further `checks` returns the problems that it finds, with their descriptions.
+        Each of the further `checks` returns the problems that it finds, with their descriptions. `get_warnings` returns
+        descriptions by code. A warning leaves the node healthy, because every other node has the same one and a load
+        balancer would drop them all.
         """
+        self.get_warnings = get_warnings
+        self._warned: set[str] = set()
         self._checks = checks
         self._get_membership = get_membership
         self._window = max_lag_seconds + (genesis.parameters.idle_ms + genesis.parameters.commitment_interval_ms) / 1000
@@ -103,6 +108,13 @@ class HealthMonitor(Collector):
                 self._samples.popleft()
             self._log_change(self.get_problems(), stored)
             self._log_clock_skew(statistics.clock_skew_ms)
+            self._log_new_warnings()
+
+    def _log_new_warnings(self) -> None:
+        warnings = self.get_warnings()
+        for code in sorted(warnings.keys() - self._warned):
+            self._log.warning("health_warning", code=code, detail=warnings[code])
+        self._warned = set(warnings)
 
     def _log_clock_skew(self, skew_ms: int | None) -> None:
         if skew_ms is None:

@@ -17,8 +17,9 @@ from prometheus_client.registry import Collector
 
 from p2p.network import Network
 from sequencer.node.peers.follower_server import FollowerServer
-from sequencer.node.rpc.node_backend import describe_rollups, describe_state_usage
+from sequencer.node.rpc.node_backend import describe_rollups
 from sequencer.node.runtime.driver import Driver
+from sequencer.node.state_usage import describe_state_usage
 from sequencer.node.store.node_store import NodeStore
 from sequencer.protocol.items import inbox
 from sequencer.replica.replica import Replica
@@ -96,7 +97,7 @@ class NodeCollector(Collector):
         yield _make_gauge("frozen", "1 if a certified result contradicts this executor's own.", "rollup", frozen)
         final = {name: status.final_height for name, status in rollups.items()}
         yield _make_gauge("final_height", "Height up to which a secured rollup's steps are final.", "rollup", final)
-        usage = describe_state_usage(self.replica.engine.genesis, self.replica.engine)
+        usage = describe_state_usage(self.replica.engine)
         sizes, quotas = ({name: getattr(each, field) for name, each in usage.items()} for field in ("size", "quota"))
         yield _make_gauge("state_bytes", "Size of the state that counts towards the quota.", "namespace", sizes)
         yield _make_gauge("state_quota_bytes", "Size at which the state stops growing.", "namespace", quotas)

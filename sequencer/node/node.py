@@ -54,6 +54,7 @@ from sequencer.node.runtime.driver import Core, Driver, run_abandonable
 from sequencer.node.runtime.load import report_load
 from sequencer.node.runtime.publisher import Publisher
 from sequencer.node.seat import SeatChecker
+from sequencer.node.state_usage import describe_state_usage, find_state_warnings
 from sequencer.node.stop_record import StopRecord
 from sequencer.node.store.archive import ARCHIVE_FILE
 from sequencer.node.store.disk import Disk, Durability, SyncFile
@@ -274,6 +275,7 @@ async def _run_services(
         partial(_observe_progress, replica, publisher, store),
         log,
         [bridge.check_health, SeatChecker(home, replica).find_problems],
+        lambda: find_state_warnings(describe_state_usage(replica.engine)),
     )
     registry.register(health)
     backend = NodeBackend(

@@ -255,6 +255,7 @@ class InMemoryBackend:
             role="validator",
             epoch=0,
             problems={} if self.engine.height else {"starting": "no block yet"},
+            warnings={},
             clock_skew_ms=None,
             observer_reason=None,
             alarm=None,

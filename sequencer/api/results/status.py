@@ -59,6 +59,8 @@ class StatusResponse(Struct, frozen=True):
     """`validator`, `observer` (has a validator key but does not sign), `executor` or `full`."""
     problems: dict[str, str]
     """The reasons why `/health` fails, as descriptions by code. Empty on a healthy node."""
+    warnings: dict[str, str]
+    """What needs an operator although `/health` passes, as descriptions by code."""
     clock_skew_ms: str | None
     """The local clock minus block time as a signed decimal, or None while that is unknown."""
     observer_reason: str | None

@@ -30,11 +30,12 @@ def status(
 
 
 def describe_status(response: Mapping[str, Any]) -> dict[str, object]:
-    """Replace the problems and rollups of a `seq_status` response with readable fields."""
+    """Replace the problems, warnings and rollups of a `seq_status` response with readable fields."""
     rollups = {f"rollup {rollup['name']}": describe_rollup(rollup) for rollup in response["rollups"]}
     health = "; ".join(f"{code}: {text}" for code, text in response["problems"].items()) or "ok"
-    fields = {name: value for name, value in response.items() if name not in ("rollups", "problems")}
-    return fields | {"health": health} | rollups
+    fields = {name: value for name, value in response.items() if name not in ("rollups", "problems", "warnings")}
+    warnings = {f"warning {code}": text for code, text in response["warnings"].items()}
+    return fields | {"health": health} | warnings | rollups
 
 
 def describe_rollup(rollup: Mapping[str, Any]) -> str:

@@ -239,7 +239,12 @@ class RpcApplication:
             status = await self._backend.get_status()
         except UnavailableError as error:
             raise HttpError(503, str(error), ErrorCode.UNAVAILABLE) from None
-        body = {"healthy": not status.problems, "height": status.height, "problems": status.problems}
+        body = {
+            "healthy": not status.problems,
+            "height": status.height,
+            "problems": status.problems,
+            "warnings": status.warnings,
+        }
         return JSONResponse(body, 503 if status.problems else 200, _NO_STORE)
 
     async def _handle_live(self, request: Request, send: Send) -> Response:

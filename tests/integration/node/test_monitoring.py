@@ -12,6 +12,7 @@ import httpx
 import pytest
 import trio
 
+from sequencer.node.state_usage import FULL_PERCENT, WARNING_PERCENT
 from tests.support.node_cluster import NodeCluster
 
 DEPLOY = Path(__file__).parents[3] / "deploy"
@@ -73,3 +74,18 @@ def test_prometheus_accepts_the_alerts_and_dashboard_queries(tmp_path: Path) -> 
     rules = [{"record": f"query{n}", "expr": text.replace("$__rate_interval", "1m")} for n, text in enumerate(QUERIES)]
     (tmp_path / "rules.yml").write_text(json.dumps({"groups": [{"name": "dashboard", "rules": rules}]}))
     subprocess.run(["promtool", "check", "rules", ALERTS, tmp_path / "rules.yml"], check=True, timeout=60)
+
+
+@pytest.mark.skipif(shutil.which("promtool") is None, reason="needs promtool")
+def test_state_alerts_fire_at_the_thresholds_of_the_warnings(tmp_path: Path) -> None:
+    sizes = {"low": WARNING_PERCENT - 1, "filling": WARNING_PERCENT, "full": FULL_PERCENT}
+    series = [
+        {"series": f'sequencer_{metric}{{namespace="{name}"}}', "values": f"{value}+0x10"}
+        for name, size in sizes.items()
+        for metric, value in (("state_bytes", size), ("state_quota_bytes", 100))
+    ]
+    firing = [{"labels": '{namespace="filling"}', "value": 1}, {"labels": '{namespace="full"}', "value": 2}]
+    query = {"expr": 'count by (namespace) (ALERTS{alertstate="firing"})', "eval_time": "9m", "exp_samples": firing}
+    case = {"interval": "1m", "input_series": series, "promql_expr_test": [query]}
+    (tmp_path / "test.yml").write_text(json.dumps({"rule_files": [str(ALERTS)], "tests": [case]}))
+    subprocess.run(["promtool", "test", "rules", tmp_path / "test.yml"], check=True, timeout=60)

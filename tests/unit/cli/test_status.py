@@ -40,9 +40,11 @@ def test_summary_shows_only_the_facts_that_apply(changes: dict[str, Any], expect
 
 
 def test_each_rollup_becomes_a_field_and_other_fields_are_unchanged() -> None:
-    assert describe_status({"name": "val0", "problems": {}, "rollups": [ROLLUP, {**ROLLUP, "name": "delta"}]}) == {
+    status = {"name": "val0", "problems": {}, "warnings": {"state_full:gamma": "no room"}}
+    assert describe_status({**status, "rollups": [ROLLUP, {**ROLLUP, "name": "delta"}]}) == {
         "name": "val0",
         "health": "ok",
+        "warning state_full:gamma": "no room",
         "rollup gamma": describe_rollup(ROLLUP),
         "rollup delta": describe_rollup(ROLLUP),
     }

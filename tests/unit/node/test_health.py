@@ -11,7 +11,9 @@ import pytest
 import trio
 from trio.testing import MockClock
 
+from sequencer.api.results.status import StateUsage
 from sequencer.node.health import HealthMonitor
+from sequencer.node.state_usage import find_state_warnings
 from sequencer.protocol.chain.epoch_change import Membership
 from sequencer.replica.attestation.attester import ExecutorStatus
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
@@ -94,3 +96,18 @@ async def test_clock_skew_is_logged_once_per_episode(nursery: trio.Nursery, auto
         state.clock_skew_ms = skew_ms
         await trio.sleep(1)
     assert [call.kwargs["skew_ms"] for call in log.warning.call_args_list] == [30_000, -5_000]
+
+
+async def test_filling_state_is_logged_once_per_threshold(nursery: trio.Nursery, autojump_clock: MockClock) -> None:
+    state: Any = SimpleNamespace(**HEALTHY, **dict.fromkeys(HEIGHTS, 0))
+    usages, log, counts = {"data": StateUsage(0, 0)}, Mock(), []
+    monitor = HealthMonitor(
+        GENESIS, lambda: MEMBERSHIP, 10, lambda: (state, 0), log, (), lambda: find_state_warnings(usages)
+    )
+    nursery.start_soon(monitor.run)
+    for size in (799, 800, 989, 990, 1_050):
+        usages["system"] = StateUsage(size, 1_000)
+        await trio.sleep(1)
+        counts.append(log.warning.call_count)
+    assert counts == [0, 1, 1, 2, 2]
+    assert "--param system_state_quota=BYTES" in monitor.get_warnings()["state_full:system"]

@@ -18,6 +18,7 @@ from sequencer.node.rpc.eth.chain import (
     require,
 )
 from sequencer.node.rpc.eth.overrides import override_accounts, override_block
+from sequencer.node.rpc.eth.quotas import SimulatedQuotas
 from sequencer.node.rpc.eth.scheduling import run_sliced
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum import admission
@@ -32,6 +33,7 @@ from sequencer.protocol.ethereum.transaction import (
     check_initcode,
     check_transaction,
 )
+from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.vm.evm.execution import REVERTED, Environment, Execution, Tracer
 from sequencer.vm.evm.mailbox import Mailbox
@@ -99,6 +101,8 @@ class CallState:
         self.environment = environment
         self.min_fee = min_fee
         """The lowest maximum fee that a call may have, unless it has none."""
+        self.quotas: SimulatedQuotas | None = None
+        """None if the state may grow without a limit."""
         self._chain = chain
         self._peer_states = peer_states
         self._peer_vms: dict[int, EvmVM] = {}
@@ -122,14 +126,18 @@ class CallState:
             environment = sealed._replace(timestamp=environment.timestamp)
         return vm, environment
 
-    def savepoint(self) -> dict[EvmVM, int]:
-        """Return a savepoint of all chains."""
-        return {vm: vm.journal.savepoint() for vm in (self.vm, *self._peer_vms.values())}
+    def _list_journals(self) -> list[Journal]:
+        journals = [vm.journal for vm in (self.vm, *self._peer_vms.values())]
+        return journals if self.quotas is None else [*journals, self.quotas.sizes]
 
-    def revert(self, savepoint: dict[EvmVM, int]) -> None:
+    def savepoint(self) -> dict[Journal, int]:
+        """Return a savepoint of all chains."""
+        return {journal: journal.savepoint() for journal in self._list_journals()}
+
+    def revert(self, savepoint: dict[Journal, int]) -> None:
         """Undo the writes since a savepoint, also on the chains that were first called after it."""
-        for vm in (self.vm, *self._peer_vms.values()):
-            vm.journal.revert(savepoint.get(vm, 0))
+        for journal in self._list_journals():
+            journal.revert(savepoint.get(journal, 0))
 
     def override(
         self, accounts: api.Overrides | None, path: str = "$.overrides", block: api.BlockOverrides | None = None
@@ -160,20 +168,25 @@ class CallState:
         require(admission.check_funds(transaction.sender, balance, gas * fee + transaction.value))
 
     async def run(self, transaction: Transaction, tracer: Tracer | None = None) -> Execution:
-        """Apply a checked transaction as if it were sent alone. If it sends a message, it only pays (A32, A35)."""
+        """Apply a checked transaction as if it were sent alone.
+
+        If it sends a message or exceeds the `quotas`, it only pays (A28, A32, A35).
+        """
         savepoint = self.savepoint()
         running = self.vm.execute_transaction(transaction, self.environment, {}, tracer, self._find_chain)
         execution = await run_sliced(running)
         if self._missing is not None:
             raise make_missing_peer_error(self._missing)
         mailbox, remote_logs = Mailbox(), (log for _, logs in execution.remote_logs for log in logs)
-        if not mailbox.apply_logs(0, (*execution.logs, *remote_logs)) and not mailbox.open:
+        error = UNTAKEN_MESSAGE if mailbox.apply_logs(0, (*execution.logs, *remote_logs)) or mailbox.open else None
+        if self.quotas is not None and not (error or execution.error):
+            starts = {vm: savepoint.get(vm.journal, 0) for vm in (self.vm, *self._peer_vms.values())}
+            error = self.quotas.admit(starts, (self.vm, transaction.sender))
+        if error is None:
             return execution
         self.revert(savepoint)
         self.vm.charge(transaction, execution.gas_spent)
-        return execution._replace(
-            error=UNTAKEN_MESSAGE, output=b"", gas_used=execution.gas_spent, logs=(), remote_logs=()
-        )
+        return execution._replace(error=error, output=b"", gas_used=execution.gas_spent, logs=(), remote_logs=())
 
     async def try_gas(self, transaction: Transaction, gas: int) -> Execution:
         """Run a checked transaction with this gas limit, and undo it."""
@@ -191,7 +204,9 @@ async def open_state(
 ) -> CallState:
     """Return the state on which `eth_call` runs. A call sees the given block, or the next one if it is `pending`."""
     if block == "pending":
-        return await open_next_block(chain, block, overrides, block_overrides)
+        state = await open_next_block(chain, block, overrides, block_overrides)
+        state.quotas = None  # Clients also read through calls that write, and a full chain must stay readable.
+        return state
     height = chain.backend.get_durable_height()
     head = layout.read_head(tree := await chain.get_state(block))
     # The other chains can have advanced since this one's head was sealed, and a tag asks for their present state.
@@ -218,13 +233,15 @@ async def open_next_block(
         vm, next_block = runner.vms[chain.rollup.id], runner.evm_block
     tree, environment = vm.journal.base, vm.get_environment(next_block)
     peers: PeerStates = {key: runner.vms[peer.rollup.id].journal.base for key, peer in chain.peers.items()}
+    quotas = None if chain.rollup.supports.attestations else SimulatedQuotas(runner)
     if block not in _PRESENT:
         parent = layout.read_head(tree := await chain.get_state(block))
         if parent.number + 1 != environment.number:
             environment = chain.make_vm(tree).get_environment(BlockContext(0, 1_000 * (parent.timestamp + 1)))
-            peers = await chain.read_peer_states(parent.number)
+            peers, quotas = await chain.read_peer_states(parent.number), None
     # Wallets derive their fees from the latest block. If the next one asks for more, their transactions only wait.
     state = CallState(chain, tree, peers, environment, MIN_BASE_FEE)
+    state.quotas = quotas
     state.override(overrides, block=block_overrides)
     return state
 

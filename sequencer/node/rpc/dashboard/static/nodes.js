@@ -73,6 +73,7 @@ function makeRow(chain, node) {
 
 function listNetworkProblems({ status, cluster }) {
   return [
+    ...Object.values(status.warnings ?? {}).map((text) => `${text}.`),
     status.halt_reason && `Leaders propose only empty blocks: ${status.halt_reason}.`,
     ...status.rollups.map(({ name, is_suspended: isSuspended }) => isSuspended && `Bundles on ${name} abort because its executors missed a deadline.`),
     ...(cluster?.faults ?? []).map(({ nodes, text }) => !nodes.length && `The L1 provider has the fault ${text}.`),

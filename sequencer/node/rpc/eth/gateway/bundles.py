@@ -72,8 +72,12 @@ class BundleTable:
         simulation = await self._simulate(submission)
         if bundle_hash in self.submissions:
             return bundle_hash
-        if (failure := simulation.failure) is not None:
-            message = f"{failure.actual} (at txs{failure.path.removeprefix('legs')}); the bundle was not sent"
+        if simulation.reason:
+            failure = simulation.failure
+            cause = (
+                f"{failure.actual} (at txs{failure.path.removeprefix('legs')})" if failure else simulation.quota_error
+            )
+            message = f"{cause}; the bundle was not sent"
             raise RpcError(ErrorCode.SERVER_ERROR, message, {"reason": simulation.reason})
         if not self.reserved.isdisjoint(submission.nonces):
             raise make_error("replacement transaction underpriced: another bundle with this nonce is in flight")
@@ -162,7 +166,7 @@ class BundleTable:
             is_outdated = bool(record and record.result and ":MESSAGE_MISMATCH@" in record.result.reason)
             if (is_outdated or status is Status.INADMISSIBLE) and submission.resubmissions <= MAX_RESUBMISSIONS:
                 simulation = await self._simulate(submission)
-                if simulation.failure is None:
+                if not simulation.reason:
                     await self._send(bundle_hash, simulation)
         if not submission.wrapper_id:
             self._remove(bundle_hash)

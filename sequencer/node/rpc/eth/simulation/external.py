@@ -13,6 +13,7 @@ from typing import TypeAlias
 from msgspec import structs
 
 from sequencer.api import ethereum as api
+from sequencer.execution.atomicity.outcome import STATE_FULL
 from sequencer.node.rpc.eth.calls import guess_gas_limit
 from sequencer.node.rpc.eth.simulation.outcome import Simulation
 from sequencer.node.rpc.eth.sources.interface import ChainSource
@@ -51,6 +52,8 @@ async def simulate(
             simulation.limits[index] = step.call.gas or 0
         earlier.append(step)
         simulation.results[index] = result
+        if not source.rollup.supports.attestations:
+            simulation.quota_error = result.quota_error
         if result.code:
             return _abort(simulation, source, index, (result.code, result.error))
         logs = _list_logs([*result.logs, *(log for each in result.remote_logs for log in each["logs"])])
@@ -63,7 +66,7 @@ async def simulate(
     for index, _ in mailbox.open.values():
         source = find_source(legs[index].chain_id, "$")
         return _abort(simulation, source, index, ("UNTAKEN_MESSAGE", UNTAKEN_ERROR))
-    return simulation
+    return replace(simulation, reason=STATE_FULL.reason) if simulation.quota_error else simulation
 
 
 def _abort(simulation: Simulation, source: ChainSource, index: int, problem: Problem) -> Simulation:

@@ -27,6 +27,8 @@ class Simulation:
     """The abort reason, or empty if the bundle commits."""
     messages: dict[int, list[Message]] = field(default_factory=dict)
     """What a wrapper must declare for each leg, by its index."""
+    quota_error: str | None = None
+    """Explains why the embedded legs of a wrapper have no room, if they have none."""
 
 
 def describe_simulation(simulation: Simulation, legs: Sequence[Transaction]) -> api.SimulatedBundle:

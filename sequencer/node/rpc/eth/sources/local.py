@@ -4,13 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from msgspec import structs
+
 from sequencer.api import ethereum as api
+from sequencer.execution.atomicity.evm_bundles import EvmRunner
 from sequencer.node.http.cpu_budget import cpu_checkpoint
 from sequencer.node.rpc.backend import RpcBackend
 from sequencer.node.rpc.eth import logs, receipts
 from sequencer.node.rpc.eth.calls import check_call, read_call, read_sender, skip_to_nonce
 from sequencer.node.rpc.eth.chain import Chain
 from sequencer.node.rpc.eth.objects import Json, format_header, format_log
+from sequencer.node.rpc.eth.quotas import SimulatedQuotas
 from sequencer.node.rpc.eth.scheduling import run_sliced
 from sequencer.protocol.ethereum import admission
 from sequencer.protocol.ethereum import state as layout
@@ -65,7 +69,9 @@ class LocalSource:
 
     async def run_steps(self, steps: Sequence[api.LegStep]) -> api.StepResult:
         async with self._chain.backend.slots.hold():
-            chains, result = self._open_next_blocks(), api.StepResult()
+            runner = self._chain.backend.make_runner()
+            chains, result = self._open_next_blocks(runner), api.StepResult()
+            savepoints = {vm: vm.journal.savepoint() for vm in runner.vms.values()}
             for index, step in enumerate(steps):
                 vm, environment = chains.get(step.call.chain_id or 0) or chains[self.rollup.chain_id]
                 transaction = read_call(step.call, vm.state, vm.base_fee, self._chain.max_gas, f"$.steps[{index}].call")
@@ -79,12 +85,11 @@ class LocalSource:
                 inbox = Mailbox({key: (0, payload) for key, payload in step.inbox}).make_transient_storage()
                 running = vm.execute_transaction(transaction, environment, inbox, None, chains.get)
                 if (result := describe_execution(await run_sliced(running))).code:
-                    break
-            return result
+                    return result
+            return structs.replace(result, quota_error=SimulatedQuotas(runner).admit(savepoints))
 
-    def _open_next_blocks(self) -> dict[int, tuple[EvmVM, Environment]]:
+    def _open_next_blocks(self, runner: EvmRunner) -> dict[int, tuple[EvmVM, Environment]]:
         chain = self.chain
-        runner = chain.backend.make_runner()
         if not self.rollup.supports.attestations:
             return {vm.rollup.chain_id: (vm, vm.get_environment(runner.evm_block)) for vm in runner.vms.values()}
         vm = chain.make_vm(chain.backend.get_latest_state(self.rollup.id))
