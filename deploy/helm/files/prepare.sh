@@ -1,0 +1,21 @@
+# Prepare /data/home before each start. The arguments are pairs of a setting and its value.
+umask 077
+trap 'exit 1' TERM  # A container's first process would otherwise ignore the signal.
+if [ "$ROLE" = rpc ]; then
+  if [ ! -d /data/home ]; then
+    rm -rf /data/new
+    sequencer init --full-node --genesis /genesis/genesis.bin --home /data/new
+    mv /data/new /data/home
+  fi
+else
+  # A home that was recreated on an empty volume would lack its votes, and could sign conflicting ones.
+  [ -d /data/home ] || echo 'waiting for /data/home; see "Kubernetes" in docs/operations.md'
+  until [ -d /data/home ]; do sleep 1; done
+  # The pod's group can read the files of a Secret, whereas only the node's user can read these copies in memory.
+  cp -f /secret/*.pem /keys
+  ln -sfT /keys /data/home/keys
+fi
+while [ $# -gt 0 ]; do
+  sequencer node config set --home /data/home "$1" "$2"
+  shift 2
+done

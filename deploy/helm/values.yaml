@@ -1,0 +1,27 @@
+# The image that you have built from deploy/docker/Dockerfile.
+image: ""
+# Executors copy geth from this image. They accept no other version.
+gethImage: docker.io/ethereum/client-go:v1.17.10
+
+# The validators, by name. `power` is a validator's voting power relative to the others, and defaults to 1.
+#   a: {power: 2}
+validators: {}
+
+# The executors, by name. With `geth: true`, the executor runs geth in its own container.
+#   mychain-0: {rollup: mychain, geth: true}
+executors: {}
+
+# Full nodes behind the Service RELEASE-rpc. They need the ConfigMap RELEASE-genesis.
+rpc:
+  replicas: 2
+
+# Each validator, each executor and `rpc` can override these.
+defaults:
+  storage: 50Gi
+  # Empty for the cluster's default class. It must provide block storage, not a network file system.
+  storageClass: ""
+  resources:
+    requests: {cpu: "1", memory: 2Gi}
+  nodeSelector: {}
+  # Written to config.toml at each start, as in `storage.archive: true`. A setting that you remove keeps its last value.
+  settings: {}

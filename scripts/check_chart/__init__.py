@@ -1,0 +1,1 @@
+"""Check the Helm chart without a container engine."""
