@@ -11,6 +11,7 @@ import trio
 
 from sequencer.api.errors import ErrorCode
 from sequencer.cli.main import main
+from sequencer.node.genesis.accounts import USER_FEE_BALANCE
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.outcome import Status
 from sequencer.sdk import Account, BundleBuilder, Client, operation, request_funds, sign_bundle
@@ -113,9 +114,9 @@ async def test_node_without_devnet_accounts_has_no_faucet(cluster: NodeCluster) 
 
 
 async def test_A27_mempool_reserves_the_amounts_of_payments(cluster: NodeCluster, client: Client) -> None:
-    await client.send(sign_payment(cluster, 600_000_000, sequence=1))
+    await client.send(sign_payment(cluster, USER_FEE_BALANCE * 3 // 5, sequence=1))
     with pytest.raises(RejectedError) as caught:
-        await client.send(sign_payment(cluster, 600_000_000, sequence=2))
+        await client.send(sign_payment(cluster, USER_FEE_BALANCE * 3 // 5, sequence=2))
     assert caught.value.reason == "UNFUNDED"
 
 
