@@ -85,7 +85,7 @@ def test_validator_name_resolves_to_all_its_peer_ids() -> None:
     ("field", "value", "match"),
     [
         ("peers", (PEER, PEER), "peers"),
-        ("network_id", b"short", "network_id"),
+        ("genesis_hash", b"short", "genesis_hash"),
         ("data", None, "votes, data"),
         ("open", LocalHost(b"x", ADDRESS), "open.seed"),
         ("silence_seconds", 1.5, "silence_seconds"),

@@ -141,7 +141,7 @@ async def test_certificate_without_a_valid_quorum_is_rejected(signers: tuple[int
     ("change", "check"),
     [
         ({"height": 2}, "chain.height"),
-        ({"network_id": bytes(32)}, "chain.network_id"),
+        ({"genesis_hash": bytes(32)}, "chain.genesis_hash"),
         ({"epoch": 1}, "chain.committee"),
         ({"epoch": 2}, "epoch"),
         ({"validators_hash": bytes(32)}, "chain.committee"),

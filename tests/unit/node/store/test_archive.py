@@ -96,12 +96,17 @@ def test_full_backlog_is_written_and_queries_see_the_rest(
         assert list_archived(opened) == list(range(40))
 
 
-@pytest.mark.parametrize(("height", "field"), [(0, "network_id"), (4, "block_digest")])
-def test_archive_of_other_blocks_is_refused(tmp_path: Path, height: int, field: str) -> None:
+@pytest.mark.parametrize(
+    "states",
+    [
+        replace(HISTORY[0], genesis_hash=make_digest(99)),
+        replace(HISTORY[4], commitment=replace(HISTORY[4].commitment, block_digest=make_digest(99))),
+    ],
+)
+def test_archive_of_other_blocks_is_refused(tmp_path: Path, states: ExecutedStates) -> None:
     write(tmp_path, range(5))
-    commitment = replace(HISTORY[height].commitment, **{field: make_digest(99)})  # type: ignore[arg-type]
     with closing(Archive(tmp_path, Durability.OS)) as opened, pytest.raises(StoreError) as caught:
-        opened.add(replace(HISTORY[height], commitment=commitment))
+        opened.add(states)
     assert caught.value.check == "archive.mismatch"
 
 

@@ -58,7 +58,7 @@ def test_E10_starting_point_does_not_vouch_for_the_genesis_of_another_network() 
     light = LightClient(forged, verify_ed25519, TrustedEpoch(0, CHANGES[0].commitment.digest))
     with pytest.raises(VerificationError) as raised:
         light.apply(CHANGES[0], NOW_MS)
-    assert raised.value.check == "trust.network_id"
+    assert raised.value.check == "trust.genesis_hash"
 
 
 def test_E11_block_is_current_only_up_to_the_maximum_age() -> None:

@@ -73,7 +73,7 @@ def test_truncated_extended_or_garbage_file_is_rejected(corrupted: bytes) -> Non
 
 
 def test_receipt_from_another_network_is_rejected() -> None:
-    with raises(VerificationError, "chain.network_id"):
+    with raises(VerificationError, "chain.genesis_hash"):
         verify_receipt(RECEIPT, make_genesis(name="other"), verify_ed25519)
 
 

@@ -95,7 +95,7 @@ def test_state_proof_with_any_corrupted_byte_is_rejected() -> None:
 
 
 def test_state_proof_from_another_network_is_rejected() -> None:
-    with raises(VerificationError, "chain.network_id"):
+    with raises(VerificationError, "chain.genesis_hash"):
         verify_state_proof(BALANCE_PROOF, make_genesis(name="other"), verify_ed25519)
 
 
