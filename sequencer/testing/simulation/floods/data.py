@@ -18,6 +18,7 @@ from sequencer.protocol.host.peer_messages import (
     GetEpochChanges,
     GetSnapshot,
     GetSnapshotChunk,
+    GetStateNodes,
     Have,
     HaveEntry,
     SyncRequest,
@@ -94,6 +95,7 @@ def send_sync_requests(harness: FloodHarness) -> None:
             harness.receive(GetEpochChanges(0), peer)
             harness.receive(GetSnapshot(0), peer)
             harness.receive(GetSnapshotChunk(16, 0), peer)
+            harness.receive(GetStateNodes(16, 0, ((b"", harness.attacker.draw_digest()),)), peer)
 
 
 class UnknownTipsLeader(Behaviour):
