@@ -56,6 +56,8 @@ def assemble_continuation(continuation: Continuation, members: Sequence[Member])
     old = export.genesis
     if executors := [each.name for each in members if not isinstance(each, ValidatorMember)]:
         raise LocalError(f"--member: {executors[0]} is an executor; it keeps its seat with `sequencer node upgrade`")
+    if taken := {each.name for each in members} & {each.name for rollup in old.rollups for each in rollup.executors}:
+        raise LocalError(f"validator {min(taken)}: an executor has this name; choose another")
     sizes = dict(_parse_quota(entry, old) for entry in quotas)
     draft = replace(
         old,

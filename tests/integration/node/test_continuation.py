@@ -183,6 +183,8 @@ async def test_U1_nodes_stop_after_their_last_epoch_and_an_external_rollup_conti
     create = ("init", "--home", new, "--validators", "val0=127.0.0.1:21000", "--predecessor", old / "val0")
     early = await cli("node", "export", "--home", old / "val0", "--output", tmp_path / "early", "--height", first_end)
     assert early["trust"] == f"0:{early['commitment']}"
+    clash = ("--export", tmp_path / "val1", "--validators", "alpha-0=127.0.0.1:21000")
+    assert "an executor has this name" in (await cli(*create, *clash, code=2))["message"]
     await cli(*create, "--export", tmp_path / "val1", "--param", "idle_ms=50")
     upgrade = ("node", "upgrade", "--genesis", new / "genesis.bin", "--output", new / "alpha-0", "--home")
     assert "new keys" in (await cli(*upgrade, old / "val0", code=2))["message"]

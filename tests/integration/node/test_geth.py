@@ -223,7 +223,7 @@ async def test_A37_wrong_flag_is_named(flag: str, value: str, tmp_path: Path, mo
 
 async def test_A37_wrong_genesis_version_or_secret_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async with run_geth(tmp_path / "a") as client:
-        monkeypatch.setattr(client.store, "_genesis_hash", bytes(32))
+        monkeypatch.setattr(client.store, "_first_hash", bytes(32))
         assert "sequencer rollup genesis" in await client.get_error(api.OpenGeth())
         monkeypatch.setattr(execution_client, "GETH_VERSION", "1.0.0")
         assert "go install" in await client.get_error(api.OpenGeth())
