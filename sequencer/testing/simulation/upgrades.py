@@ -30,7 +30,6 @@ from sequencer.protocol.host.events import Event
 from sequencer.protocol.host.recovery import EMPTY_RECOVERY
 from sequencer.protocol.items.item import CheckedItem, ClientItem, check_item, check_plaintext
 from sequencer.protocol.items.outcome import ItemResult, Status
-from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.primitives import Digest, Height
 from sequencer.protocol.private_keys import PrivateKeys
 from sequencer.protocol.results.executed import ExecutedBlock
@@ -154,7 +153,10 @@ class Upgrades(Observer):
         # An executor that is behind can join only if enough others of its rollup have the state (A49).
         current = [each for each in executors if each.store.durable.height == first]
         expected = [*validators, *(each for each in executors if each in current or _can_download(each, current))]
-        inherited = [each.id for each in export.snapshot.pending if not isinstance(each.body, Transfer)]
+        absent = {each.identity.rollup for each in executors if each not in expected}
+        inherited = [
+            each.id for each in export.snapshot.pending if each.bundle and absent.isdisjoint(each.bundle.rollups)
+        ]
         scheduler.run_until(BUSY_US)
         self._export = None
         if number == 1:
@@ -176,7 +178,7 @@ class Upgrades(Observer):
                 return f"node {node.index} has not joined"
             if node.config.keys and node.replica.observer_reason:
                 return f"node {node.index} does not sign: {node.replica.observer_reason}"
-            if any(map(node.replica.engine.get_pending, inherited)):
+            if any(each.id in inherited and each.status is Status.PENDING for each in node.replica.engine.pending):
                 return "a bundle from before it is still undecided"
         return None
 

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from sequencer.protocol.chain.vote import Certificate
 from sequencer.protocol.host.peer_messages import PeerMessage
 from sequencer.protocol.host.recovery import RecordKind, VoteRecord
+from sequencer.replica.sync.peer_rotation import ROTATION_INTERVAL_MS
 from sequencer.testing.simulation.checkers.epoch_history import EpochHistory
 from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.runtime.node import Observer
@@ -58,12 +59,16 @@ class ProgressChecker(Observer):
             self._history.report("I12", newest, -1, f"the network stalled at height {newest}")
         for node in nodes:
             delivered = max(node.store.durable.blocks, default=0)
-            if delivered < newest - HEIGHTS_AFTER_HEAL:
+            source = None if node.replica is None else node.replica.get_statistics().following
+            # A faulty peer can withhold blocks from a follower until that turns to the next one (R2).
+            is_misled = source is not None and node.directory.get_node(source) in self._history.faulty
+            withheld = self._count_recent_blocks(ROTATION_INTERVAL_MS) if is_misled else 0
+            if delivered < newest - max(HEIGHTS_AFTER_HEAL, withheld):
                 self._history.report("I12", delivered, node.index, f"delivered {delivered} of {newest} heights")
 
-    def _count_recent_blocks(self) -> int:
-        """Return the number of blocks produced in the last `STALL_WINDOW_MS`."""
-        oldest_ms = self._history.genesis.time_ms + self._history.now_us // 1_000 - STALL_WINDOW_MS
+    def _count_recent_blocks(self, window_ms: int = STALL_WINDOW_MS) -> int:
+        """Return the number of blocks produced in the last `window_ms`."""
+        oldest_ms = self._history.genesis.time_ms + self._history.now_us // 1_000 - window_ms
         return sum(block.header.time_ms > oldest_ms for block in self._history.log.values())
 
 
