@@ -28,6 +28,7 @@ from sequencer.protocol.errors import SequencerError
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.host.events import Event
 from sequencer.protocol.host.recovery import EMPTY_RECOVERY
+from sequencer.protocol.items.bundle import SET_KEYS
 from sequencer.protocol.items.item import CheckedItem, ClientItem, check_item, check_plaintext
 from sequencer.protocol.items.outcome import ItemResult, Status
 from sequencer.protocol.primitives import Digest, Height
@@ -147,7 +148,9 @@ class Upgrades(Observer):
         scheduler, first = Scheduler(), export.commitment.height
         validators, executors = self._start_nodes(scheduler, genesis, keys, export)
         for offset in range(-REPLAYED_HEIGHTS, REPLAYED_HEIGHTS):
-            if first + offset in self._history.log and (items := tuple(self._history.get_items(first + offset))):
+            ordered = self._history.get_items(first + offset) if first + offset in self._history.log else ()
+            # The nodes whose keys the original network registers do not exist here.
+            if items := tuple(each for each in ordered if SET_KEYS.encode() not in each):
                 time_us = max(0, offset) * BUSY_US // REPLAYED_HEIGHTS
                 scheduler.call_at(time_us, self.rng.choice(validators).submit, first + offset, items)
         # An executor that is behind can join only if enough others of its rollup have the state (A49).
@@ -324,4 +327,6 @@ def _save(node: SimulatedNode, snapshot: EngineSnapshot) -> None:
 def _can_download(node: Executor, current: Sequence[Executor]) -> bool:
     seats = node.config.genesis.item_rules.executor_sets.get(node.identity.rollup)
     keys = {each.identity.signer.public_key for each in current}
-    return seats is not None and len(keys.intersection(seats.public_keys)) >= seats.threshold
+    if seats is None or node.identity.signer.public_key not in seats.public_keys:
+        return False  # The key that this node replaces cannot vouch for a state.
+    return len(keys.intersection(seats.public_keys)) >= seats.threshold
