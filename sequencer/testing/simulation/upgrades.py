@@ -156,7 +156,7 @@ class Upgrades(Observer):
         # An executor that is behind can join only if enough others of its rollup have the state (A49).
         current = [each for each in executors if each.store.durable.height == first]
         expected = [*validators, *(each for each in executors if each in current or _can_download(each, current))]
-        absent = {each.identity.rollup for each in executors if each not in expected}
+        absent = self._corrupt_rollups | {each.identity.rollup for each in executors if each not in expected}
         inherited = [
             each.id for each in export.snapshot.pending if each.bundle and absent.isdisjoint(each.bundle.rollups)
         ]
