@@ -35,9 +35,6 @@ EXTRA_ROLLUPS = (
     (DATA_ROLLUP, "feed", DATA_VM, 0),
 )
 """The rollups that a run with external rollups adds."""
-EXECUTOR_COUNT = sum(executors for *_, executors in EXTRA_ROLLUPS)
-NEWCOMER_COUNT = 2
-"""The executors that join a run with external rollups and epochs."""
 
 
 def make_state(vm: str, accounts: Iterable[Address]) -> Iterator[tuple[str, int]]:
