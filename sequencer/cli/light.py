@@ -125,7 +125,6 @@ def follow_node(url: str | None, genesis_file: Path | None, trust: str | None) -
         genesis = Genesis.from_bytes(data)
     else:
         genesis = read_genesis(genesis_file)
-        _check_same_upgrade(url, genesis)
     directory = get_state_directory(genesis)
     try:
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -143,16 +142,6 @@ def follow_node(url: str | None, genesis_file: Path | None, trust: str | None) -
             raise
 
 
-def _check_same_upgrade(url: str | None, genesis: Genesis) -> None:
-    """Refuse a node on the other side of an upgrade. It would accept transactions, but prove nothing about them."""
-    status = call_node(url, "seq_status", {})
-    if status["network_id"] == "0x" + genesis.network_id.hex() and status["genesis_hash"] != "0x" + genesis.hash.hex():
-        raise CommandError(
-            "--genesis: the node follows another genesis of this network, as after an upgrade; "
-            "get the current genesis.bin from a source that you trust, or use another node"
-        )
-
-
 def _update(
     url: str | None, genesis: Genesis, directory: Path, trust: str | None, *, is_node_trusted: bool
 ) -> LightClient:
@@ -166,6 +155,7 @@ def _update(
     from sequencer.protocol.light.trust import is_seeded
     from sequencer.sdk.directory import sync_directory
     from sequencer.sdk.epoch_sync import get_time_ms, sync_epochs
+    from sequencer.sdk.genesis_check import check_genesis
     from sequencer.sdk.transport import Endpoint
 
     archive = open_archive(directory)
@@ -183,6 +173,7 @@ def _update(
 
     async def follow() -> None:
         async with Endpoint(resolve_url(url)) as node:
+            await check_genesis(genesis, [node])
             await sync_epochs(client, node)
             await sync_directory(client, node)
 

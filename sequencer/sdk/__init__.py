@@ -24,7 +24,7 @@ from sequencer.sdk.builder import (
 )
 from sequencer.sdk.client import Client
 from sequencer.sdk.encryption import EncryptedItem
-from sequencer.sdk.errors import DecryptionError
+from sequencer.sdk.errors import DecryptionError, OutdatedGenesisError
 from sequencer.sdk.faucet import request_funds
 from sequencer.sdk.send_queue import Completion, Fate
 from sequencer.sdk.sender import Sender, open_sender
@@ -38,6 +38,7 @@ __all__ = [
     "EncryptedItem",
     "Fate",
     "ForkError",
+    "OutdatedGenesisError",
     "Registration",
     "Sender",
     "SyncClient",

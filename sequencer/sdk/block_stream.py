@@ -12,6 +12,7 @@ from sequencer.protocol.errors import DecodeError, VerificationError
 from sequencer.sdk.epoch_sync import sync_epochs
 from sequencer.sdk.errors import ResponseError, UnreachableError
 from sequencer.sdk.finality import FinalBlock, FinalityVerifier
+from sequencer.sdk.genesis_check import check_genesis
 from sequencer.sdk.transport import Backoff, Connection, Endpoint
 
 MAX_STALL_SECONDS = 30.0
@@ -63,6 +64,7 @@ async def follow_blocks(
             if isinstance(error, ResponseError) and error.is_retryable:
                 faulty.clear()  # This node is only busy.
             elif endpoint in faulty:  # Every other node has had its turn since this one first failed.
+                await check_genesis(verifier.light.genesis, endpoints)
                 raise
             else:
                 faulty.add(endpoint)

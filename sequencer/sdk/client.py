@@ -2,8 +2,8 @@
 
 A transaction is final once a quorum of validators has signed a commitment to its outcome. The methods that wait for
 finality check those signatures with a light client, so a faulty node cannot forge an outcome. They can therefore also
-raise `TrustExpiredError` and `ForkError`. Methods that return a `*Response` struct pass on the node's report
-unverified.
+raise `TrustExpiredError`, `ForkError` and `OutdatedGenesisError`. Methods that return a `*Response` struct pass on the
+node's report unverified.
 """
 
 from __future__ import annotations
@@ -85,6 +85,7 @@ from sequencer.sdk.errors import (
     UnreachableError,
 )
 from sequencer.sdk.finality import FinalBlock, FinalityVerifier
+from sequencer.sdk.genesis_check import SUBMITTING_METHODS, check_genesis, detect_upgrade
 from sequencer.sdk.proof_requests import check_matches_request
 from sequencer.sdk.submission import POLL_SECONDS, Submission, follow_plaintext, make_timeout
 from sequencer.sdk.transport import MAX_RESPONSE_BYTES, Endpoint, Params, RpcCaller
@@ -130,6 +131,7 @@ class Client(RpcCaller):
         self._nonce_key_locks: WeakValueDictionary[tuple[Address, int], anyio.Lock] = WeakValueDictionary()
         self._committees: VerifiedCommittees | None = None
         self._is_genesis_verified = genesis is not None
+        self._is_genesis_compared, self._comparison_lock = genesis is None, anyio.Lock()
 
     async def aclose(self) -> None:
         """Close all connections."""
@@ -174,9 +176,18 @@ class Client(RpcCaller):
         self._committees, self._is_genesis_verified = None, is_expiring
         return await self.sync_rollups() if response.is_amended else genesis
 
+    async def check_genesis(self) -> None:
+        """Raise `OutdatedGenesisError` if the network has been upgraded. It runs once, before the first submission."""
+        if not self._is_genesis_compared:
+            async with self._comparison_lock:
+                if not self._is_genesis_compared:
+                    await check_genesis(self.genesis, self.endpoints)
+                    self._is_genesis_compared = True
+
     async def sync_rollups(self) -> Genesis:
         """Verify which rollups have started since the genesis, and return `genesis`, which lists them from now on."""
-        await sync_directory(self.light, self)
+        async with detect_upgrade(self.genesis, self.endpoints):
+            await sync_directory(self.light, self)
         return self.genesis
 
     async def prove_listing(self, name: str) -> tuple[RollupId, Listing]:
@@ -193,16 +204,22 @@ class Client(RpcCaller):
 
     async def sync_epochs(self) -> TrustedEpoch | None:
         """Follow all committee changes that the node knows, and return the newest as a later client's `trust`."""
-        await sync_epochs(self.light, self)
+        async with detect_upgrade(self.genesis, self.endpoints):
+            await sync_epochs(self.light, self)
         newest = self.light.archive.get(self.light.archive.end - 1)
         return None if newest is None else TrustedEpoch(newest.epoch, newest.commitment.digest)
 
     async def verify(self, verify: FileVerifier[_Verified], data: bytes) -> _Verified:
         """Verify a file with the light client, after fetching any committee changes that it needs."""
-        return await verify_with_sync(self.light, self, lambda: verify_trusted(verify, data, self.light, get_time_ms()))
+        async with detect_upgrade(self.genesis, self.endpoints):
+            return await verify_with_sync(
+                self.light, self, lambda: verify_trusted(verify, data, self.light, get_time_ms())
+            )
 
     async def call(self, method: str, parameters: Params, path: str = "") -> Any:
         """Try each node once and return the first response. A call may reach several nodes, which is harmless."""
+        if method.startswith(SUBMITTING_METHODS):
+            await self.check_genesis()
         failure = UnreachableError("no endpoint")
         for _ in self.endpoints:
             try:
@@ -496,7 +513,8 @@ class Client(RpcCaller):
                 self._committees = await fetch_committees(self.light, self.endpoint, self.max_age_seconds)
                 return self._committees
             self.switch_endpoint()
-        self._committees = await fetch_committees(self.light, self.endpoint, self.max_age_seconds)
+        async with detect_upgrade(self.genesis, self.endpoints):
+            self._committees = await fetch_committees(self.light, self.endpoint, self.max_age_seconds)
         return self._committees
 
     async def encrypt(self, signed: SignedBundle, payer: Account) -> EncryptedItem:

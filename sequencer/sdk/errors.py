@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from sequencer.api.errors import ErrorCode, explain_decryption_abort
 from sequencer.api.results.submissions import DROPPED_STATUSES
-from sequencer.protocol.errors import SequencerError
+from sequencer.protocol.errors import LocalError, SequencerError
 from sequencer.protocol.light.receipts import VerifiedReceipt
 from sequencer.protocol.primitives import Digest
 
@@ -59,6 +59,10 @@ class RejectedError(ResponseError):
     def path(self) -> str:
         """The offending field of the transaction, such as `$.signatures[0]`."""
         return str(self.data.get("path", "$"))
+
+
+class OutdatedGenesisError(LocalError):
+    """The nodes report, without proof, that they follow another genesis of the client's network (U3)."""
 
 
 class NotFinalError(ClientError):

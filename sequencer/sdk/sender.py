@@ -65,6 +65,7 @@ async def open_sender(
 
 async def _find_start_height(client: Client) -> Height:
     """Return the median of the nodes' next heights. A height that is too high would hide every outcome."""
+    await client.check_genesis()
     heights: list[Height] = []
     errors: list[str] = []
 

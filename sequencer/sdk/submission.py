@@ -26,6 +26,7 @@ from sequencer.sdk.errors import (
     DecryptionError,
     DroppedError,
     NotFinalError,
+    OutdatedGenesisError,
     RejectedError,
     ResponseError,
     UnreachableError,
@@ -55,6 +56,8 @@ class FailoverClient(Protocol):
     def light(self) -> LightClient: ...
 
     def switch_endpoint(self) -> None: ...
+
+    async def check_genesis(self) -> None: ...
 
     async def verify_receipt(self, proof: bytes, bundle_id: Digest) -> VerifiedReceipt: ...
 
@@ -99,6 +102,7 @@ class Submission:
         """Hand the transaction to its first node, or raise `RejectedError`."""
         self._client.light.check_trust(get_time_ms())  # Otherwise the outcome could not be verified.
         with anyio.CancelScope(deadline=self._deadline):
+            await self._client.check_genesis()
             await self.submit()
         if not self.is_exposed:
             message = f"no node had capacity for 0x{self._signed.id.hex()} in {self._seconds:g} s; send it again later"
@@ -106,9 +110,12 @@ class Submission:
 
     async def finish(self) -> VerifiedReceipt:
         """Wait for the receipt, and resend the transaction whenever it is lost."""
-        receipt = await self._wait()
-        if isinstance(self._item, EncryptedItem):
-            return await follow_plaintext(self._client, receipt, self._item, self._deadline)
+        try:
+            receipt = await self._wait()
+            if isinstance(self._item, EncryptedItem):
+                return await follow_plaintext(self._client, receipt, self._item, self._deadline)
+        except OutdatedGenesisError as error:
+            raise NotFinalError(self._signed.id, f"may have executed, but cannot be verified ({error})") from error
         return receipt
 
     async def _wait(self) -> VerifiedReceipt:
