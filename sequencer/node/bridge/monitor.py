@@ -62,6 +62,8 @@ class BridgeMonitor:
 
     def check(self) -> Iterator[tuple[Problem, str]]:
         """Yield the current problems with their causes."""
+        if self._settings.abandoned:
+            return
         anchoring = self._observe()
         if (cause := self._check_inbox()) is not None and self._inbox.halt_reason is None:
             yield Problem.INBOX_STUCK, cause

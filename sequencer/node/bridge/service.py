@@ -41,6 +41,8 @@ class BridgeService:
         self._monitor: BridgeMonitor | None = None
         if genesis.l1 is None:
             return
+        if settings.abandoned and genesis.predecessor is None:
+            raise ConfigError("l1.abandoned", "only a continuation can run without its L1; set it to false")
         if settings.url:
             try:
                 self._l1 = L1Client(resolve_urls(settings.url, home.path))
@@ -51,7 +53,7 @@ class BridgeService:
             registry.register(self.reader)
             if settings.relayer_key_file:
                 self._relayer = self._make_relayer(home, contract)
-        elif home.keys.is_validator:
+        elif home.keys.is_validator and not settings.abandoned:
             log.warning(
                 "l1_not_configured", remedy="set l1.url, or this validator cannot sign deposits and forced items"
             )

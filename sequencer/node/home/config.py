@@ -188,6 +188,8 @@ class L1Settings:
     L1. Separate several with commas; the node moves to the next when one fails. "env:NAME" and "file:PATH" take them
     from an environment variable or a file. The validator trusts each of them. Other nodes need none.
     """
+    abandoned: bool = False
+    """Whether this continuation runs without its predecessor's contract, so that an idle bridge is not a problem."""
     poll_seconds: Annotated[float, Meta(ge=0.05, le=600)] = 6.0
     """The interval at which the node asks for the latest finalized block."""
     max_inbox_delay_seconds: Annotated[float, Meta(ge=1, le=10**7)] = 60.0
@@ -213,6 +215,8 @@ class L1Settings:
                 split_urls(self.url)
         except LocalError as error:
             raise ValueError(f"url: {error}") from None
+        if self.abandoned and self.url:
+            raise ValueError("abandoned: the node would still credit deposits; clear l1.url first")
         if self.relayer_key_file and not self.url:
             raise ValueError("relayer_key_file: a relayer needs l1.url")
         if self.urgent_max_fee_gwei < self.max_fee_gwei:

@@ -17,7 +17,7 @@ DAY = 86_400
 class Bridge:
     """A monitor of a bridge that works until a test changes its parts."""
 
-    def __init__(self, clock: MockClock, has_reader: bool = True) -> None:
+    def __init__(self, clock: MockClock, has_reader: bool = True, **settings: Any) -> None:
         self._clock = clock
         self.finalized = SimpleNamespace(inbox_count=0, anchored_epochs=0, block=SimpleNamespace(number=7), seen_at=0)
         self.reader: Any = SimpleNamespace(
@@ -33,7 +33,7 @@ class Bridge:
         self.relayer: Any = SimpleNamespace(problem=None)
         self.anchoring = Anchoring(0, 0, False)
         parts: list[Any] = [self.inbox, lambda: self.anchoring, self.reader if has_reader else None, self.relayer]
-        self._monitor = BridgeMonitor(L1Settings(), 3_600, *parts)
+        self._monitor = BridgeMonitor(L1Settings(**settings), 3_600, *parts)
 
     def check_after(self, seconds: float, is_finalizing: bool = True) -> dict[str, str]:
         self.finalized.seen_at = trio.current_time() + seconds * is_finalizing
@@ -72,3 +72,9 @@ async def test_missing_checkpoint_is_reported_before_the_freeze_nears(mock_clock
     assert bridge.check_after(DAY) == {}
     bridge.anchoring = Anchoring(9, 1, True)
     assert set(bridge.check_after(DAY)) == {"bridge_frozen"}
+
+
+async def test_validator_of_a_network_that_has_abandoned_its_l1_is_healthy(mock_clock: MockClock) -> None:
+    bridge = Bridge(mock_clock, has_reader=False, abandoned=True)
+    bridge.anchoring = Anchoring(9, 0, False)
+    assert bridge.check_after(DAY) == {}
