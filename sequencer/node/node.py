@@ -294,7 +294,7 @@ async def _run_services(
         get_peer_name=router.get_name,
         archive=store.archive,
         read_geth_blocks=partial(read_page, home.path / PAYLOADS_FILE),
-        offer_state=None if identity is None else StateServer(genesis.hash, identity, store).get,
+        state_server=None if identity is None else StateServer(genesis.hash, identity, store),
     )
     evm = EvmBackend(replica, publisher, store.reader, store.archive, hooks.get_time_ns, hooks.on_console)
     async with _run_executor(home, driver, log) as executor, trio.open_nursery() as nursery:

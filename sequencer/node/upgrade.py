@@ -16,14 +16,12 @@ from sequencer.node.home.home import Home, HomeError, read_seat_file, write_home
 from sequencer.node.node import make_replica_config, open_store
 from sequencer.node.store.block_reader import BlockReader
 from sequencer.node.store.export_file import write_export_file
-from sequencer.node.store.inherited_head import write_inherited_head
 from sequencer.node.store.node_store import NodeStore
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate
 from sequencer.protocol.chain.epoch_change import EpochChange
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.errors import DamagedStateError, StoreError
-from sequencer.protocol.ethereum.state import read_head
 from sequencer.protocol.light.trust import TrustedEpoch
 from sequencer.protocol.primitives import Height
 from sequencer.protocol.state.storage import MAX_INLINE_STATE_BYTES
@@ -109,13 +107,8 @@ def upgrade_home(old: Home, genesis: Genesis, config: NodeConfig, path: Path) ->
         undo.callback(shutil.rmtree, path, ignore_errors=True)
         path.mkdir(mode=0o700, parents=True)
         for rollup in engine.genesis.rollups:
-            if not rollup.supports.attestations or rollup.id not in engine.local_rollups or engine.is_frozen(rollup.id):
-                continue
-            state = engine.get_state(rollup.id)
-            if rollup.supports.engine_api:
-                _copy_geth(old, path, read_cursor(state).sealed)
-            elif rollup.supports.ethereum and (head := store.reader.find_evm_block(rollup.id, read_head(state).hash)):
-                write_inherited_head(path, head)
+            if rollup.supports.engine_api and rollup.id in engine.local_rollups and not engine.is_frozen(rollup.id):
+                _copy_geth(old, path, read_cursor(engine.get_state(rollup.id)).sealed)
         snapshot, seat = engine.capture_snapshot() if engine.height else None, read_seat_file(old.path)
         write_home(
             path, config, old.keys, genesis, old.accounts, passphrase=old.passphrase, snapshot=snapshot, seat=seat

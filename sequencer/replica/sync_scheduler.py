@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.errors import DamagedStateError, DecodeError, StoreError
+from sequencer.protocol.ethereum.block import EvmBlock
 from sequencer.protocol.host import effects as out
 from sequencer.protocol.host.events import RollupStateFetched
 from sequencer.protocol.light.trust import get_trusting_period_ms
@@ -36,7 +37,7 @@ class SyncScheduler:
         self._blocked_since_ms: int | None = None
         """The time since which finalized blocks have been waiting for missing headers, batches or shares."""
         self._inferred_height: Height = 0
-        self._fetched_state: StateTree | str | None = None
+        self._fetched_state: RollupStateFetched | None = None
 
     def poll(self, effects: list[out.Effect], now: Instant) -> None:
         """Request a snapshot or finalized blocks if the node is behind (R2)."""
@@ -96,15 +97,17 @@ class SyncScheduler:
                 services.installer.recovery = recovery
                 effects.append(out.FetchRollupState(recovery.requirement))
             else:
-                effects.append(self._install_with_rollup(recovery, None))
+                effects.append(
+                    self._install_with_rollup(recovery, None, epoch.engine.get_head(epoch.config.executor.rollup))
+                )
         if self._fetched_state is not None and (waiting := services.installer.recovery) is not None:
-            result, self._fetched_state, services.installer.recovery = self._fetched_state, None, None
-            if isinstance(result, str):
+            download, self._fetched_state, services.installer.recovery = self._fetched_state, None, None
+            if isinstance(result := download.result, str):
                 services.state_sync.on_incomplete(result, now)
             elif self._is_unneeded(waiting.fetched):
                 services.state_sync.on_unneeded(now)
             else:
-                effects.append(self._install_with_rollup(waiting, result))
+                effects.append(self._install_with_rollup(waiting, result, download.head))
         effects.extend(services.state_sync.output.bans.drain())
 
     def _restore(self, fetched: FetchedSnapshot, effects: list[out.Effect], now: Instant) -> ExecutionEngine | None:
@@ -125,14 +128,16 @@ class SyncScheduler:
 
     def on_rollup_state(self, fetched: RollupStateFetched) -> None:
         """Keep the result of a download until `install_snapshot`."""
-        self._fetched_state = fetched.result
+        self._fetched_state = fetched
 
     def _is_unneeded(self, fetched: FetchedSnapshot) -> bool:
         # Installing rebuilds the components, which would clear an alarm (C2).
         return fetched.manifest.height <= self._epoch.pipeline.supplied_height or self._epoch.guard.alarm is not None
 
-    def _install_with_rollup(self, recovery: RollupRecovery, state: StateTree | None) -> out.InstallSnapshot:
-        snapshot, states = recovery.make_snapshot(state).split(get_inline_limit(self._epoch.engine))
+    def _install_with_rollup(
+        self, recovery: RollupRecovery, state: StateTree | None, head: EvmBlock | None
+    ) -> out.InstallSnapshot:
+        snapshot, states = recovery.make_snapshot(state).with_head(head).split(get_inline_limit(self._epoch.engine))
         return self._services.installer.begin_without_engine(
             out.InstallSnapshot(recovery.fetched.manifest, snapshot, states)
         )

@@ -30,7 +30,7 @@ DEFAULT_MAX_AGE_MS = 120_000
 Directory: TypeAlias = Annotated[tuple[DirectoryEntry, ...], Range(0, 256)]
 
 
-def _list_ids(proof: InclusionProof, genesis: Genesis) -> list[bytes]:
+def _list_ids(proof: InclusionProof | Receipt, genesis: Genesis) -> list[bytes]:
     """Return the item's id, and its legs' digests if all are hashes of transactions on embedded EVM rollups (A30)."""
     evms = {each.id for each in genesis.rollups if each.vm == EVM_VM and not each.executors}
     is_ethereum = all(position.namespace in evms for _, position in proof.legs)
@@ -50,7 +50,7 @@ def check_request(request: Mapping[str, Any], file: object, genesis: Genesis) ->
         case "fee_balance", StateProof(_, proof):
             is_answer = (proof.namespace, proof.key) == (rollup, f"deposit/{request['address'].hex()}")
         case "outcome", Receipt() as receipt:
-            is_answer = request["id"] in _list_ids(receipt.inclusion, genesis)
+            is_answer = request["id"] in _list_ids(receipt, genesis)
         case "inclusion", InclusionProof() as inclusion:
             is_answer = request["id"] in _list_ids(inclusion, genesis)
         case "effects", EffectsProof() as effects:

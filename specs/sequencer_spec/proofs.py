@@ -130,15 +130,24 @@ class Receipt:
     kind: EnvelopeKind
     outcome: OutcomeLeaf
     outcome_path: MerklePath
-    envelope: Position
+    envelope: Position | None
     legs: Legs
 
     @property
+    def item_id(self) -> Digest:
+        return self.outcome.bundle_id
+
+    @property
     def inclusion(self) -> InclusionProof:
-        return InclusionProof(self.chain, self.kind, self.outcome.bundle_id, self.envelope, self.legs)
+        assert self.envelope is not None
+        return InclusionProof(self.chain, self.kind, self.item_id, self.envelope, self.legs)
 
     def verify(self, genesis: Genesis) -> None:
-        self.inclusion.verify(genesis)
+        if self.envelope is None:
+            self.chain.verify(genesis)
+            require(not (self.decided_after or self.kind or self.legs), "only the outcome is proven")
+        else:
+            self.inclusion.verify(genesis)
         require(self.decided_after < len(self.chain.commitments), "the chain ends before the decision")
         root = self.chain.commitments[self.decided_after].outcome_root
         require(self.outcome_path.compute_root(encode(self.outcome)) == root, "the outcome is not under the root")

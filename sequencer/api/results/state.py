@@ -38,6 +38,8 @@ class RollupStateResponse(Struct, frozen=True):
     signature: Hex
     nodes: tuple[Hex, ...]
     """The preimages of the tree nodes at the first requested paths."""
+    head: Hex | None
+    """If no path was requested, the encoded latest block of an EVM rollup's state."""
 
 
 class GethBlocksResponse(Struct, frozen=True):

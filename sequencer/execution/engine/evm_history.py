@@ -13,7 +13,7 @@ from bisect import bisect_right
 from collections import deque
 from dataclasses import dataclass, field
 
-from sequencer.protocol.ethereum.block import EMPTY_LIST_ROOT, Header
+from sequencer.protocol.ethereum.block import EMPTY_LIST_ROOT, EvmBlock, Header
 from sequencer.protocol.ethereum.block_inputs import BlockInputs
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.state import BLOCK_HASHES, HEAD_KEY, make_block_hash_key, read_bytes, read_head
@@ -58,6 +58,8 @@ class EvmHistory:
         self._runs = deque([_Run(self._newest, state, BlockInputs(), 0, array("Q", [height]))])
         self._latest = deque([state], MIN_BLOCKS)
         """The states that most queries ask for, whether or not their blocks are empty."""
+        self.heads = deque[EvmBlock](maxlen=MIN_BLOCKS)
+        """On an external rollup, the last block of each of the latest heights that sealed any, however old they are."""
         self._size = 0
         self._derived: tuple[int, StateTree] | None = None
 

@@ -33,6 +33,7 @@ from sequencer.execution.security.step_log import StepLog
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.commitment import Commitment
 from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.ethereum.block import EvmBlock
 from sequencer.protocol.ethereum.block_inputs import BlockInputs
 from sequencer.protocol.ethereum.chain_settings import read_chain_settings
 from sequencer.protocol.ethereum.state import is_delegated, read_account, read_head
@@ -219,6 +220,15 @@ class ExecutedState:
             return self._history.get(height).states.get(rollup) if height <= self.height else None
         except HeightNotRetainedError:
             return None
+
+    def list_heads(self, rollup: RollupId) -> tuple[EvmBlock, ...]:
+        """Return the latest block of an external EVM rollup and a few earlier heads, newest first."""
+        history = self.evm_histories.get(rollup)
+        return () if history is None else tuple(reversed(history.heads))
+
+    def get_head(self, rollup: RollupId) -> EvmBlock | None:
+        """Return the first of `list_heads`, if there is one."""
+        return next(iter(self.list_heads(rollup)), None)
 
     def find_evm_state(self, rollup: RollupId, height: Height) -> StateTree | None:
         """Return an embedded EVM rollup's state after a height, or None if it is not retained."""

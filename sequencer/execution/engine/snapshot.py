@@ -40,6 +40,7 @@ from sequencer.protocol.codec import (
 )
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.errors import DecodeError, StoreError
+from sequencer.protocol.ethereum.block import EvmBlock
 from sequencer.protocol.items.assets import make_size_key
 from sequencer.protocol.items.leaves import ExecutionEntry
 from sequencer.protocol.items.outcome import OutcomeLeaf
@@ -80,6 +81,7 @@ class _WireExternal(WireStruct, frozen=True):
     state: _StateEntries
     """Empty for a large state."""
     audit: AuditRecord
+    head: EvmBlock | None
 
 
 _WireExternals: TypeAlias = Annotated[tuple[_WireExternal, ...], Meta(max_length=MAX_NAMESPACES)]
@@ -110,6 +112,8 @@ class ExternalSnapshot:
     state: StateTree | None
     """None if the rollup is frozen (A12)."""
     audit: AuditRecord
+    head: EvmBlock | None = None
+    """An EVM rollup's latest block. The state has only its header, and an idle rollup seals no newer one (A47)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,6 +128,13 @@ class EngineSnapshot:
     """In log order."""
     external_states: tuple[ExternalSnapshot, ...] = ()
     """The states of the external rollups that the writing node executes, sorted by rollup."""
+
+    def with_head(self, head: EvmBlock | None) -> EngineSnapshot:
+        """Return the snapshot with this latest block of an external EVM rollup, if one is given."""
+        states = (
+            replace(each, head=head) if head and head.rollup == each.rollup else each for each in self.external_states
+        )
+        return replace(self, external_states=tuple(states))
 
     def find_large_states(self, max_inline_bytes: int) -> dict[RollupId, StateTree]:
         """Return the states that every node holds and whose recorded size exceeds a limit (A28)."""
@@ -234,11 +245,11 @@ def _is_large(system: StateTree, namespace: RollupId, max_inline_bytes: int) -> 
     return int(system.get(make_size_key(namespace)) or 0) > max_inline_bytes
 
 
-def extract_external_state(snapshot: bytes, rollup: RollupId, storage: StateStorage) -> StateTree | None:
-    """Return the state of a rollup from an executor's own snapshot, unless it is frozen."""
+def extract_external_state(snapshot: bytes, rollup: RollupId, storage: StateStorage) -> ExternalSnapshot | None:
+    """Return the data on a rollup from an executor's own snapshot."""
     path = "snapshot.external_states"
     wires = decode(bytes(msgpack.decode(snapshot, type=list[Raw])[-1]), _WireExternals, path)
-    return next((_load_external(each, path, storage).state for each in wires if each.rollup == rollup), None)
+    return next((_load_external(each, path, storage) for each in wires if each.rollup == rollup), None)
 
 
 def _is_commitment_of(commitment: Commitment, header: BlockHeader, genesis: Genesis) -> bool:
@@ -297,16 +308,22 @@ def _dump_external(external: ExternalSnapshot, omitted: Container[RollupId]) -> 
     tree = external.state
     root = None if tree is None else tree.root
     entries = () if tree is None or external.rollup in omitted else tree.iterate_encoded_entries()
-    return _dump_array([encode(external.rollup)], [encode(root)], _dump_chunks(entries), [encode(external.audit)])
+    return _dump_array(
+        [encode(external.rollup)],
+        [encode(root)],
+        _dump_chunks(entries),
+        [encode(external.audit)],
+        [encode(external.head)],
+    )
 
 
 def _load_external(wire: _WireExternal, path: str, storage: StateStorage | None) -> ExternalSnapshot:
     if storage is not None and wire.root is not None and wire.root != ZERO_DIGEST and not wire.state:
-        return ExternalSnapshot(wire.rollup, storage.open(wire.rollup, wire.root), wire.audit)
+        return ExternalSnapshot(wire.rollup, storage.open(wire.rollup, wire.root), wire.audit, wire.head)
     state = None if wire.root is None else _load_state(wire.state, f"{path}.state")
     if state is not None and state.root != wire.root:
         raise DecodeError(f"{path}.root", "does not match the entries")
-    return ExternalSnapshot(wire.rollup, state, wire.audit)
+    return ExternalSnapshot(wire.rollup, state, wire.audit, wire.head)
 
 
 def read_namespace(value: object, path: str) -> NamespaceSnapshot:

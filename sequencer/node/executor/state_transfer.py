@@ -4,21 +4,29 @@ from __future__ import annotations
 
 import random
 from collections.abc import Sequence
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, suppress
 from functools import lru_cache
 
 import trio
 from structlog.typing import FilteringBoundLogger
 
 from sequencer.api.methods import GET_ROLLUP_STATE, RollupStateParams
+from sequencer.api.results.state import RollupStateResponse
+from sequencer.execution.engine.snapshot import ExternalSnapshot
 from sequencer.node.home.config import ExecutionConfig
 from sequencer.node.store.node_store import NodeStore
 from sequencer.node.store.snapshots import RETAINED_SNAPSHOTS
 from sequencer.protocol.chain.rollup_state import MAX_ROLLUP_STATE_BYTES, StateOffer, StateRequirement
 from sequencer.protocol.chain.snapshot import MAX_STATE_NODES_BYTES
+from sequencer.protocol.codec import decode, encode
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import DecodeError, PeerError
-from sequencer.protocol.primitives import Digest, Height
+from sequencer.protocol.ethereum.block import MAX_REVERT_DATA_BYTES, EvmBlock, IncludedTransaction
+from sequencer.protocol.ethereum.hashing import keccak
+from sequencer.protocol.ethereum.state import HEAD_KEY, is_well_formed, read_bytes
+from sequencer.protocol.ethereum.transaction import InvalidTransactionError, decode_transaction
+from sequencer.protocol.host.events import RollupStateFetched
+from sequencer.protocol.primitives import Digest, Height, RollupId
 from sequencer.protocol.state.state_tree import EMPTY, StateTree, encode_node
 from sequencer.protocol.state.storage import StateStorage
 from sequencer.protocol.state.witness import InvalidWitnessError, parse_node
@@ -43,14 +51,17 @@ class StateServer:
 
     def __init__(self, genesis_hash: Digest, identity: ExecutorIdentity, store: NodeStore) -> None:
         self._genesis_hash, self._identity, self._store = genesis_hash, identity, store
-        self._load = lru_cache(RETAINED_SNAPSHOTS)(self._read)
+        self._load = lru_cache(RETAINED_SNAPSHOTS)(store.load_external_state)
         self._latest: tuple[StateOffer, StateTree] | None = None
         """The last state that was offered. Its download may take longer than the engine or the store retains it."""
 
     def get(
-        self, height: Height, retained: StateTree | None, paths: Sequence[bytes]
-    ) -> tuple[StateOffer, list[bytes]] | None:
-        """Return an offer, and the preimages at the first paths of its tree that have a node and fit one response."""
+        self, height: Height, retained: StateTree | None, heads: Sequence[EvmBlock], paths: Sequence[bytes]
+    ) -> RollupStateResponse | None:
+        """Return an offer, and the preimages at the first paths of its tree that have a node and fit one response.
+
+        Without paths, an EVM rollup's response has the state's latest block. `heads` are those that the engine holds.
+        """
         if (found := self._find(height, retained)) is None:
             return None
         self._latest = offer, state = found
@@ -59,7 +70,16 @@ class StateServer:
             if node is EMPTY or (size := size + len(preimage := encode_node(node))) > MAX_STATE_NODES_BYTES:
                 break
             preimages.append(preimage)
-        return offer, preimages
+        head = self._find_head(offer.height, state, heads) if heads and not paths else None
+        return RollupStateResponse(*offer, tuple(preimages), None if head is None else encode(head))
+
+    def _find_head(self, height: Height, state: StateTree, heads: Sequence[EvmBlock]) -> EvmBlock | None:
+        digest = keccak(read_bytes(state, HEAD_KEY))
+        head = next((each for each in heads if each.hash == digest), None)
+        head = head or self._store.reader.find_evm_block(self._identity.rollup, digest)
+        if head is None and (saved := self._load_near(height)) is not None:
+            head = saved[1].head
+        return head if head is not None and head.hash == digest else None
 
     def _find(self, height: Height, retained: StateTree | None) -> tuple[StateOffer, StateTree] | None:
         """Return the state at a height if the engine has `retained` it, or else that of a snapshot near the height.
@@ -70,13 +90,13 @@ class StateServer:
             return latest
         if retained is not None:
             return self._offer(height, retained)
+        saved = self._load_near(height)
+        return None if saved is None or saved[1].state is None else self._offer(saved[0], saved[1].state)
+
+    def _load_near(self, height: Height) -> tuple[Height, ExternalSnapshot] | None:
         if not (heights := self._store.snapshot_heights):
             return None
-        return self._load(max((each for each in heights if each <= height), default=heights[0]))
-
-    def _read(self, height: Height) -> tuple[StateOffer, StateTree] | None:
-        found = self._store.load_external_state(height, self._identity.rollup)
-        return None if found is None else self._offer(*found)
+        return self._load(max((each for each in heights if each <= height), default=heights[0]), self._identity.rollup)
 
     def _offer(self, height: Height, state: StateTree) -> tuple[StateOffer, StateTree]:
         rollup, signer = self._identity.rollup, self._identity.signer
@@ -89,11 +109,13 @@ class StateFetcher:
     def __init__(self, config: ExecutionConfig, storage: StateStorage, log: FilteringBoundLogger) -> None:
         self._config, self._storage, self._log = config, storage, log
 
-    async def fetch(self, requirement: StateRequirement) -> StateTree | str:
+    async def fetch(self, requirement: StateRequirement) -> RollupStateFetched:
         """Return a state that meets the requirement, or else a sentence with the problem and its remedy."""
         config = self._config
         if not config.peers:
-            return f"{_PROBLEM}; list the RPC URLs of its other executors in executor.peers in config.toml"
+            return RollupStateFetched(
+                f"{_PROBLEM}; list the RPC URLs of its other executors in executor.peers in config.toml"
+            )
         problems: dict[str, str] = {}
         async with AsyncExitStack() as stack:
             endpoints = [await stack.enter_async_context(Endpoint(url, MAX_RESPONSE_BYTES)) for url in config.peers]
@@ -103,11 +125,12 @@ class StateFetcher:
                     return state
         details = "; ".join(f"{url}: {problem}" for url, problem in problems.items())
         remedy = f"executor.peers must list {requirement.executors.threshold} working executors"
-        return f"{_PROBLEM}; {remedy}, or one with executor.trust_peers = true ({details})"
+        return RollupStateFetched(f"{_PROBLEM}; {remedy}, or one with executor.trust_peers = true ({details})")
 
     async def _try(
         self, endpoints: Sequence[Endpoint], requirement: StateRequirement, is_trusting: bool, problems: dict[str, str]
-    ) -> StateTree | None:
+    ) -> RollupStateFetched | None:
+        heads: list[bytes] = []
         offers: list[tuple[Endpoint, StateOffer]] = []
 
         async def ask(endpoint: Endpoint) -> None:
@@ -116,6 +139,8 @@ class StateFetcher:
             except _FAILURES as error:
                 problems[endpoint.url] = str(error).removeprefix(f"{endpoint.url}: ")[:200]
                 return
+            if reply.head is not None:
+                heads.append(reply.head)
             offers.append((endpoint, StateOffer(reply.height, reply.root, reply.executor, reply.signature)))
             problems[endpoint.url] = f"offers root 0x{reply.root.hex()[:8]} at height {reply.height}"
 
@@ -135,8 +160,29 @@ class StateFetcher:
                     self._log.info(
                         "rollup_state_downloaded", peer=endpoint.url, height=offer.height, bytes=missing.stored_bytes
                     )
-                    return self._storage.open(requirement.rollup, offer.root)
+                    state = self._storage.open(requirement.rollup, offer.root)
+                    head = await trio.to_thread.run_sync(select_head, heads, requirement.rollup, state)
+                    return RollupStateFetched(state, head)
         return None
+
+
+def select_head(candidates: Sequence[bytes], rollup: RollupId, state: StateTree) -> EvmBlock | None:
+    """Return the first untrusted, encoded block that matches the header in a verified state, or None."""
+    for data in candidates:
+        with suppress(DecodeError, InvalidTransactionError):
+            block, header = decode(data, EvmBlock, "head"), read_bytes(state, HEAD_KEY)
+            is_head = block == EvmBlock(rollup, header, block.transactions, True) and is_well_formed(HEAD_KEY, header)
+            if is_head and block.matches_header() and all(map(_has_valid_annotations, block.transactions)):
+                return block
+    return None
+
+
+def _has_valid_annotations(included: IncludedTransaction) -> bool:
+    """Check the fields that the header does not cover. Of the item id and the revert data, only the size is known."""
+    is_bounded = len(included.item_id) == 32 and len(included.revert_data) <= MAX_REVERT_DATA_BYTES
+    return (
+        is_bounded and not included.remote_transactions and decode_transaction(included.raw).sender == included.sender
+    )
 
 
 async def _download(endpoint: Endpoint, offer: StateOffer, missing: MissingNodes) -> None:

@@ -66,7 +66,6 @@ from sequencer.protocol.host.stored_data import load_requested
 from sequencer.protocol.items.attestation import ExecutorVote
 from sequencer.protocol.primitives import Instant, ValidatorIndex
 from sequencer.protocol.results.executed import ExecutedBlock
-from sequencer.protocol.state.state_tree import StateTree
 
 MAX_TURN_EVENTS = 64
 MAX_TURN_MS = 10
@@ -145,7 +144,7 @@ class Driver:
     ) -> None:
         self.call_geth: Callable[[ExecutionCall], None] | None = None
         """Must be set before `run` if the replica has an execution client."""
-        self.fetch_rollup_state: Callable[[StateRequirement], Awaitable[StateTree | str]] | None = None
+        self.fetch_rollup_state: Callable[[StateRequirement], Awaitable[RollupStateFetched]] | None = None
         """Must be set before `run` on an executor."""
         self.event_queue = EventQueue()
         self.group_commit = GroupCommit(store, self._release, registry, coalesce)
@@ -325,7 +324,7 @@ class Driver:
 
     async def _fetch_rollup_state(self, requirement: StateRequirement) -> None:
         assert self.fetch_rollup_state is not None
-        self.event_queue.put_nowait(RollupStateFetched(await self.fetch_rollup_state(requirement)))
+        self.event_queue.put_nowait(await self.fetch_rollup_state(requirement))
 
     async def _save_snapshot(self) -> None:
         # Snapshots have their own thread, so that a large one cannot delay writing a vote.

@@ -73,6 +73,10 @@ class RecentBlocks:
                     return newest.header.height, result
         return None
 
+    def get_newest_certificate(self, max_height: Height) -> CommitmentCertificate | None:
+        """Return the highest certificate in the cache up to a height."""
+        return next((found for found in reversed(self._certificates.values()) if found.height <= max_height), None)
+
     def get_certificate_covering(self, height: Height) -> CommitmentCertificate | None:
         """Return the lowest certificate at or above the height of a block in the cache, within its epoch."""
         found = next((found for found in self._certificates.values() if found.height >= height), None)

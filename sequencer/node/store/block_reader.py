@@ -77,13 +77,11 @@ class BlockReader:
         claims: ClaimReader,
         update_index: Callable[[], None],
         is_consistent: Callable[[ExecutedBlock], bool],
-        inherited_head: EvmBlock | None = None,
     ) -> None:
         """Open the files. Queries first call `update_index`, so that they see every completed write."""
         self.counters: Counter[str] = Counter(records_invalid=0)
         self.epoch_changes = epoch_changes
         self.claims = claims
-        self._inherited_head = inherited_head
         self._update_index = update_index
         self._is_consistent = is_consistent
         self._verified: dict[int, tuple[Height, int]] = {}
@@ -231,9 +229,6 @@ class BlockReader:
                     or self._query(evm_index.FIND_EVM_HEIGHT, rollup, block.header.number) == [(height,)]
                 ):
                     return block
-        head = self._inherited_head
-        if head and head.rollup == rollup and (head.hash == digest or head.find_transaction(digest) is not None):
-            return head
         return None
 
     def find_first_sealed(self, rollup: RollupId, after: Height) -> int | None:
@@ -247,8 +242,6 @@ class BlockReader:
 
         The prefix ends at a limit or at the first block that is missing.
         """
-        if (head := self._inherited_head) and (head.rollup, head.header.number) == (rollup, numbers.start):
-            return [head] if is_wanted(int.from_bytes(head.header.logs_bloom)) else [], numbers.start + 1
         blocks: list[EvmBlock] = []
         rows, end = self._list_evm_blocks(rollup, numbers, needs_logs=not is_wanted(0))
         gas, list_sealed = 0, lru_cache(1)(self.list_sealed_blocks)  # One height can seal hundreds of blocks.

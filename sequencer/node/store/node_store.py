@@ -21,7 +21,7 @@ from contextlib import ExitStack, closing
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from sequencer.execution.engine.snapshot import extract_external_state
+from sequencer.execution.engine.snapshot import ExternalSnapshot, extract_external_state
 from sequencer.node.store.archive import Archive
 from sequencer.node.store.block_reader import BlockReader
 from sequencer.node.store.block_store import BLOCK_DIRECTORY, BlockStore, StoredValue
@@ -33,7 +33,6 @@ from sequencer.node.store.epoch_changes import EpochChangeStore
 from sequencer.node.store.evidence_log import EvidenceLog
 from sequencer.node.store.files import MAX_FILE_BYTES
 from sequencer.node.store.index import BlockIndex
-from sequencer.node.store.inherited_head import read_inherited_head
 from sequencer.node.store.interface import PersistEffect, StoreEffect
 from sequencer.node.store.snapshots import SnapshotStore, find_provable_snapshot
 from sequencer.node.store.states import DEFAULT_CACHE_BYTES, STATE_DIRECTORY, StateStore
@@ -188,7 +187,6 @@ class NodeStore:
                 self._claims,
                 self._blocks.update_index,
                 is_consistent,
-                read_inherited_head(home),
             )
             opened.callback(self.reader.close)
             if is_validator:
@@ -445,7 +443,7 @@ class NodeStore:
             self._snapshots.save(header, commitment, data, roots, self._get_certified_height())
             self.states.set_newest(header.height, roots)
 
-    def load_external_state(self, max_height: Height, rollup: RollupId) -> tuple[Height, StateTree] | None:
+    def load_external_state(self, max_height: Height, rollup: RollupId) -> tuple[Height, ExternalSnapshot] | None:
         """Return the height of an executor's newest snapshot up to a height, and its rollup's state there (A49)."""
         with self._snapshot_lock:  # Until the tree exists, its nodes could be pruned.
             if (snapshot := self._snapshots.load_newest(max_height)) is None:

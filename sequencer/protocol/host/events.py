@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from typing import TypeAlias
 
 from sequencer.protocol.chain.batch import Batch
+from sequencer.protocol.ethereum.block import EvmBlock
 from sequencer.protocol.host.execution_api import ExecutionCall, ExecutionCallResult
 from sequencer.protocol.host.peer_messages import (
     MAX_MESSAGE_BYTES,
@@ -154,6 +155,8 @@ class RollupStateFetched:
 
     result: StateTree | str
     """A state that meets the requirement, or else what went wrong and how to remedy it."""
+    head: EvmBlock | None = None
+    """On an EVM rollup, the verified latest block of that state."""
 
 
 @dataclass(frozen=True, slots=True)

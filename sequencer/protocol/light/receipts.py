@@ -39,14 +39,18 @@ class VerifiedInclusion(VerifiedBlock):
 
 @dataclass(frozen=True, slots=True)
 class VerifiedReceipt(VerifiedBlock):
-    """The position and final outcome of a bundle or delivery."""
+    """The final outcome of a bundle or delivery, and usually its position.
+
+    If the item has waited across an upgrade, state sync or pruning, the node can prove only the outcome. Then `index`
+    is None, no legs are listed, and `height` and `time_ms` are those of the decision.
+    """
 
     bundle_id: Digest
     """For a delivery, the id of the transfer."""
     status: Status
     """COMMIT or ABORT."""
     reason: str
-    index: int
+    index: int | None
     """The item's index in the block at `height`."""
     decided_height: Height
     rollups: tuple[RollupId, ...]
@@ -62,7 +66,7 @@ def verify_inclusion(
 ) -> VerifiedInclusion:
     """Verify an inclusion proof file, or raise `VerificationError`."""
     proof = decode_file(InclusionProof.from_bytes, data)
-    _verify_positions(proof, proof.item_id, verify_chain(proof.chain, genesis, verifier, committees))
+    _verify_positions(proof, verify_chain(proof.chain, genesis, verifier, committees))
     return VerifiedInclusion(
         *describe_block(proof.chain),
         kind=proof.kind,
@@ -83,13 +87,17 @@ def verify_receipt(
     decided = receipt.chain.commitments[receipt.decided_after]
     if receipt.outcome_path.compute_root(receipt.outcome.to_bytes()) != decided.outcome_root:
         raise root_mismatch("outcome", "outcome", decided)
-    _verify_positions(receipt, receipt.outcome.bundle_id, ordered)
+    if receipt.envelope is not None:
+        inclusion = InclusionProof(
+            receipt.chain, receipt.kind, receipt.outcome.bundle_id, receipt.envelope, receipt.legs
+        )
+        _verify_positions(inclusion, ordered)
     return VerifiedReceipt(
         *describe_block(receipt.chain),
         bundle_id=receipt.outcome.bundle_id,
         status=receipt.outcome.status,
         reason=receipt.outcome.reason,
-        index=receipt.envelope.leaf_path.index,
+        index=None if receipt.envelope is None else receipt.envelope.leaf_path.index,
         decided_height=decided.height,
         rollups=tuple(leg.inclusion.namespace for leg in receipt.legs),
         leg_positions=tuple(leg.inclusion.leaf_path.index for leg in receipt.legs),
@@ -105,16 +113,16 @@ def get_transaction_hashes(proof: VerifiedInclusion | VerifiedReceipt, genesis: 
     return proof.leg_digests if set(proof.rollups) <= set(genesis.item_rules.evm_rollups.values()) else ()
 
 
-def _verify_positions(proof: InclusionProof | Receipt, item_id: Digest, commitment: Commitment) -> None:
+def _verify_positions(proof: InclusionProof, commitment: Commitment) -> None:
     """Check the envelope and legs against the batch root. Leg leaves hold the leg count, so none can be omitted."""
     if (proof.kind in KINDS_WITH_LEGS) != bool(proof.legs):
         raise VerificationError("legs: must be present for a bundle or delivery, and absent otherwise", check="legs")
     if proof.envelope.namespace != SYSTEM_NAMESPACE:
         raise VerificationError("envelope: must be in namespace 0", check="envelope.namespace")
-    if proof.envelope.compute_batch_root(encode_envelope_leaf(proof.kind, item_id)) != commitment.batch_root:
+    if proof.envelope.compute_batch_root(encode_envelope_leaf(proof.kind, proof.item_id)) != commitment.batch_root:
         raise root_mismatch("envelope", "batch", commitment)
     for index, leg in enumerate(proof.legs):
-        leaf = encode_leg_leaf(item_id, index, len(proof.legs), leg.leg_digest)
+        leaf = encode_leg_leaf(proof.item_id, index, len(proof.legs), leg.leg_digest)
         if leg.inclusion.namespace == SYSTEM_NAMESPACE:
             raise VerificationError(f"legs[{index}]: must not be in namespace 0", check=f"legs[{index}].namespace")
         if leg.inclusion.compute_batch_root(leaf) != commitment.batch_root:

@@ -76,22 +76,24 @@ class LegInclusion(WireStruct, frozen=True):
 
 
 class Receipt(ProofFile, frozen=True, tag=RECEIPT_FORMAT):
-    """Proves the position and the outcome of a bundle or delivery."""
+    """Proves the outcome of a bundle or delivery, and its position unless the node lacked the earlier blocks."""
 
     chain: CertifiedChain
-    """Starts at the height that ordered the item."""
+    """Starts at the height that ordered the item, or without an `envelope`, at the one that decided it."""
     decided_after: Annotated[int, Meta(ge=0, le=MAX_DECIDED_AFTER)]
     """The index in `chain` of the commitment whose outcome root contains `outcome`."""
     kind: _EnvelopeKind
     outcome: OutcomeLeaf
     outcome_path: MerklePath
-    envelope: NamespaceInclusion
+    envelope: NamespaceInclusion | None
     legs: Annotated[tuple[LegInclusion, ...], Meta(max_length=MAX_LEGS)]
     """All legs in order. A delivery has two, on its destination and its source. A system item has none."""
 
     def validate(self) -> None:
         if self.decided_after >= len(self.chain.commitments):
             raise DecodeError("decided_after", "points beyond the last commitment")
+        if self.envelope is None and (self.decided_after or self.kind or self.legs):
+            raise DecodeError("envelope", "is required unless decided_after and kind are 0 and there are no legs")
 
 
 class InclusionProof(ProofFile, frozen=True, tag=INCLUSION_FORMAT):

@@ -299,7 +299,8 @@ class EvmClient(AsyncResource):
         return await self._fetch_outcome(item, await self.client.wait_for_final(item.id, seconds))
 
     async def _fetch_outcome(self, item: SignedItem, receipt: VerifiedReceipt) -> Outcome:
-        check_covers(receipt, item.hashes)
+        if receipt.index is not None or receipt.bundle_id != item.id:  # The id also covers the transactions.
+            check_covers(receipt, item.hashes)
         self._newest_outcome_height = max(self._newest_outcome_height, receipt.height)
         report = await self.request(item.transactions[0].chain_id or 0, "seq_getRawBundle", item.id)
         legs = () if report is None else tuple(map(LegReport.to_result, from_json(report, BundleReport).legs))

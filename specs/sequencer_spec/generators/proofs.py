@@ -232,6 +232,7 @@ def _list_receipts() -> tuple[Rows, Rows]:
         commitments = (*false, *genuine.commitments[index + 1 :])
         return replace(late, chain=replace(genuine, commitments=commitments), decided_after=index, outcome=commit)
 
+    bare = replace(good, kind=0, envelope=None, legs=())
     signed, unsigned = list_certificate_rows("A receipt with a certificate", "6", "7", sign)
     return [
         *signed,
@@ -242,7 +243,13 @@ def _list_receipts() -> tuple[Rows, Rows]:
         ("A receipt of a system item without legs", "10", prove_outcome(SYSTEM)),
         ("A receipt of a delivery", "9 11", prove_outcome(DELIVERY)),
         ("A receipt of an Ethereum bundle", "9 11", prove_outcome(EVM_BUNDLE)),
+        ("A receipt without a position", "12 14", bare),
     ], [
+        ("A receipt with legs but no position", "12", replace(bare, legs=good.legs)),
+        ("A receipt with a kind but no position", "12", replace(bare, kind=good.kind)),
+        ("A receipt without a position that starts early", "12", replace(late, kind=0, envelope=None, legs=())),
+        ("A false outcome without a position", "14", replace(bare, outcome=commit)),
+        ("An uncertified outcome without a position", "5", replace(bare, chain=_certify([FIRST], height=6))),
         ("A receipt with a trailing byte", "1", encode(good) + b"\0"),
         ("A receipt with a longer array header than necessary", "1", b"\xdc\0\x08" + encode(good)[1:]),
         ("A receipt with another format string", "1", ("ssq-receipt-1", *to_array(good)[1:])),
@@ -500,18 +507,18 @@ def get_sample_file(layout: Any) -> Any:
     return prove_outcome(SWAP) if layout is Receipt else next(file for file in files if isinstance(file, layout))
 
 
-def _describe_inclusion(proof: InclusionProof, _: Genesis) -> Json:
+def _describe_inclusion(proof: InclusionProof | Receipt, _: Genesis) -> Json:
     legs = [
         {"rollup": position.namespace, "digest": to_hex(digest), "index": position.leaf_path.index}
         for digest, position in proof.legs
     ]
-    return {"item_id": to_hex(proof.item_id), "index": proof.envelope.leaf_path.index, "legs": legs}
+    return {"item_id": to_hex(proof.item_id), "index": proof.envelope and proof.envelope.leaf_path.index, "legs": legs}
 
 
 def _describe_receipt(receipt: Receipt, genesis: Genesis) -> Json:
     height = receipt.chain.commitments[receipt.decided_after].height
     outcome = {"status": receipt.outcome.status.name, "reason": receipt.outcome.reason, "decided_height": str(height)}
-    return {**_describe_inclusion(receipt.inclusion, genesis), **outcome}
+    return {**_describe_inclusion(receipt, genesis), **outcome}
 
 
 def _describe_state(file: StateProof, _: Genesis) -> Json:

@@ -20,12 +20,12 @@ from sequencer.node.home.home import change_setting
 from sequencer.node.store.disk import Disk
 from sequencer.node.store.epoch_changes import EpochChangeStore
 from sequencer.node.store.export_file import open_export_file, write_export_file
-from sequencer.node.store.inherited_head import INHERITED_HEAD_FILE
 from sequencer.protocol.chain.epoch_change import EpochChange
+from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.items.inbox import WEI_PER_GWEI
 from sequencer.protocol.items.outcome import Status
-from sequencer.sdk import BundleBuilder, operation, sign_bundle
+from sequencer.sdk import BundleBuilder, Client, operation, sign_bundle
 from sequencer.sdk.bridge import Bridge, L1Client
 from sequencer.sdk.errors import ResponseError
 from sequencer.sdk.evm import Call, EvmClient
@@ -198,7 +198,7 @@ async def test_U1_nodes_stop_after_their_last_epoch_and_an_external_rollup_conti
     # The second continuation resumes below the executor's last transfer, which it must therefore forget.
     async with cluster.nodes["val0"].client as client:
         payment = await client.pay(cluster.accounts["bob"], cluster.accounts["alice"].address, 1)
-    height, third = payment.certified_height, tmp_path / "third"  # The status can name one without a certificate.
+    height, third = payment.certified_height, tmp_path / "third"
     await commit_transfer(cluster, 10)
     await cluster.wait_for_height(await cluster.get_height("val0"), "alpha-0")
     await cluster.kill("val0", "alpha-0")
@@ -241,8 +241,9 @@ async def test_U4_clients_of_a_continuation_find_a_waiting_bundle_and_the_head_o
     await cluster.kill("val0", "far-0")
     assert (await cli("node", "export", "--home", old / "far-0", "--output", tmp_path / "export"))["height"] > height
     source = ("--export", tmp_path / "export", "--predecessor", old / "val0" / "genesis.bin")
-    await cli("init", "--home", new, "--validators", "val0=127.0.0.1:21000", *source, "--param", "idle_ms=1000")
+    await cli("init", "--home", new, "--validators", "val0=127.0.0.1:21000", *source, "--param", "idle_ms=50")
     await cli("node", "upgrade", "--home", old / "far-0", "--genesis", new / "genesis.bin", "--output", new / "far-0")
+    old_genesis = cluster.genesis
 
     await start_continuation(cluster, new, "val0", "far-0")
     async with cluster.nodes["far-0"].client as client:
@@ -254,17 +255,14 @@ async def test_U4_clients_of_a_continuation_find_a_waiting_bundle_and_the_head_o
         outdated = ("--genesis", old / "val0" / "genesis.bin", "--rpc", client.endpoint.url)
         assert "after an upgrade" in (await cli("proof", "sync", *outdated, code=2))["message"]
 
-    await cluster.kill("far-0")
-    (new / "far-0" / INHERITED_HEAD_FILE).unlink()  # State sync and pruning also leave only the header.
-    await cluster.start("far-0")
-    async with cluster.nodes["far-0"].client as client:
-        evm = EvmClient(client)
-        del head["transactions"], head["size"]
-        assert await evm.request(*latest, False) == head
-        fees = await evm.request("far", "eth_feeHistory", "0xa", "latest", [20])
-        assert (fees["baseFeePerGas"][0], "reward" in fees) == (head["baseFeePerGas"], False)
-        with pytest.raises(ResponseError, match="pruned history"):
-            await evm.request(*latest, True)
+    async with cluster.nodes["val0"].client as client, Client(client.endpoint.url, old_genesis) as stale:
+        receipt = await client.wait_for_final(waiting.id, WAIT_SECONDS)
+        assert (receipt.index, receipt.decided_height > cluster.genesis.header.height) == (None, True)
+        with pytest.raises(LocalError, match="after an upgrade"):
+            await stale.wait_for_final(waiting.id)
+        with pytest.raises(LocalError, match="after an upgrade"):
+            await stale.pay(alice, cluster.accounts["bob"].address, 1)
+        assert (await client.get_account(alice.address)).pending_sequences[0] == 1
 
 
 COUNTER = bytes.fromhex("67" + "5f546001015f5500" + "5f5260086018f3")

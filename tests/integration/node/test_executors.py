@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 from pathlib import Path
 from typing import Any
-from unittest.mock import patch
 
 import pytest
 import trio
@@ -13,7 +12,6 @@ import trio
 from sequencer.api.mnemonic import derive_key
 from sequencer.node.executor.payloads import PAYLOADS_FILE, read_page
 from sequencer.node.home.home import change_setting
-from sequencer.node.store.node_store import NodeStore
 from sequencer.protocol.ethereum.transaction import Transaction, sign_transaction
 from sequencer.protocol.items.bundle import AccessMode, Bundle, Equals
 from sequencer.protocol.items.outcome import Status
@@ -21,6 +19,7 @@ from sequencer.protocol.items.wrapper import make_plain_leg
 from sequencer.protocol.light import VerifiedCertificate, VerifiedReceipt
 from sequencer.sdk.builder import BundleBuilder, operation, sign_bundle
 from sequencer.sdk.errors import ResponseError
+from sequencer.sdk.evm import Call, EvmClient
 from tests.support.geth import needs_geth
 from tests.support.node_cluster import NAMES, NodeCluster
 
@@ -28,13 +27,6 @@ pytestmark = pytest.mark.slow
 
 ROLLUPS = "alpha,gamma:key_value:executors=3"
 DECIDE_WITHIN = 256
-MAINTAIN = NodeStore.maintain
-
-
-@pytest.fixture(autouse=True)
-def _suspend_pruning(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Prune only in `wait_until_pruned`, because a bundle that stays pending beyond the retention gets no receipt."""
-    monkeypatch.setattr(NodeStore, "maintain", lambda _: None)
 
 
 async def start(directory: Path, nursery: trio.Nursery, **options: object) -> NodeCluster:
@@ -188,7 +180,7 @@ async def test_status_reports_which_rollups_a_node_executes(nursery: trio.Nurser
 
 
 async def wait_until_pruned(cluster: NodeCluster, height: int) -> None:
-    with trio.fail_after(60), patch.object(NodeStore, "maintain", MAINTAIN):
+    with trio.fail_after(60):
         while (await get_status(cluster, "val0"))["oldest_height"] <= height + 1:
             await trio.lowlevel.checkpoint()
 
@@ -251,6 +243,35 @@ async def test_A49_executor_that_missed_commits_downloads_the_state_and_signs_ag
     await cluster.start(late)
     await cluster.wait_for_height(await cluster.get_height("val0"), late)
     assert [await read(cluster, late, "gamma", f"kv/{key}") for key in ("before", "missed", "after")] == ["1"] * 3
+    nursery.cancel_scope.cancel()
+
+
+async def test_A49_latest_block_of_an_external_evm_rollup_survives_state_sync_and_a_restart(
+    nursery: trio.Nursery, tmp_path: Path
+) -> None:
+    cluster = NodeCluster(tmp_path, nursery, ("val0",), retain_heights=20, rollups="gamma:evm:executors=3")
+    late, first, second = cluster.executor_names
+
+    async def read_latest(name: str) -> list[Any]:
+        await cluster.wait_for_height(await cluster.get_height("val0"), name)
+        async with cluster.nodes[name].client as client:
+            block = await EvmClient(client).request("gamma", "eth_getBlockByNumber", "latest", True)
+            return [block, await EvmClient(client).request("gamma", "eth_getBlockReceipts", block["hash"])]
+
+    await cluster.start("val0", first, second)
+    async with cluster.nodes[first].client as client:
+        await EvmClient(client).transact(Call("gamma", bytes(20), value=1, key=derive_key(0)), seconds=60)
+    expected = await read_latest(second)
+    assert len(expected[0]["transactions"]) == 1
+    await cluster.kill(second)
+    await wait_until_pruned(cluster, await cluster.get_height("val0"))
+
+    await cluster.start(second, late)
+    assert await read_latest(second) == expected  # It has kept its own state.
+    await restart_with_peers(cluster, late, first, second)
+    assert await read_latest(late) == expected
+    await restart_with_peers(cluster, late)
+    assert await read_latest(late) == expected
     nursery.cancel_scope.cancel()
 
 

@@ -83,6 +83,20 @@ def test_trace_and_receipt_of_a_late_decision_survive_a_restart(tmp_path: Path) 
     assert (verified.bundle_id, verified.status) == (bundle.id, Status.COMMIT)
 
 
+def test_receipt_omits_the_position_if_the_node_lacks_the_block_that_ordered_the_bundle(tmp_path: Path) -> None:
+    chain, store = ExternalHarness(), open_store(make_home(tmp_path))
+    bundle = chain.bundle(write_leg(DELTA, "m"))
+    chain.run(bundle)
+    run_stored(chain, store, yes_verdict(bundle))
+    store.perform([StoreCommitmentCertificate(sign_certificate(chain.engine.commitment, genesis=EXTERNAL_GENESIS))])
+    receipt = build_stored_receipt(store.reader, bundle.id)
+    store.close()
+    assert receipt is not None
+    verified = verify_receipt(receipt, EXTERNAL_GENESIS, verify_ed25519)
+    assert (verified.bundle_id, verified.status, verified.decided_height) == (bundle.id, Status.COMMIT, 2)
+    assert (verified.index, verified.rollups) == (None, ())
+
+
 def test_stale_certificate_is_listed_with_its_rejection_reason(tmp_path: Path) -> None:
     chain, store = ExternalHarness(), open_store(make_home(tmp_path))
     bundle = chain.bundle(write_leg(DELTA, "m"))

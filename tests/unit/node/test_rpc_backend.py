@@ -34,7 +34,8 @@ class Node:
         self.engine.begin(make_child(self.engine.header), [])
         stub = Mock()
         self.publisher = Publisher(stub, stub, stub, stub, self.engine.commitment, CollectorRegistry(), stub)
-        replica: Any = SimpleNamespace(engine=self.engine)
+        self.statistics = Mock(peers=(), faulty_snapshot_peers={})
+        replica: Any = SimpleNamespace(engine=self.engine, get_statistics=lambda: self.statistics)
         settings: dict[str, Any] = {"health": stub, "durability": "os", "executes": None, "accounts": None}
         self.backend = NodeBackend("val0", replica, stub, self.publisher, stub, **settings)
         self.item, _ = self.chain.make_item(self.chain.bundle(write_leg(DELTA, "asked")))
@@ -76,6 +77,16 @@ async def test_certificate_is_not_served_before_its_block() -> None:
     node.engine.begin(make_child(node.engine.header), [])
     node.publisher.on_executed(node.engine.complete())
     assert await node.backend.get_certificate(2) == ahead
+
+
+async def test_status_names_only_a_height_that_has_its_own_certificate() -> None:
+    node = Node()
+    node.publisher.on_executed(node.engine.complete())
+    for height in (1, 3):
+        node.publisher.on_certified(CommitmentCertificate(0, height, ZERO_DIGEST, b"", ()))
+    node.statistics.certified_height = 3
+    status = await node.backend.get_status()
+    assert (status.height, status.certified_height) == (2, 1)
 
 
 def test_only_executors_report_their_own_resolved_height_of_an_external_rollup() -> None:

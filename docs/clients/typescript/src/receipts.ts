@@ -34,7 +34,8 @@ const receiptFile = c.struct({
   kind: itemKind,
   outcome: outcomeLeaf,
   outcomePath: merklePath,
-  ...positions,
+  envelope: c.nullable(position),
+  legs: positions.legs,
 });
 
 /** The proven position of an item in the block that ordered it. The item may be undecided or inadmissible. */
@@ -47,7 +48,12 @@ export interface Inclusion extends ProvenBlock {
 }
 
 /** The proven outcome of an item. */
-export interface Receipt extends Inclusion {
+export interface Receipt extends Omit<Inclusion, "index"> {
+  /**
+   * Null if the node lacked the block that ordered the item, as after an upgrade. The receipt then has kind 0, no legs,
+   * and the height of the decision.
+   */
+  index: number | null;
   status: "committed" | "aborted";
   /** Empty for a commit. For an abort, a text such as `NO:beta:TOO_LOW@legs[1].conditions[0]`. */
   reason: string;
@@ -77,7 +83,11 @@ export function openInclusion(root: TrustRoot, proof: Uint8Array): Inclusion {
 /** Verifies a receipt of any item. The caller has to compare the result with its request, as `verifyReceipt` does. */
 export function openReceipt(root: TrustRoot, proof: Uint8Array): Receipt {
   const { file, first, block } = openFile(receiptFile, root, proof);
-  const inclusion = verifyPositions(first.batchRoot, { ...file, id: file.outcome.id });
+  const { envelope, kind, legs, decidedAfter } = file;
+  ensure(envelope !== null || (kind === 0 && legs.length === 0 && decidedAfter === 0), "the position is missing");
+  const inclusion = envelope
+    ? verifyPositions(first.batchRoot, { ...file, envelope, id: file.outcome.id })
+    : { kind, index: null, legs: [] };
   const decision = file.chain.commitments[file.decidedAfter];
   const outcomeRoot = rootFromPath(c.serialize(outcomeLeaf, file.outcome), file.outcomePath);
   ensure(decision && decision.outcomeRoot === outcomeRoot, "the outcome is not in the commitment");
@@ -91,6 +101,7 @@ export function openReceipt(root: TrustRoot, proof: Uint8Array): Receipt {
  */
 export function verifyReceipt(root: TrustRoot, proof: Uint8Array, bundle: ItemIdentity): Receipt {
   const receipt = openReceipt(root, proof);
+  if (receipt.index === null && receipt.id === bundle.id) return receipt; // The id covers the legs.
   ensure(receipt.id === bundle.id && receipt.kind === bundle.kind, `the receipt is for another item, ${receipt.id}`);
   const describe = ({ legs }: ItemIdentity) => legs.map(({ rollup, digest }) => `${rollup}/${digest}`).join();
   ensure(describe(receipt) === describe(bundle), "the receipt has other legs than the bundle");

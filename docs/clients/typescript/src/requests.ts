@@ -14,7 +14,7 @@ const isSame = (proven: Hex, requested: Hex) => proven === requested.toLowerCase
 const digits = (address: Hex) => address.slice(2).toLowerCase();
 
 /** The hash of an Ethereum transaction also identifies its item, because it is valid in only one bundle (A30). */
-function matchItem<T extends Inclusion>(root: TrustRoot, item: T, id: Hex): T {
+function matchItem<T extends Pick<Inclusion, "id" | "legs">>(root: TrustRoot, item: T, id: Hex): T {
   const evms = toGenesis(root).rollups.filter(({ vm, kind }) => vm === "evm" && kind === "embedded");
   const isEthereum = item.legs.every(({ rollup }) => evms.some((evm) => evm.id === rollup));
   const ids = [item.id, ...(isEthereum ? item.legs.map(({ digest }) => digest) : [])];

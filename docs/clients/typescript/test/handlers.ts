@@ -18,7 +18,7 @@ import { LightClient } from "../src/light.js";
 import { openAbsence, openList } from "../src/lists.js";
 import { merklePath, openTreeProof, rootFromPath, treeProof } from "../src/merkle.js";
 import { allocateShares, encrypt, hashRecipients } from "../src/pvss.js";
-import { openInclusion, openReceipt, outcomeLeaf, type Inclusion } from "../src/receipts.js";
+import { openInclusion, openReceipt, outcomeLeaf, type Inclusion, type Receipt } from "../src/receipts.js";
 import { verifyProof } from "../src/requests.js";
 import { openSolvency } from "../src/solvency.js";
 import { amendGenesis, openState } from "../src/state.js";
@@ -43,7 +43,7 @@ function follow(input: any): LightClient {
   return light;
 }
 
-const describePosition = ({ height, id, index, legs }: Inclusion) => ({
+const describePosition = ({ height, id, index, legs }: Inclusion | Receipt) => ({
   height: String(height),
   item_id: id,
   index,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Set
 from functools import partial
+from itertools import chain
 
 import trio
 
@@ -144,7 +145,12 @@ class EvmBackend:
         for block in self._walk_recent_blocks(rollup) if len(numbers) == 1 else ():
             if block.header.number == numbers.start:
                 return [block] if is_wanted(int.from_bytes(block.header.logs_bloom)) else [], numbers.stop
-        return await run_metered_thread(partial(self._reader.get_evm_blocks, rollup, numbers, is_wanted), self._limiter)
+        read = partial(self._reader.get_evm_blocks, rollup, numbers, is_wanted)
+        blocks, end = await run_metered_thread(read, self._limiter)
+        for head in self._replica.engine.list_heads(rollup) if end == numbers.start else ():
+            if head.header.number == end:
+                return [head] if is_wanted(int.from_bytes(head.header.logs_bloom)) else [], end + 1
+        return blocks, end
 
     def _walk_recent_blocks(self, rollup: RollupId) -> Iterator[EvmBlock]:
         head = self._read_durable(rollup, HEAD_KEY)
@@ -157,7 +163,7 @@ class EvmBackend:
         A block that a test control has replaced counts only if it `may_be_discarded`.
         """
         await cpu_checkpoint()
-        for block in self._walk_recent_blocks(rollup):
+        for block in chain(self._walk_recent_blocks(rollup), self._replica.engine.list_heads(rollup)):
             if block.hash == digest or block.find_transaction(digest) is not None:
                 return block
         find = partial(self._reader.find_evm_block, rollup, digest, may_be_discarded)

@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 from sequencer.api import ethereum as api
-from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.methods import NoParams
 from sequencer.node.rpc.eth.chain import Chain
-from sequencer.node.rpc.eth.objects import BlockFormatter, Json, format_header, format_transaction, run_on_block
+from sequencer.node.rpc.eth.objects import BlockFormatter, Json, format_transaction, run_on_block
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum.block import EvmBlock
 from sequencer.protocol.ethereum.state import read_account, read_code, read_storage
@@ -77,15 +76,8 @@ async def get_raw_receipts(chain: Chain, params: api.BlockParams) -> list[bytes]
 
 
 async def get_block(chain: Chain, params: api.BlockParams) -> Json | None:
-    """Return a block by number or hash. A tag gives only the head's header if the node lacks its transactions."""
-    head = chain.head
-    try:
-        block = await chain.get_block(params.block)
-    except RpcError as error:
-        if error.code is not ErrorCode.PRUNED_HISTORY or params.hydrated or not isinstance(params.block, str):
-            raise
-        # Wallets read the base fee here, and an external rollup gets no newer block until one of them has sent.
-        return format_header(head) | {"uncles": [], "withdrawals": []}
+    """Return a block by number or hash."""
+    block = await chain.get_block(params.block)
     return None if block is None else await run_on_block(block, lambda each: each.format_block(bool(params.hydrated)))
 
 

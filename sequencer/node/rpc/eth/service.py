@@ -249,7 +249,7 @@ class EthereumService:
             if status is not None and (status, trace.status) != (BundleStatus.PENDING, BundleStatus.COMMITTED):
                 report["status"] = status
             if trace.status is BundleStatus.COMMITTED and self._node.genesis.item_rules.securities:
-                report["steps"] = describe_steps(self._node, await self._node.get_receipt(trace.bundle_id))
+                report["steps"] = await describe_steps(self._node, await self._node.get_receipt(trace.bundle_id))
             return report
         if status is None:
             return None

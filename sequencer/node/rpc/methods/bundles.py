@@ -45,7 +45,7 @@ async def get_bundle_receipt(call: CallContext, params: IdParams) -> BundleRecei
     trace = await call.backend.get_bundle_trace(params.id)
     proof = None if trace.decided_height is None else await call.backend.get_receipt(params.id)
     receipt = make_bundle_receipt(trace, proof, call.backend.genesis)
-    return replace(receipt, finality=await get_finality(call, proof), steps=describe_steps(call.backend, proof))
+    return replace(receipt, finality=await get_finality(call, proof), steps=await describe_steps(call.backend, proof))
 
 
 def make_bundle_receipt(trace: BundleTrace, proof: bytes | None, genesis: Genesis) -> BundleReceiptResponse:

@@ -8,7 +8,7 @@ from sequencer.api import methods
 from sequencer.api.methods import NoParams
 from sequencer.api.security import MAX_LISTED_WINDOWS, SecurityInfo, WindowInfo
 from sequencer.execution.engine.executed_state import ExecutedState
-from sequencer.node.rpc.backend import RpcBackend
+from sequencer.node.rpc.backend import RpcBackend, UnavailableError
 from sequencer.node.rpc.dispatch import CallContext, handles
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.items.outcome import Status
@@ -64,7 +64,7 @@ def _list_windows(read: ReadState, rollup: Rollup, numbers: range, parameters: P
             yield WindowInfo(number, len(segment.steps), record.height, *ends, record.accounts)
 
 
-def describe_steps(backend: RpcBackend, proof: bytes | None) -> dict[str, StepStatus | None]:
+async def describe_steps(backend: RpcBackend, proof: bytes | None) -> dict[str, StepStatus | None]:
     """Return the status of a committed item on each secured rollup where it is a step, given its encoded receipt."""
     genesis = backend.genesis
     if proof is None or not genesis.item_rules.securities:
@@ -74,6 +74,10 @@ def describe_steps(backend: RpcBackend, proof: bytes | None) -> dict[str, StepSt
         return {}
     height = receipt.chain.commitments[receipt.decided_after].height
     rollups = [leg.inclusion.namespace for leg in receipt.legs]
+    if receipt.envelope is None:
+        if (decision := (await backend.get_bundle_trace(receipt.outcome.bundle_id)).decision) is None:
+            raise UnavailableError("the node has just pruned this outcome; ask another node")
+        rollups = [verdict.rollup for verdict in decision.verdicts]
     return {
         each.name: records.read_step_status(read, each.id, receipt.outcome.bundle_id, height)
         for each in genesis.rollups

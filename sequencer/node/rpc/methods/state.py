@@ -45,8 +45,7 @@ async def get_rollup_state(call: CallContext, params: RollupStateParams) -> Roll
     if (found := await call.backend.get_rollup_state(params.height, params.paths)) is None:
         message = "this node has no snapshot of an external rollup; ask one of the rollup's executors"
         raise RpcError(ErrorCode.NOT_FOUND, message, {"reason": "unknown"})
-    offer, nodes = found
-    return RollupStateResponse(*offer, tuple(nodes))
+    return found
 
 
 @handles(methods.GET_GETH_BLOCKS)

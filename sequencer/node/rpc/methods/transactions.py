@@ -186,11 +186,13 @@ async def get_receipt(call: CallContext, params: IdParams) -> ReceiptResponse:
         legs=None if proof is None else _get_leg_positions(Receipt.from_bytes(proof), call.backend.genesis),
         proof=proof,
         finality=await get_finality(call, proof),
-        steps=describe_steps(call.backend, proof),
+        steps=await describe_steps(call.backend, proof),
     )
 
 
-def _get_leg_positions(receipt: Receipt, genesis: Genesis) -> tuple[LegPosition, ...]:
+def _get_leg_positions(receipt: Receipt, genesis: Genesis) -> tuple[LegPosition, ...] | None:
+    if receipt.envelope is None:
+        return None
     return tuple(
         LegPosition(get_rollup_name(genesis, leg.inclusion.namespace), leg.leg_digest, leg.inclusion.leaf_path.index)
         for leg in receipt.legs

@@ -185,7 +185,7 @@ class Client:
             "status": "aborted" if reason else "committed",
             "reason": reason,
             "height": proof.chain.commitments[0].height,
-            "index": proof.envelope.leaf_path.index,
+            "index": proof.envelope and proof.envelope.leaf_path.index,
             "legs": [{"leg_hash": to_hex(digest), "position": place.leaf_path.index} for digest, place in proof.legs],
         }
         require_fields("receipt", fields, receipt)
