@@ -14,6 +14,11 @@ else
   # The pod's group can read the files of a Secret, whereas only the node's user can read these copies in memory.
   cp -f /secret/*.pem /keys
   ln -sfT /keys /data/home/keys
+  if [ -e /data/stop ]; then
+    echo 'waiting until /data/stop is removed; see "On Kubernetes" in docs/guides/upgrades.md'
+    while [ -e /data/stop ]; do sleep 1; done
+    ln -sfT /keys /data/home/keys  # The home may have been replaced.
+  fi
 fi
 while [ $# -gt 0 ]; do
   sequencer node config set --home /data/home "$1" "$2"
