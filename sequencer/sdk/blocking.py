@@ -176,6 +176,7 @@ class SyncClient(BlockingProxy[Client]):
     unjail = _blocking(Client.unjail)
     set_keys = _blocking(Client.set_keys)
     sync_rollups = _blocking(Client.sync_rollups)
+    check_genesis = _blocking(Client.check_genesis)
     prove_listing = _blocking(Client.prove_listing)
     get_directory = _blocking(Client.get_directory)
     register_rollup = _blocking(Client.register_rollup)

@@ -206,6 +206,8 @@ async def test_overload_until_the_deadline_is_a_rejection_unless_a_response_was_
         calls = 0
 
         async def call(self, method: str, parameters: Params, path: str = "") -> None:
+            if method == "seq_status":
+                raise UnreachableError("timed out")
             self.calls += 1
             if is_first_response_lost and self.calls == 1:
                 raise UnreachableError("reset")

@@ -101,8 +101,8 @@ def test_R1_external_state_is_restored_only_by_a_node_that_executes_the_rollup()
 def test_R1_corrupt_external_state_is_rejected() -> None:
     chain = make_chain(frozenset({DELTA}))
     elements = decode_fields(chain.engine)
-    rollup, root, chunks, audit = elements[EXTERNAL_STATES][0]
-    elements[EXTERNAL_STATES] = ((rollup, root, (chunks[0][1:],), audit),)
+    rollup, root, chunks, audit, head = elements[EXTERNAL_STATES][0]
+    elements[EXTERNAL_STATES] = ((rollup, root, (chunks[0][1:],), audit, head),)
     with pytest.raises(StoreError, match=r"external_states\[0\]\.root"):
         restore(chain, elements)
 
