@@ -48,6 +48,8 @@ class SyncScheduler:
         self._update_trust(now)
         self._snapshot_need = self._find_snapshot_need()
         effects.extend(services.state_sync.poll(delivered, self._snapshot_need, now))
+        # The next requests go first, so that the providers read while this node writes.
+        effects.extend(services.state_sync.output.writes.drain())
         if self._may_sync_blocks:
             request = services.block_sync.poll(
                 delivered,

@@ -16,6 +16,7 @@ from sequencer.execution.engine.snapshot import ExternalSnapshot
 from sequencer.node.home.config import ExecutionConfig
 from sequencer.node.store.node_store import NodeStore
 from sequencer.node.store.snapshots import RETAINED_SNAPSHOTS
+from sequencer.node.store.states import StateStore
 from sequencer.protocol.chain.rollup_state import MAX_ROLLUP_STATE_BYTES, StateOffer, StateRequirement
 from sequencer.protocol.chain.snapshot import MAX_STATE_NODES_BYTES
 from sequencer.protocol.codec import decode, encode
@@ -28,7 +29,6 @@ from sequencer.protocol.ethereum.transaction import InvalidTransactionError, dec
 from sequencer.protocol.host.events import RollupStateFetched
 from sequencer.protocol.primitives import Digest, Height, RollupId
 from sequencer.protocol.state.state_tree import EMPTY, StateTree, encode_node
-from sequencer.protocol.state.storage import StateStorage
 from sequencer.protocol.state.witness import InvalidWitnessError, parse_node
 from sequencer.replica.attestation.attester import ExecutorIdentity
 from sequencer.replica.sync.tree_download import MissingNodes
@@ -106,7 +106,7 @@ class StateServer:
 class StateFetcher:
     """Downloads the rollup's state from the executors in `executor.peers`."""
 
-    def __init__(self, config: ExecutionConfig, storage: StateStorage, log: FilteringBoundLogger) -> None:
+    def __init__(self, config: ExecutionConfig, storage: StateStore, log: FilteringBoundLogger) -> None:
         self._config, self._storage, self._log = config, storage, log
 
     async def fetch(self, requirement: StateRequirement) -> RollupStateFetched:
@@ -152,7 +152,7 @@ class StateFetcher:
             if offer in selected:
                 missing = MissingNodes(self._storage, (requirement.rollup, offer.root))
                 try:
-                    await _download(endpoint, offer, missing)
+                    await _download(endpoint, offer, missing, self._storage)
                 except (*_FAILURES, trio.TooSlowError) as error:
                     problems[endpoint.url] = str(error)[:200] or "the download is too slow"
                     self._log.warning("rollup_state_rejected", peer=endpoint.url, reason=problems[endpoint.url])
@@ -185,7 +185,7 @@ def _has_valid_annotations(included: IncludedTransaction) -> bool:
     )
 
 
-async def _download(endpoint: Endpoint, offer: StateOffer, missing: MissingNodes) -> None:
+async def _download(endpoint: Endpoint, offer: StateOffer, missing: MissingNodes, storage: StateStore) -> None:
     started = trio.current_time()
     while missing:
         await trio.lowlevel.checkpoint()
@@ -202,4 +202,4 @@ async def _download(endpoint: Endpoint, offer: StateOffer, missing: MissingNodes
             raise DecodeError("state", "is no longer offered")
         for path, preimage in zip(paths, reply.nodes, strict=False):
             parse_node(path, preimage)  # Validators have not computed this root, so it can be that of any bytes.
-        missing.receive(nodes, reply.nodes)
+        await trio.to_thread.run_sync(storage.store_nodes, missing.receive(nodes, reply.nodes))

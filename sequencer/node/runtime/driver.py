@@ -48,6 +48,7 @@ from sequencer.protocol.host.effects import (
     StoreCommitmentCertificate,
     StoreEvidence,
     StoreExecution,
+    StoreStateNodes,
     SubmissionResult,
     UpdateMembership,
 )
@@ -58,6 +59,7 @@ from sequencer.protocol.host.events import (
     LoadedForPeer,
     RollupStateFetched,
     SnapshotInstalled,
+    StateNodesStored,
     TimerFired,
 )
 from sequencer.protocol.host.execution_api import ExecutionCall
@@ -287,6 +289,8 @@ class Driver:
                 self._respond(request, submissions)
             case LoadForPeer():
                 self._start(self._load, effect)
+            case StoreStateNodes():
+                self.event_queue.put_nowait(StateNodesStored())
             case InstallSnapshot(manifest):
                 self._start(self._recover, manifest.commitment)
             case FetchRollupState(requirement):

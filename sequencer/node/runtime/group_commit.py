@@ -21,11 +21,18 @@ import trio
 from prometheus_client import CollectorRegistry, Histogram
 
 from sequencer.node.store.interface import Store, StoreEffect
-from sequencer.protocol.host.effects import Effect, InstallSnapshot, PersistBatch, PersistBlock, PersistClaims
+from sequencer.protocol.host.effects import (
+    Effect,
+    InstallSnapshot,
+    PersistBatch,
+    PersistBlock,
+    PersistClaims,
+    StoreStateNodes,
+)
 
 MAX_PENDING_EFFECTS = 4_096
 MAX_PENDING_BYTES = 64 << 20
-"""The backlog, in effects or in bytes of batch payloads, at which the driver pauses the replica."""
+"""The backlog, in effects or in bytes of batches and tree nodes, at which the driver pauses the replica."""
 MAX_DEFERRED_BATCHES = 16
 MAX_DEFERRED_BYTES = 64 << 10
 """Up to these limits, batches are written only when another effect follows them, so that they share one sync."""
@@ -99,8 +106,8 @@ class GroupCommit:
     def _may_write_inline(self, group: list[StoreEffect]) -> bool:
         if self._queued_writes or self._waiting_bytes > MAX_DEFERRED_BYTES or self._stopped.is_set():
             return False
-        if any(isinstance(effect, (InstallSnapshot, PersistClaims)) for effect in group):  # They grow with the state.
-            return False
+        if any(isinstance(effect, (InstallSnapshot, PersistClaims, StoreStateNodes)) for effect in group):
+            return False  # Their duration depends on the size of the state.
         return min(self._recent_seconds) < FAST_WRITE_SECONDS and max(self._recent_seconds) < SLOW_WRITE_SECONDS
 
     def _write_inline(self, group: list[StoreEffect]) -> None:
@@ -190,4 +197,6 @@ def _count_payload_bytes(effect: StoreEffect) -> int:
             return len(batch.payload)
         case PersistBlock(block):
             return sum(len(batch.payload) for batch in block.batches)
+        case StoreStateNodes(_, nodes):
+            return sum(len(preimage) for _, preimage in nodes)
     return 0

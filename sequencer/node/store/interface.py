@@ -21,6 +21,7 @@ from sequencer.protocol.host.effects import (
     StoreCommitmentCertificate,
     StoreEvidence,
     StoreExecution,
+    StoreStateNodes,
     StoreStates,
 )
 from sequencer.protocol.host.peer_messages import MAX_SYNC_HEADERS
@@ -40,8 +41,10 @@ PersistEffect: TypeAlias = (
 )
 """A write that must be durable before any later effect, such as sending a vote, is performed."""
 
-StoreEffect: TypeAlias = PersistEffect | StoreExecution | StoreStates | StoreCommitmentCertificate | StoreEvidence
-"""Any write. The last four need not be durable, because their data can be recomputed or fetched from peers."""
+StoreEffect: TypeAlias = (
+    PersistEffect | StoreExecution | StoreStates | StoreCommitmentCertificate | StoreEvidence | StoreStateNodes
+)
+"""Any write. The last five need not be durable, because their data can be recomputed or fetched from peers."""
 
 
 class Store(ServingStore, Protocol):

@@ -62,6 +62,7 @@ from sequencer.protocol.host.effects import (
     StoreCommitmentCertificate,
     StoreEvidence,
     StoreExecution,
+    StoreStateNodes,
     StoreStates,
 )
 from sequencer.protocol.host.peer_messages import (
@@ -375,6 +376,8 @@ class NodeStore:
                     values.append(executed)
                 case StoreCommitmentCertificate(certificate):
                     values.append(certificate)
+                case StoreStateNodes():
+                    self.states.store_nodes(effect)
                 case StoreEvidence(evidence):
                     self._evidence.append(evidence)
                 case RaiseAlarm(reason) if not (self.home / ALARM_FILE).exists():

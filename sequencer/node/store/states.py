@@ -22,6 +22,7 @@ from sequencer.node.store.database import Database, Record
 from sequencer.protocol.chain.snapshot import MAX_STATE_NODES_BYTES
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.errors import DamagedStateError, StoreError
+from sequencer.protocol.host.effects import StoreStateNodes
 from sequencer.protocol.primitives import Digest, Height, RollupId
 from sequencer.protocol.state.state_tree import (
     DIGITS,
@@ -82,12 +83,11 @@ class StateStore:
         saved = self._newest.get(namespace)
         return state if saved is None or saved.source is state.source else state.unload(saved)
 
-    def begin_import(self, namespace: RollupId, root: Digest) -> _Import:
+    def open_partial(self, namespace: RollupId) -> _Import:
         started = _Import(self, namespace)
         with self._lock:
             self._imports.add(started)
             self._import_count += 1
-            self._write_roots({*self._read_roots(), (namespace, root)})
         return started
 
     def check(self) -> None:
@@ -127,8 +127,14 @@ class StateStore:
             found.append(preimage)
         return tuple(found)
 
-    def write(self, namespace: RollupId, nodes: Iterable[tuple[NodeId, bytes]]) -> None:
-        """Write preimages without syncing them."""
+    def store_nodes(self, effect: StoreStateNodes) -> None:
+        """Write downloaded nodes without syncing them. A result of `open_partial` must be referenced meanwhile."""
+        with self._lock:
+            if effect.state not in (roots := self._read_roots()):
+                self._write_roots({*roots, effect.state})
+        self._write_nodes(effect.state[0], effect.nodes)
+
+    def _write_nodes(self, namespace: RollupId, nodes: Iterable[tuple[NodeId, bytes]]) -> None:
         for part in _split((_make_key(namespace, *node), preimage) for node, preimage in nodes):
             self._write(part)
 
@@ -142,7 +148,7 @@ class StateStore:
             for namespace, state in states.items():
                 source = state.source
                 if not (isinstance(source, _Version) and source.store is self and source.id == (namespace, state.root)):
-                    self.write(namespace, self._encode_new_nodes(namespace, state))
+                    self._write_nodes(namespace, self._encode_new_nodes(namespace, state))
             self._database.sync()
         return roots
 
@@ -235,16 +241,13 @@ class _Version:
 
 @dataclass(frozen=True, eq=False)
 class _Import:
-    """Implements `StateImport`."""
+    """Implements `PartialState`."""
 
     store: StateStore
     namespace: RollupId
 
     def read(self, node: NodeId) -> bytes | None:
         return self.store.read(self.namespace, *node)
-
-    def write(self, nodes: Iterable[tuple[NodeId, bytes]]) -> None:
-        self.store.write(self.namespace, nodes)
 
 
 def _make_key(namespace: RollupId, path: bytes, digest: Digest) -> bytes:

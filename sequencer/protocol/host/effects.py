@@ -2,7 +2,7 @@
 
 The replica is the deterministic core of a node and performs no I/O. It returns a tuple of effects for each event. Their
 order matters: anything that follows a `Persist*` effect may leave the node only after that write is durable. `Store*`
-and `SaveSnapshot` write data that can be recovered, so nothing waits for them. An effect with a `request` id and the
+and `SaveSnapshot` write data that can be recovered, so they need not be durable. An effect with a `request` id and the
 event that responds to it carry the same id.
 """
 
@@ -34,7 +34,7 @@ from sequencer.protocol.primitives import Digest, Epoch, RollupId, ValidatorId
 from sequencer.protocol.results.claims import EpochClaims
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.protocol.state.state_tree import StateTree
-from sequencer.protocol.state.storage import CapturedSnapshot, SplitSnapshot
+from sequencer.protocol.state.storage import CapturedSnapshot, NodeId, SplitSnapshot, StateRoot
 
 
 @dataclass(frozen=True, slots=True)
@@ -159,6 +159,19 @@ class SaveSnapshot:
         """Encode the snapshot without its large states, unless it is encoded already."""
         snapshot = self.snapshot
         return SplitSnapshot(snapshot, {}) if isinstance(snapshot, bytes) else snapshot.split(max_inline_bytes)
+
+
+@dataclass(frozen=True, slots=True)
+class StoreStateNodes:
+    """Write verified tree nodes of a state that is being downloaded (R2). The response is `StateNodesStored`.
+
+    Later effects wait for the write, so requests cannot outrun the disk. They do not wait for a sync, because the
+    nodes need to be durable only when their snapshot is.
+    """
+
+    state: StateRoot
+    nodes: tuple[tuple[NodeId, bytes], ...]
+    """Nodes and their preimages. Their parents are stored or are part of an earlier effect."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -289,6 +302,7 @@ Effect: TypeAlias = (
     | StoreCommitmentCertificate
     | StoreEvidence
     | SaveSnapshot
+    | StoreStateNodes
     | InstallSnapshot
     | FetchRollupState
     | CheckItems

@@ -98,6 +98,11 @@ class KeysAdded:
 
 
 @dataclass(frozen=True, slots=True)
+class StateNodesStored:
+    """The response to the oldest unanswered `StoreStateNodes`, whose nodes can now be read."""
+
+
+@dataclass(frozen=True, slots=True)
 class SnapshotInstalled:
     """The response to `InstallSnapshot`. The replica restarts from the store's new contents (R1, R2)."""
 
@@ -176,6 +181,7 @@ Event: TypeAlias = (
     | ItemsChecked
     | LoadedForPeer
     | KeysAdded
+    | StateNodesStored
     | SnapshotInstalled
     | RollupStateFetched
     | ExecutorVotesReceived

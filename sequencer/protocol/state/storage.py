@@ -1,12 +1,12 @@
 """The interface to the database that holds the tree nodes of large states (R1, R2).
 
-The core calls it directly instead of returning effects, because a transaction cannot wait for an event. Every node is
+The core reads it directly, because a transaction cannot wait for an event, but all writes are effects. Every node is
 checked against the digest in its parent, so a faulty database can stop a replica but cannot change a result.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from typing import NamedTuple, Protocol, TypeAlias
 
 from sequencer.protocol.primitives import Digest, RollupId
@@ -38,18 +38,15 @@ class CapturedSnapshot(Protocol):
         """Encode it without the states above a size. This is slow, and any thread may do it at any time."""
 
 
-class StateImport(Protocol):
+class PartialState(Protocol):
     """A state that is being downloaded. Nothing is pruned while this object is referenced."""
 
     def read(self, node: NodeId) -> bytes | None:
         """Return a node's preimage if it is stored and intact."""
 
-    def write(self, nodes: Iterable[tuple[NodeId, bytes]]) -> None:
-        """Store verified preimages whose parents are stored. They become durable with the next snapshot."""
-
 
 class StateStorage(Protocol):
-    """The stored versions of all large states."""
+    """Read access to the stored versions of all large states."""
 
     max_inline_bytes: int
     """`MAX_INLINE_STATE_BYTES`, except in tests."""
@@ -60,8 +57,8 @@ class StateStorage(Protocol):
     def unload(self, namespace: RollupId, state: StateTree) -> StateTree:
         """Return an equal tree that keeps in memory only what the newest snapshot lacks."""
 
-    def begin_import(self, namespace: RollupId, root: Digest) -> StateImport:
-        """Start or resume the download of a version."""
+    def open_partial(self, namespace: RollupId) -> PartialState:
+        """Return a view of the stored nodes, which a download need not request."""
 
     def check(self) -> None:
         """Raise `DamagedStateError` if any load has failed. Call this before publishing a result.

@@ -15,6 +15,7 @@ peer that offered its manifest. Faulty peers and failed rounds are retried with 
 from __future__ import annotations
 
 import enum
+from collections import deque
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 
@@ -22,7 +23,7 @@ from sequencer.protocol.chain.snapshot import SnapshotManifest
 from sequencer.protocol.committee import Committee, CommitteeSource
 from sequencer.protocol.crypto.signatures import Verifier
 from sequencer.protocol.errors import PeerError, UnknownEpochError
-from sequencer.protocol.host.effects import BanPeer, OutputQueue, Send
+from sequencer.protocol.host.effects import BanPeer, OutputQueue, Send, StoreStateNodes
 from sequencer.protocol.host.peer_messages import GetSnapshot, SnapshotChunk, SnapshotOffer, StateNodes
 from sequencer.protocol.primitives import Digest, Epoch, Height, Instant, ValidatorId
 from sequencer.protocol.state.storage import StateRoot
@@ -117,6 +118,7 @@ class StateSyncOutput:
 
     fetched: OutputQueue[FetchedSnapshot] = field(default_factory=OutputQueue)
     """At most one snapshot. The consumer must then call `on_installed`, or a method that ends the round."""
+    writes: OutputQueue[StoreStateNodes] = field(default_factory=OutputQueue)
     bans: OutputQueue[BanPeer] = field(default_factory=OutputQueue)
 
 
@@ -155,6 +157,8 @@ class StateSync:
         self._fetched: FetchedSnapshot | None = None
         self._trees: list[MissingNodes] = []
         """The round's large states. Referring to them protects them from pruning."""
+        self._writing: deque[TreeDownload] = deque()
+        """The download of each incomplete write, oldest first, even if its round has ended."""
         self._earlier_ms = 0
         """The duration of the round's earlier downloads."""
         self._last_failure: str | None = None
@@ -257,12 +261,23 @@ class StateSync:
             if isinstance(chunk, SnapshotChunk) and isinstance(self._download, SnapshotDownload):
                 self.counters.chunks_received += self._download.on_chunk(peer, chunk)
             elif isinstance(chunk, StateNodes) and isinstance(self._download, TreeDownload):
-                self.counters.chunks_received += self._download.on_nodes(peer, chunk)
+                self._on_nodes(self._download, peer, chunk)
         except PeerError as error:
             self.counters.chunks_invalid += 1
             self._download.drop(peer)
             self._record_fault(peer, str(error), now)
             raise
+
+    def _on_nodes(self, download: TreeDownload, peer: ValidatorId, response: StateNodes) -> None:
+        if (write := download.on_nodes(peer, response)) is not None:
+            self.counters.chunks_received += 1
+            self._writing.append(download)
+            self.output.writes.append(write)
+
+    def on_nodes_stored(self) -> None:
+        """Record that the oldest incomplete write of tree nodes is complete."""
+        if self._writing:
+            self._writing.popleft().on_stored()
 
     def fetch_tree(self, fetched: FetchedSnapshot, missing: MissingNodes, now: Instant) -> list[Send]:
         """Return the first requests for a large state. Its snapshot is output again once the state is stored."""

@@ -1,4 +1,4 @@
-"""Download a large state from the root downwards, verifying and storing each node when it arrives (R2).
+"""Download a large state from the root downwards, verifying each node when it arrives (R2).
 
 Nodes that are already stored and intact are not requested. A download therefore resumes after a restart, and one of a
 newer root fetches only what has changed.
@@ -12,7 +12,7 @@ from hashlib import sha256
 from sequencer.protocol.chain.snapshot import MAX_STATE_NODES, SNAPSHOT_CHUNK_BYTES, SnapshotManifest
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.errors import PeerError
-from sequencer.protocol.host.effects import Send
+from sequencer.protocol.host.effects import Send, StoreStateNodes
 from sequencer.protocol.host.peer_messages import GetStateNodes, StateNodes
 from sequencer.protocol.primitives import ValidatorId
 from sequencer.protocol.state.state_tree import DIGITS, decode_node, list_child_digests
@@ -24,8 +24,8 @@ class MissingNodes:
     """The frontier of a depth-first walk, whose size depends only on the depth of the tree."""
 
     def __init__(self, storage: StateStorage, state: StateRoot) -> None:
-        self.namespace, root = state
-        self._import = storage.begin_import(*state)
+        self.namespace, root = self._state = state
+        self._stored = storage.open_partial(self.namespace)
         self._unchecked: list[NodeId] = [] if root == ZERO_DIGEST else [(b"", root)]
         self._wanted: list[NodeId] = []
         self.stored_bytes = 0
@@ -45,7 +45,7 @@ class MissingNodes:
             if not self.can_search:
                 break
             node = self._unchecked.pop()
-            if (preimage := self._import.read(node)) is None:
+            if (preimage := self._stored.read(node)) is None:
                 self._wanted.append(node)
             else:
                 self._expand(node[0], preimage)
@@ -55,15 +55,18 @@ class MissingNodes:
         taken, self._wanted = self._wanted[:MAX_STATE_NODES], self._wanted[MAX_STATE_NODES:]
         return tuple(taken)
 
-    def receive(self, requested: Sequence[NodeId], preimages: Sequence[bytes]) -> None:
-        """Store the preimages of the first requested nodes. Raise `PeerError` and change nothing if one is wrong."""
+    def receive(self, requested: Sequence[NodeId], preimages: Sequence[bytes]) -> StoreStateNodes:
+        """Return the write of the first requested nodes. Raise `PeerError` and change nothing if one is wrong.
+
+        Keep this object until the write is complete. Otherwise, the nodes' parents could be pruned before it.
+        """
         if [sha256(each).digest() for each in preimages] != [digest for _, digest in requested[: len(preimages)]]:
             raise PeerError(f"a node of the state of namespace {self.namespace} does not match its digest")
-        received = list(zip(requested, preimages, strict=False))
-        self._import.write(received)
+        received = tuple(zip(requested, preimages, strict=False))
         for (path, _), preimage in reversed(received):
             self._expand(path, preimage)
         self._wanted[:0] = requested[len(preimages) :]
+        return StoreStateNodes(self._state, received)
 
     def _expand(self, path: bytes, preimage: bytes) -> None:
         self.stored_bytes += len(preimage)
@@ -85,10 +88,11 @@ class TreeDownload(Download[GetStateNodes]):
     ) -> None:
         super().__init__(manifest, providers, now_ms, timeout_factor)
         self._missing = missing
+        self._pending_writes = 0
 
     @property
     def is_complete(self) -> bool:
-        return not (self._missing or self._open)
+        return not (self._missing or self._open or self._pending_writes)
 
     @property
     def _received_chunks(self) -> int:
@@ -98,20 +102,25 @@ class TreeDownload(Download[GetStateNodes]):
         progress = f"{self._missing.stored_bytes >> 20} MiB of the state of namespace {self._missing.namespace}"
         return f"fetching the snapshot of height {self.manifest.height}: {progress}"
 
-    def on_nodes(self, peer: ValidatorId, response: StateNodes) -> int:
-        """Store requested nodes and return 1, or ignore a late or empty response and return 0.
+    def on_nodes(self, peer: ValidatorId, response: StateNodes) -> StoreStateNodes | None:
+        """Return the write of requested nodes, or None for a late or empty response.
 
         Raises:
             PeerError: A node does not match its digest.
         """
         if peer not in self._open or (request := self._open[peer].request).digest != response.request:
-            return 0
+            return None
         if not response.preimages:
             self.drop(peer)
-            return 0
-        self._missing.receive(request.nodes, response.preimages)
+            return None
+        write = self._missing.receive(request.nodes, response.preimages)
         self._on_served(peer)
-        return 1
+        self._pending_writes += 1
+        return write
+
+    def on_stored(self) -> None:
+        """Record that a write from `on_nodes` is complete."""
+        self._pending_writes -= 1
 
     def poll(self, now_ms: int) -> list[Send]:
         self._missing.search()

@@ -17,7 +17,7 @@ from sequencer.node.runtime import group_commit
 from sequencer.node.runtime.group_commit import MAX_DEFERRED_BYTES, MAX_PENDING_BYTES, RECENT_WRITES, GroupCommit
 from sequencer.node.store.interface import StoreEffect
 from sequencer.protocol.errors import StoreError
-from sequencer.protocol.host.effects import Effect, InstallSnapshot, PersistBatch, PersistClaims
+from sequencer.protocol.host.effects import Effect, InstallSnapshot, PersistBatch, PersistClaims, StoreStateNodes
 from tests.support.node_fakes import GatedStore, make_send
 from tests.support.store import make_batch
 from tests.support.waiting import wait_until
@@ -136,7 +136,9 @@ async def test_D2_failed_write_on_the_event_loop_releases_nothing_and_is_raised_
 UNUSED: Any = None
 
 
-@pytest.mark.parametrize("effect", [InstallSnapshot(UNUSED, b""), PersistClaims(UNUSED, range(1))])
+@pytest.mark.parametrize(
+    "effect", [InstallSnapshot(UNUSED, b""), PersistClaims(UNUSED, range(1)), StoreStateNodes(UNUSED, ())]
+)
 async def test_write_that_grows_with_the_state_never_blocks_the_event_loop(effect: StoreEffect) -> None:
     store = TimedStore()
     commit = GroupCommit(store, lambda _: None, CollectorRegistry(), nullcontext)

@@ -285,8 +285,9 @@ def test_completion_events_without_a_request_are_ignored() -> None:
         cluster.handle(0, events.ItemsChecked(99, ())),
         cluster.handle(0, events.LoadedForPeer(1, SyncRequest(1, 1), StoredBlocks((), None))),
         cluster.handle(0, events.Continued()),
+        cluster.handle(0, events.StateNodesStored()),
     ]
-    assert effects == [(), (), ()]
+    assert effects == [(), (), (), ()]
 
 
 def test_validator_without_a_lane_gets_transactions_executed_through_gossip() -> None:

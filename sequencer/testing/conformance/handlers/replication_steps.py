@@ -133,6 +133,8 @@ class _Driver(ReplicaDriver):
                 self._store.append(record)
             case out.StoreEvidence(evidence):
                 self._evidence.append(to_hex(compute_evidence_id(evidence)))
+            case out.StoreStateNodes():
+                self._store.states.store_nodes(effect)
             case out.InstallSnapshot(manifest, snapshot, states):
                 self._store.append(manifest.chain.certificate)
                 self._store.append_snapshot(manifest.header, manifest.commitment, SplitSnapshot(snapshot, states))
@@ -148,6 +150,8 @@ class _Driver(ReplicaDriver):
                 return events.ItemsChecked(request, check_items(items, self._genesis.item_rules, verify_ed25519))
             case out.Continue():
                 return events.Continued()
+            case out.StoreStateNodes():
+                return events.StateNodesStored()
             case out.InstallSnapshot():
                 return events.SnapshotInstalled(self._store.load())
             case out.LoadForPeer(peer, request):

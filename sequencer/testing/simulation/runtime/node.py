@@ -42,6 +42,7 @@ from sequencer.protocol.host.effects import (
     StoreCommitmentCertificate,
     StoreEvidence,
     StoreExecution,
+    StoreStateNodes,
     UpdateMembership,
 )
 from sequencer.protocol.host.events import (
@@ -56,6 +57,7 @@ from sequencer.protocol.host.events import (
     PeerConnected,
     PeerDisconnected,
     SnapshotInstalled,
+    StateNodesStored,
     TimerFired,
 )
 from sequencer.protocol.host.peer_messages import GetEpochChanges, PeerMessage
@@ -83,7 +85,7 @@ PROBE_US = 2_000 * MILLISECOND
 
 _RECORDS = frozenset({PersistVote, PersistBatch, PersistBlock, PersistClaims, PersistEpochChange, PersistEpoch})
 """The effects that need no further action after the sync."""
-_PERSIST = _RECORDS | {InstallSnapshot}
+_PERSIST = _RECORDS | {InstallSnapshot, StoreStateNodes}
 
 
 class Observer:
@@ -228,6 +230,7 @@ class SimulatedNode:
             StoreCommitmentCertificate: self._on_store_certificate,
             StoreEvidence: self._on_store_evidence,
             SaveSnapshot: self._on_save_snapshot,
+            StoreStateNodes: self._on_store_state_nodes,
             InstallSnapshot: self._on_installed,
             CheckItems: self._on_check_items,
             LoadForPeer: self._on_load,
@@ -538,6 +541,11 @@ class SimulatedNode:
 
     def _on_save_snapshot(self, effect: SaveSnapshot) -> None:
         self.store.append_snapshot(effect.header, effect.commitment, effect.split(self.store.states.max_inline_bytes))
+
+    def _on_store_state_nodes(self, effect: StoreStateNodes) -> None:
+        """Write only after the disk's delay, so that a replica that reads the nodes too early fails."""
+        self.store.states.store_nodes(effect)
+        self._scheduler.call_after(1, self._handle_if_current, self._incarnation, StateNodesStored())
 
     def _on_installed(self, effect: InstallSnapshot) -> None:
         """Notify the replica that a snapshot from state sync is durable (R2)."""

@@ -19,13 +19,16 @@ from sequencer.node.store.node_store import NodeStore
 from sequencer.node.store.states import ROOTS_KEY, StateStore
 from sequencer.protocol.errors import DamagedStateError, PeerError, StoreError
 from sequencer.protocol.host.effects import SaveSnapshot
+from sequencer.protocol.host.peer_messages import GetStateNodes, StateNodes
 from sequencer.protocol.state.state_tree import StateTree, build_tree, iterate_changes, iterate_new_nodes
-from sequencer.replica.sync.tree_download import MissingNodes
+from sequencer.replica.sync.tree_download import MissingNodes, TreeDownload
 from sequencer.testing.simulation.runtime.database import SimulatedDatabase
 from sequencer.vm.builtin.interpreter import BuiltinVM
 from sequencer.vm.definition import VMDefinition
 from sequencer.vm.registry import BUILTIN_VMS
 from tests.support.core.execution import ALPHA, BOB, GENESIS, EngineHarness, make_leg, transfer
+from tests.support.store import ChainBuilder, make_commitment_certificate
+from tests.unit.node.store.test_snapshots import make_peer_manifest
 
 TREE = build_tree((f"k{number}", 1) for number in range(3_000))
 
@@ -47,7 +50,7 @@ def download(target: StateStore, source: StateStore, root: bytes, max_requests: 
     for _ in range(max_requests):
         missing.search()
         nodes = missing.take()
-        missing.receive(nodes, preimages := source.read_for_peer(1, nodes)[:100])
+        target.store_nodes(missing.receive(nodes, preimages := source.read_for_peer(1, nodes)[:100]))
         count += len(preimages)
     return count
 
@@ -144,15 +147,27 @@ def test_R2_download_stores_no_wrong_node_and_is_pruned_only_once_abandoned() ->
     save(source := StateStore(SimulatedDatabase()), TREE)
     missing = MissingNodes(target := StateStore(database := SimulatedDatabase()), (1, TREE.root))
     missing.search()
-    with suppress(PeerError):
+    with pytest.raises(PeerError):
         missing.receive(nodes := missing.take(), [b"wrong"])
-    assert len(database.records) == 1
-    missing.receive(nodes, source.read_for_peer(1, nodes))
+    write = missing.receive(nodes, source.read_for_peer(1, nodes))
+    assert not database.records
+    target.store_nodes(write)
     target.prune(())
     assert len(database.records) == 2
     del missing
     target.prune(())
     assert len(database.records) == 1
+
+
+def test_R2_download_is_complete_only_once_its_nodes_are_stored() -> None:
+    tree = save(source := StateStore(SimulatedDatabase()), build_tree([("k", 1)]))
+    manifest = make_peer_manifest(ChainBuilder().grow()[0].header, make_commitment_certificate(2))
+    running = TreeDownload(manifest, [0], 0, 1, MissingNodes(StateStore(SimulatedDatabase()), (1, tree.root)))
+    assert isinstance(request := running.poll(0)[0].message, GetStateNodes)
+    assert running.on_nodes(0, StateNodes(request.digest, source.read_for_peer(1, request.nodes))) is not None
+    assert (running.poll(1), running.is_complete) == ([], False)
+    running.on_stored()
+    assert running.is_complete
 
 
 def open_store(home: Path) -> closing[NodeStore]:
