@@ -153,6 +153,7 @@ async def run_node(
         stops, registry = StopRecord(home.path, log), CollectorRegistry()
         registry.register(stops)
         with stops.record(hooks.describe_stop):
+            await trio.to_thread.run_sync(store.open_database)
             replica = await _load_replica(home, store)
             network_config = make_network_config(home, replica.membership.validators)
             network = hooks.make_network(replace(network_config, log_warning=log.warning))

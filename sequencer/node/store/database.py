@@ -1,4 +1,4 @@
-"""A key-value database in RocksDB, which is created when it is first written."""
+"""A key-value database in RocksDB, which is created by `open` or by the first write."""
 
 from __future__ import annotations
 
@@ -46,6 +46,13 @@ class RocksDatabase:
         self._opened: Rdict | None = None
         self._is_closed = False
         self._lock = threading.Lock()
+
+    def open(self) -> None:
+        """Open or create the database now. This holds the GIL during about ten syncs."""
+        try:
+            self._open()
+        except Exception as error:
+            raise self._describe("open", error) from error
 
     def read(self, key: bytes) -> bytes | None:
         try:

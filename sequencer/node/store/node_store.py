@@ -35,7 +35,7 @@ from sequencer.node.store.files import MAX_FILE_BYTES
 from sequencer.node.store.index import BlockIndex
 from sequencer.node.store.interface import PersistEffect, StoreEffect
 from sequencer.node.store.snapshots import SnapshotStore, find_provable_snapshot
-from sequencer.node.store.states import DEFAULT_CACHE_BYTES, STATE_DIRECTORY, StateStore
+from sequencer.node.store.states import DEFAULT_CACHE_BYTES, REMEDY, STATE_DIRECTORY, StateStore
 from sequencer.node.store.vote_log import (
     VIEW_KINDS,
     UnusableVoteLogError,
@@ -176,8 +176,8 @@ class NodeStore:
             if self._options.is_archive:
                 self.archive = opened.enter_context(closing(Archive(home, disk.durability)))
             self._snapshots = SnapshotStore(home / "snapshots", disk)
-            database = opened.enter_context(closing(RocksDatabase(home / STATE_DIRECTORY, disk)))
-            self.states = StateStore(database, self._options.state_cache_bytes)
+            self._database = opened.enter_context(closing(RocksDatabase(home / STATE_DIRECTORY, disk)))
+            self.states = StateStore(self._database, self._options.state_cache_bytes)
             self._evidence = opened.enter_context(closing(EvidenceLog(home / EVIDENCE_FILE, disk)))
             self._epoch_changes = EpochChangeStore(home / EPOCH_DIRECTORY, disk)
             self._claims = ClaimStore(home, disk)
@@ -208,6 +208,14 @@ class NodeStore:
             return
         log.seal_tail()
         self._vote_log = log
+
+    def open_database(self) -> None:
+        """Open the database of large states ahead of its first use, which would otherwise pause all threads."""
+        try:
+            self._database.open()
+        except StoreError as error:
+            message = f"{error}; if this recurs although the disk has free space, {REMEDY}"
+            raise StoreError(message, check=error.check) from error
 
     def load(self) -> RecoveredState:
         """Return the newest valid snapshot, the unbroken run of blocks above it, and the logged votes (R1)."""

@@ -239,6 +239,14 @@ def test_block_does_not_finish_if_a_vm_has_caught_the_error() -> None:
     assert harness.engine.height == 0
 
 
+def test_database_that_cannot_be_opened_is_reported_with_the_remedy(tmp_path: Path) -> None:
+    with open_store(tmp_path) as store:
+        store.open_database()
+    (tmp_path / "state" / "CURRENT").write_bytes(b"damaged")
+    with open_store(tmp_path) as store, pytest.raises(StoreError, match="move the directories"):
+        store.open_database()
+
+
 FILL_DISK = """
 import os, pathlib, resource, sys
 from sequencer.node.store.database import Disk, RocksDatabase
