@@ -13,9 +13,11 @@ MAX_CLAIMS_PER_QUERY = 32
 
 if TYPE_CHECKING:
     Hex20 = bytes
+    ClaimCursor = bytes
     AccountHex = bytes
 else:
     Hex20 = make_scalar("Hex20", read_hex, min_bytes=20, max_bytes=20)
+    ClaimCursor = make_scalar("ClaimCursor", read_hex, min_bytes=33, max_bytes=33)
     AccountHex = make_scalar("AccountHex", read_hex, min_bytes=20, max_bytes=32)
 
 KindName: TypeAlias = Literal["withdrawal", "balance", "in_transit", "remainder"]
@@ -33,7 +35,7 @@ class ClaimsParams(StrictStruct, frozen=True):
     payee: Hex20
     epoch: U64 | None = None
     """The contract accepts only proofs of the epoch of its latest checkpoint. The default is the latest that ended."""
-    start: U64 | None = field(name="from", default=None)
+    start: ClaimCursor | None = field(name="from", default=None)
 
 
 class SiblingInfo(Struct, frozen=True):
@@ -70,7 +72,7 @@ class ClaimsResponse(Struct, frozen=True):
     epoch: int
     height: int
     claims: tuple[ClaimInfo, ...]
-    next: int | None
+    next: ClaimCursor | None
     """The `from` of the next page, or null if this page is the last."""
 
 

@@ -29,10 +29,8 @@ MAX_INCLUSION_VIEWS = 1_000
 MAX_LANE_WINDOW = 256
 MAX_UNDECIDED_PER_ROLLUP = 65_535
 MAX_STATE_QUOTA = 1 << 40
-MAX_SCANNED_BYTES = 512 << 20
-"""Limit on the sum of the quotas of the states that may be read in full for the claims of an epoch (A28)."""
-MAX_SYSTEM_STATE_BYTES = 128 << 20
-"""Limit on the system's quota. The exits of its accounts can add more than twice as much again (A28)."""
+MAX_REGISTERED_BYTES = 16 << 30
+"""Limit on the sum of the quotas of the registered rollups, which take disk space without the operators' consent."""
 MAX_STAKE_UNIT = 10**15
 
 _MINUTE_MS = 60_000
@@ -99,7 +97,7 @@ class Parameters(WireStruct, frozen=True):
     """The fee per unit of a bundle's work (A3) beyond the first."""
     fee_per_state_byte: U64 = 100
     """The fee per byte by which a bundle grows the state (A28)."""
-    system_state_quota: Annotated[int, Meta(ge=1, le=MAX_SYSTEM_STATE_BYTES)] = 64 << 20
+    system_state_quota: Annotated[int, Meta(ge=1, le=MAX_STATE_QUOTA)] = 64 << 20
     """The size in bytes at which the system state stops growing. Each rollup has a quota of its own (A28)."""
     max_joint_bundles_per_rollup: Annotated[int, Meta(ge=1, le=MAX_UNDECIDED_PER_ROLLUP)] = 256
     """Limit on a rollup's undecided bundles that touch several rollups, at least one of them external (A3)."""

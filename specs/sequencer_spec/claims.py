@@ -14,6 +14,7 @@ from sequencer_spec.types.primitives import Digest, RollupId
 
 ETHER = "eth"
 NO_PAYEE = bytes(20)
+MAX_BUCKET_CLAIMS = 14
 
 
 class ClaimKind(enum.IntEnum):
@@ -49,11 +50,16 @@ class Claim:
     payee: Annotated[bytes, Range(20, 20)]
     amount: U64
 
+    def to_bytes(self) -> bytes:
+        return bytes([self.kind]) + self.id + self.payee + self.amount.to_bytes(16)
+
     @property
     def node(self) -> SumNode:
-        return SumNode(
-            sha256(bytes([0, self.kind]) + self.id + self.payee + self.amount.to_bytes(16)).digest(), self.amount
-        )
+        return SumNode(sha256(b"\0" + self.to_bytes()).digest(), self.amount)
+
+    @property
+    def position(self) -> str:
+        return (sha256(self.payee).digest()[:10] + bytes([self.kind]) + self.id).hex()
 
 
 @dataclass(frozen=True)
@@ -61,16 +67,16 @@ class ClaimProof:
     """A claim and the siblings on its way to the root."""
 
     claim: Claim
-    path: Annotated[tuple[Sibling, ...], Range(0, 40)]
+    path: Annotated[tuple[Sibling, ...], Range(0, 348)]
 
     @classmethod
-    def build(cls, claims: Sequence[Claim], index: int) -> ClaimProof:
-        if len(claims) == 1:
-            return cls(claims[0], ())
-        left, right = _split(claims)
-        is_right = index >= len(left)
-        below = cls.build(right, index - len(left)) if is_right else cls.build(left, index)
-        return cls(below.claim, (*below.path, Sibling(*compute_sum_root(left if is_right else right), is_right)))
+    def build(cls, claims: Sequence[Claim], index: int, depth: int = 0) -> ClaimProof:
+        claim, nodes = claims[index], _list_nodes(claims, depth)
+        if len(claims) <= MAX_BUCKET_CLAIMS:
+            return cls(claim, _list_siblings(nodes, index))
+        children, digit = _divide(claims, depth), claim.position[depth]
+        below = cls.build(children[digit], children[digit].index(claim), depth + 1)
+        return cls(claim, below.path + _list_siblings(nodes, list(children).index(digit)))
 
     def compute_root(self) -> SumNode:
         """Return the root, or raise `InvalidError` if a sum is not a u64."""
@@ -86,11 +92,29 @@ def compute_claim_id(namespace: RollupId, key: str) -> Digest:
     return hash_tagged(Tag.CLAIM, namespace.to_bytes(4), key.encode())
 
 
-def compute_sum_root(claims: Sequence[Claim]) -> SumNode:
-    """Return the top node of the tree over the claims."""
-    if len(claims) <= 1:
-        return claims[0].node if claims else SumNode(ZERO_DIGEST, 0)
-    return _join(*map(compute_sum_root, _split(claims)))
+def compute_sum_root(claims: Sequence[Claim], depth: int = 0) -> SumNode:
+    """Return the top node of the page at `depth` that has these sorted claims."""
+    return _join_all(_list_nodes(claims, depth))
+
+
+def list_in_tree_order(claims: Sequence[Claim], depth: int = 0) -> list[Claim]:
+    """Return the leaves from left to right."""
+    if len(claims) <= MAX_BUCKET_CLAIMS:
+        return list(claims)
+    return [claim for child in _divide(claims, depth).values() for claim in list_in_tree_order(child, depth + 1)]
+
+
+def encode_pages(claims: Sequence[Claim], path: str = "") -> tuple[SumNode, dict[str, bytes]]:
+    """Return the top node of a page, and by path the encodings of that page and of those below it (S11)."""
+    if len(claims) <= MAX_BUCKET_CLAIMS:
+        return compute_sum_root(claims), {path: b"".join(claim.to_bytes() for claim in claims)}
+    nodes, pages = [], {path: b"\0" + len(claims).to_bytes(8)}
+    for digit, child in _divide(claims, len(path)).items():
+        node, below = encode_pages(child, path + digit)
+        nodes.append(node)
+        pages |= below
+        pages[path] += bytes([int(digit, 16)]) + node.digest + node.total.to_bytes(16)
+    return _join_all(nodes), pages
 
 
 def encode_asset_entry(asset: str, root: SumNode) -> bytes:
@@ -98,10 +122,39 @@ def encode_asset_entry(asset: str, root: SumNode) -> bytes:
     return root.digest + root.total.to_bytes(16) + asset.encode()
 
 
-def _split(claims: Sequence[Claim]) -> tuple[Sequence[Claim], Sequence[Claim]]:
+def _divide(claims: Sequence[Claim], depth: int) -> dict[str, list[Claim]]:
+    """Return the children of a branch that are not empty, in order of digit."""
+    children: dict[str, list[Claim]] = {}
+    for claim in claims:
+        children.setdefault(claim.position[depth], []).append(claim)
+    return dict(sorted(children.items()))
+
+
+def _list_nodes(claims: Sequence[Claim], depth: int) -> list[SumNode]:
+    if len(claims) <= MAX_BUCKET_CLAIMS:
+        return [claim.node for claim in claims]
+    return [compute_sum_root(child, depth + 1) for child in _divide(claims, depth).values()]
+
+
+def _list_siblings(nodes: Sequence[SumNode], index: int) -> tuple[Sibling, ...]:
+    if len(nodes) == 1:
+        return ()
+    left, right = _split(nodes)
+    if index < len(left):
+        return (*_list_siblings(left, index), Sibling(*_join_all(right), False))
+    return (*_list_siblings(right, index - len(left)), Sibling(*_join_all(left), True))
+
+
+def _split(nodes: Sequence[SumNode]) -> tuple[Sequence[SumNode], Sequence[SumNode]]:
     """Split at the largest power of two below the length."""
-    middle = 1 << (len(claims) - 1).bit_length() - 1
-    return claims[:middle], claims[middle:]
+    middle = 1 << (len(nodes) - 1).bit_length() - 1
+    return nodes[:middle], nodes[middle:]
+
+
+def _join_all(nodes: Sequence[SumNode]) -> SumNode:
+    if len(nodes) <= 1:
+        return nodes[0] if nodes else SumNode(ZERO_DIGEST, 0)
+    return _join(*map(_join_all, _split(nodes)))
 
 
 def _join(left: SumNode, right: SumNode) -> SumNode:

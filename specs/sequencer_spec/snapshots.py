@@ -10,7 +10,7 @@ from typing import Annotated, Any, ClassVar, TypeAlias, TypeVar
 from sequencer_spec.encoding import U32, U64, Range, decode, encode, require
 from sequencer_spec.hashing import Tag, hash_tagged
 from sequencer_spec.merkle import compute_root
-from sequencer_spec.state_tree import MAX_BUCKET_ENTRIES, compute_state_root, get_digit
+from sequencer_spec.state_tree import MAX_BUCKET_ENTRIES, TreeProof, compute_state_root, get_digit
 from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.commitment import Commitment, ExecutionEntry
 from sequencer_spec.types.outcome import Status
@@ -43,6 +43,23 @@ def list_in_tree_order(state: Mapping[str, StateValue], depth: int = 0) -> list[
     return join_chunks(list_in_tree_order(child, depth + 1) for child in children)
 
 
+def _compute_root(state: Entries | Digest) -> Digest:
+    return state if isinstance(state, bytes) else compute_state_root(dict(join_chunks(state)))
+
+
+@dataclass(frozen=True)
+class Baseline:
+    """The proof of the system key `baseline`, and the namespace, size and state of each element under it (S12)."""
+
+    proof: TreeProof | None
+    states: Annotated[tuple[tuple[RollupId, U64, Entries | Digest], ...], Range(0, 258)]
+
+    @property
+    def root(self) -> Digest | None:
+        elements = [encode((namespace, size, _compute_root(state))) for namespace, size, state in self.states]
+        return compute_root(elements) if elements else None
+
+
 @dataclass(frozen=True)
 class Namespace:
     """The fields of an element under the exec root, with the entries of a state that is not external or large."""
@@ -54,7 +71,7 @@ class Namespace:
 
     @property
     def entry(self) -> ExecutionEntry:
-        root = self.state if isinstance(self.state, bytes) else compute_state_root(dict(join_chunks(self.state)))
+        root = _compute_root(self.state)
         return ExecutionEntry(self.namespace, self.resolved_height, root, self.receipt_root)
 
 
@@ -92,12 +109,13 @@ class PendingRecord:
 class Snapshot:
     """What a node needs to continue after a block."""
 
-    KIND: ClassVar = "ssq-snapshot-3"
+    KIND: ClassVar = "ssq-snapshot-4"
     commitment_digest: Digest
     decided: Annotated[tuple[tuple[Commitment, tuple[tuple[Any, ...], ...]], ...], Range(1, 1_024)]
     """The recent commitments, each with the chunks of its outcome leaves (A16)."""
     namespaces: tuple[Namespace, ...]
     pending: tuple[tuple[PendingRecord, ...], ...]
+    baseline: Baseline
     external_states: Annotated[tuple[Any, ...], Range(0, 0)] = ()
 
     @property
@@ -125,8 +143,14 @@ def verify_snapshot(data: bytes, certified: Commitment) -> Snapshot:
         require(child.parent == parent.digest, "the commitments are not a chain")
     for commitment, outcomes in snapshot.decided:
         require(compute_root([*map(encode, join_chunks(outcomes))]) == commitment.outcome_root, "wrong outcomes")
-    for state in (each.state for each in snapshot.namespaces if isinstance(each.state, tuple)):
+    states = [each.state for each in snapshot.namespaces] + [state for _, _, state in snapshot.baseline.states]
+    for state in (each for each in states if isinstance(each, tuple)):
         require(join_chunks(state) == list_in_tree_order(dict(join_chunks(state))), "a state is not in tree order")
     require(snapshot.exec_root == certified.exec_root, "wrong states")
     require(snapshot.pending_root == certified.pending_root, "wrong pending items")
+    if (proof := snapshot.baseline.proof) is not None:
+        require(proof.compute_root("baseline") == snapshot.namespaces[0].entry.state_root, "wrong baseline proof")
+        require(proof.get_value("baseline") == snapshot.baseline.root, "wrong baseline")
+    else:
+        require(not snapshot.baseline.states and "baseline" not in snapshot.states.get(0, {}), "no baseline proof")
     return snapshot

@@ -37,8 +37,8 @@ from sequencer.protocol.items.item import CheckedItem, SignedBundle, check_items
 from sequencer.protocol.items.outcome import Reason, Rejection, Status
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import StateValue
-from sequencer.protocol.results.claims import EpochClaims
 from sequencer.protocol.signing import SignatureKind, compute_signing_bytes, encode_signers
+from sequencer.protocol.state.solvency_proof import EpochClaims
 from tests.support.core.encryption import get_decryption_key
 
 GENESIS_TIME_MS = 1_760_000_000_000

@@ -296,12 +296,13 @@ def exit_(
 
 
 async def _read_home_claims(home: Path, epoch: int, payee: bytes) -> Sequence[ClaimProof]:
-    from sequencer.node.store.claims import ClaimReader
+    from sequencer.node.store.claims import open_claims
     from sequencer.protocol.state.solvency_proof import iterate_payable
 
-    if (claims := ClaimReader(home).get(epoch)) is None:
-        raise CommandError(f"--home: {home} lacks the claims of epoch {epoch}; use another node's", "pruned")
-    return [proof for _, proof in iterate_payable(claims, payee)]
+    with open_claims(home) as reader:
+        if (claims := reader.get(epoch)) is None:
+            raise CommandError(f"--home: {home} lacks the claims of epoch {epoch}; use another node's", "pruned")
+        return list(iterate_payable(claims, payee))
 
 
 async def _read_file_claims(path: Path, epoch: int, payee: bytes) -> Sequence[ClaimProof]:

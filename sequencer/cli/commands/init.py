@@ -84,7 +84,6 @@ class _NewNetwork(NamedTuple):
     state_files: Sequence[str]
     parameters: Sequence[str]
     staking: _StakingOptions
-    has_l1: bool
 
     def make_config(self) -> NetworkConfig:
         from sequencer.node.genesis.network import NetworkConfig, draw_chain_ids
@@ -92,7 +91,7 @@ class _NewNetwork(NamedTuple):
 
         rollups = parse_rollups(DEFAULT_ROLLUPS if self.rollups is None else self.rollups, draw_chain_ids())
         allocations = list(map(resolve_allocation, self.allocations))
-        return NetworkConfig(self.name, rollups, allocations, self.state_files, self.parameters, has_l1=self.has_l1)
+        return NetworkConfig(self.name, rollups, allocations, self.state_files, self.parameters)
 
     def add_stakes(self, genesis: Genesis) -> Genesis:
         from sequencer.node.genesis.stakes import set_stakes
@@ -289,9 +288,7 @@ def init(
             plan, deploy = Continuation(verify_export(), name, param or (), state_quota or (), *staking), None
         else:
             reject_options("requires --export; a new rollup takes :state_quota=BYTES", state_quota=state_quota)
-            plan = _NewNetwork(
-                name or "network", rollups, alloc or (), genesis_state or (), param or (), staking, bool(l1)
-            )
+            plan = _NewNetwork(name or "network", rollups, alloc or (), genesis_state or (), param or (), staking)
             deploy = None if l1 is None else _parse_l1_options(l1, l1_key, freeze_delay, recovery_address, as_json)
         if deploy is not None:
             from sequencer.cli.commands.deployment import resume_deployment

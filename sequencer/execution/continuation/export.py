@@ -22,6 +22,7 @@ from sequencer.protocol.crypto.signatures import Verifier
 from sequencer.protocol.errors import DamagedStateError, DecodeError, PeerError, StoreError, VerificationError
 from sequencer.protocol.light.follower import CommitteeFollower
 from sequencer.protocol.light.trust import TrustedEpoch
+from sequencer.protocol.primitives import RollupId
 from sequencer.protocol.state.state_tree import StateTree, iterate_new_nodes
 from sequencer.protocol.state.storage import MAX_INLINE_STATE_BYTES, StateStorage
 
@@ -101,8 +102,10 @@ def verify_export(
     try:
         verify_snapshot(export.snapshot, commitment)
         snapshot = read_snapshot(export.snapshot, export.header, genesis, storage)
-        for state in snapshot.find_large_states(MAX_INLINE_STATE_BYTES).values():
-            deque(iterate_new_nodes(StateTree(), state), maxlen=0)  # Loading a node verifies it.
+        verified: dict[RollupId, StateTree] = {}
+        for key, state in snapshot.find_large_states(MAX_INLINE_STATE_BYTES):
+            deque(iterate_new_nodes(verified.get(key, StateTree()), state), maxlen=0)  # Loading a node verifies it.
+            verified[key] = state
     except DamagedStateError:
         message = "export: a large state is incomplete or altered; copy the file again, or use another node's"
         raise VerificationError(message, check="export.snapshot") from None

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
-from sequencer.execution.atomicity.system.directory import QUOTAS_KEY, make_executor_record_key
+from sequencer.execution.atomicity.system.directory import make_executor_record_key
 from sequencer.execution.continuation.export import VerifiedExport
 from sequencer.execution.security.uploads import DEPOSITS_KEY
 from sequencer.execution.staking import ledger
@@ -15,7 +15,6 @@ from sequencer.protocol.chain.genesis import Genesis, Predecessor
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.errors import VerificationError
 from sequencer.protocol.items.assets import BURNED_KEY, FEE_BALANCE_PREFIX
-from sequencer.protocol.parameters import MAX_SCANNED_BYTES
 
 
 def continue_genesis(draft: Genesis, export: VerifiedExport) -> Genesis:
@@ -51,7 +50,7 @@ def verify_continuation(genesis: Genesis, export: VerifiedExport) -> None:
 
 def count_liquid_units(export: VerifiedExport) -> int:
     """Return the fee units of an export that are neither staked nor burned."""
-    balances = (int(value) for key, value in export.system.get_entries() if key.startswith(FEE_BALANCE_PREFIX))
+    balances = (int(value) for key, value in export.system.iterate_entries() if key.startswith(FEE_BALANCE_PREFIX))
     deposits = sum(each.deposit for each in export.snapshot.pending)
     return sum(balances) + deposits + ledger.read_amount(export.system.get, DEPOSITS_KEY)
 
@@ -85,5 +84,3 @@ def _find_problems(genesis: Genesis, export: VerifiedExport) -> Iterator[tuple[s
         yield "validators", "would raise the supply of fee units beyond 64 bits; lower the stake"
     if genesis.parameters.upload_deposit != export.genesis.parameters.upload_deposit and read(DEPOSITS_KEY):
         yield "parameters", "cannot change upload_deposit while uploads hold deposits; keep its value"
-    if (total := genesis.scanned_bytes + ledger.read_amount(read, QUOTAS_KEY)) > MAX_SCANNED_BYTES:
-        yield "rollups", f"the quotas total {total} with the registered ones, above {MAX_SCANNED_BYTES}; lower a quota"

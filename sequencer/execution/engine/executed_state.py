@@ -18,6 +18,7 @@ from sequencer.execution.atomicity.outcome import ExecutionConfig
 from sequencer.execution.atomicity.pending_record import PendingRecord
 from sequencer.execution.atomicity.state_quota import check_prepaid_room
 from sequencer.execution.atomicity.system import system_state
+from sequencer.execution.engine.baseline import Baseline
 from sequencer.execution.engine.evm_history import EvmHistory
 from sequencer.execution.engine.explanations import AncestorWait, ExplanationTable
 from sequencer.execution.engine.history import (
@@ -84,6 +85,7 @@ class ExecutedState:
         """The rollups whose execution client contradicts a committed block (A38)."""
         self._history = VersionHistory(version)
         self._latest = version
+        self._baseline: Baseline = ()
         self._system = Journal(version.system)
         """Never written. It caches reads, because admitting a transaction reads its payer's keys several times."""
         self._window = OutcomeWindow()
@@ -144,7 +146,9 @@ class ExecutedState:
 
     def measure_writes(self) -> int:
         """Return a counter that grows by about the memory of the tree nodes that blocks create in large states."""
-        total = 0
+        total = sum(
+            state.replaced_bytes + size for _, size, state in self._baseline[-1:] if size > MAX_INLINE_STATE_BYTES
+        )
         for namespace, state in self._latest.states.items():
             size = self.get_state_bytes(namespace)
             if size > MAX_INLINE_STATE_BYTES or namespace in self._external_rollups:

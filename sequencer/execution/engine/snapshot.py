@@ -1,8 +1,9 @@
 """The snapshot format from which the engine resumes after a restart or state sync (R1).
 
 A snapshot contains up to 1,024 recent commitments with their outcomes, the roots of every namespace, the states of the
-system and the embedded rollups, and the unresolved items. `read_snapshot` checks all of these against the commitments.
-A snapshot from a peer must first pass `verify_snapshot`, which ties it to a certified commitment.
+system and the embedded rollups, the unresolved items, and the baseline of the claims. `read_snapshot` checks all of
+these against the commitments. A snapshot from a peer must first pass `verify_snapshot`, which ties it to a certified
+commitment.
 
 A node's snapshots contain only the root of a large state, whose tree is in a `StateStorage`. `bytes(snapshot)` contains
 every state in full.
@@ -24,6 +25,7 @@ from sequencer.execution.atomicity.audit import AuditRecord
 from sequencer.execution.atomicity.decisions import DEPENDENCY_HEIGHTS, DecidedHeight, is_complete_window
 from sequencer.execution.atomicity.pending_record import PendingRecord
 from sequencer.execution.atomicity.system.directory import read_amended_genesis
+from sequencer.execution.engine.baseline import BASELINE_KEY, Baseline, BaselineState, compute_baseline_root
 from sequencer.execution.engine.commitments import compute_exec_root, compute_outcome_root, compute_pending_root
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.commitment import Commitment
@@ -31,6 +33,8 @@ from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import (
     CHUNK_LENGTH,
     MAX_ARRAY_LENGTH,
+    U64,
+    U64_MAX,
     WireStruct,
     convert,
     decode,
@@ -46,11 +50,13 @@ from sequencer.protocol.items.leaves import ExecutionEntry
 from sequencer.protocol.items.outcome import OutcomeLeaf
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, Height, RollupId, StateKey, StoredValue
 from sequencer.protocol.state.state_tree import StateTree, build_tree
-from sequencer.protocol.state.storage import MAX_INLINE_STATE_BYTES, SplitSnapshot, StateRoot, StateStorage
+from sequencer.protocol.state.storage import MAX_INLINE_STATE_BYTES, SplitSnapshot, StateList, StateRoot, StateStorage
+from sequencer.protocol.state.tree_proof import TreeProof, prove
 
-SNAPSHOT_FORMAT = "ssq-snapshot-3"
+SNAPSHOT_FORMAT = "ssq-snapshot-4"
 MAX_NAMESPACES = 257
 """256 rollups and the system."""
+MAX_BASELINE_STATES = MAX_NAMESPACES + 1
 
 _T = TypeVar("_T")
 _Chunk: TypeAlias = Annotated[tuple[_T, ...], Meta(min_length=1, max_length=CHUNK_LENGTH)]
@@ -87,11 +93,18 @@ class _WireExternal(WireStruct, frozen=True):
 _WireExternals: TypeAlias = Annotated[tuple[_WireExternal, ...], Meta(max_length=MAX_NAMESPACES)]
 
 
+class _WireBaseline(WireStruct, frozen=True):
+    proof: TreeProof | None
+    """Proves `BASELINE_KEY`, so that the states can be verified before a large system state has arrived."""
+    states: Annotated[tuple[tuple[RollupId, U64, _StateEntries | Digest], ...], Meta(max_length=MAX_BASELINE_STATES)]
+
+
 class _WireSnapshot(WireStruct, frozen=True, tag=SNAPSHOT_FORMAT, tag_field="format"):
     commitment_digest: Digest
     decided: Annotated[tuple[_WireHeight, ...], Meta(min_length=1, max_length=DEPENDENCY_HEIGHTS)]
     namespaces: _WireNamespaces
     pending: _Chunked[PendingRecord]
+    baseline: _WireBaseline
     external_states: _WireExternals
 
 
@@ -128,6 +141,7 @@ class EngineSnapshot:
     """In log order."""
     external_states: tuple[ExternalSnapshot, ...] = ()
     """The states of the external rollups that the writing node executes, sorted by rollup."""
+    baseline: Baseline = ()
 
     def with_head(self, head: EvmBlock | None) -> EngineSnapshot:
         """Return the snapshot with this latest block of an external EVM rollup, if one is given."""
@@ -136,8 +150,14 @@ class EngineSnapshot:
         )
         return replace(self, external_states=tuple(states))
 
-    def find_large_states(self, max_inline_bytes: int) -> dict[RollupId, StateTree]:
+    def find_large_states(self, max_inline_bytes: int) -> StateList:
         """Return the states that every node holds and whose recorded size exceeds a limit (A28)."""
+        return [*self._find_large_baseline(max_inline_bytes), *self._find_large_current(max_inline_bytes).items()]
+
+    def _find_large_baseline(self, max_inline_bytes: int) -> StateList:
+        return [(key, state) for key, size, state in self.baseline if size > max_inline_bytes]
+
+    def _find_large_current(self, max_inline_bytes: int) -> dict[RollupId, StateTree]:
         states = {each.entry.namespace: each.state for each in self.namespaces if each.state is not None}
         return {
             key: state for key, state in states.items() if _is_large(states[SYSTEM_NAMESPACE], key, max_inline_bytes)
@@ -145,24 +165,26 @@ class EngineSnapshot:
 
     def estimate_entry_count(self) -> int:
         """Return the approximate number of outcomes, and of entries in the small states that every node holds."""
-        large = self.find_large_states(MAX_INLINE_STATE_BYTES)
-        states = (each.state for each in self.namespaces if each.entry.namespace not in large)
+        large = self._find_large_current(MAX_INLINE_STATE_BYTES)
+        states = [each.state for each in self.namespaces if each.entry.namespace not in large]
+        states += [each.state for each in self.baseline if each.size <= MAX_INLINE_STATE_BYTES]
         entries = sum(state.estimate_entry_count() for state in states if state is not None)
         return entries + sum(len(each.outcomes) for each in self.decided)
 
     def split(self, max_inline_bytes: int) -> SplitSnapshot:
         """Return the encoding that has only the roots of large states, and those states."""
-        large = self.find_large_states(max_inline_bytes)
+        large = self._find_large_current(max_inline_bytes)
         for each in self.external_states:
             if each.state is not None and each.state.is_larger_than(max_inline_bytes):
                 large[each.rollup] = each.state
-        return SplitSnapshot(self._encode(large), large)
+        states = [*self._find_large_baseline(max_inline_bytes), *large.items()]
+        return SplitSnapshot(self._encode(large, max_inline_bytes), states)
 
     def __bytes__(self) -> bytes:
         """Return the encoding that has all states in full."""
-        return self._encode(())
+        return self._encode((), U64_MAX)
 
-    def _encode(self, omitted: Container[RollupId]) -> bytes:
+    def _encode(self, omitted: Container[RollupId], max_inline_bytes: int) -> bytes:
         """Return the canonical encoding of a `_WireSnapshot`, with state entries in tree order.
 
         One call to the encoder would hold the GIL throughout and stall other threads. The snapshot is therefore encoded
@@ -175,6 +197,7 @@ class EngineSnapshot:
             _dump_array(*decided),
             _dump_array(*(_dump_namespace(each, omitted) for each in self.namespaces)),
             _dump_chunks(self.pending),
+            _dump_baseline(self.baseline, self.namespaces[0].state, max_inline_bytes),
             _dump_array(*(_dump_external(each, omitted) for each in self.external_states)),
         )
         return b"".join(parts)
@@ -193,6 +216,7 @@ class EngineSnapshot:
                 _load_external(each, f"snapshot.external_states[{i}]", storage)
                 for i, each in enumerate(wire.external_states)
             ),
+            tuple(_load_baseline(wire.baseline, storage)),
         )
 
 
@@ -223,6 +247,9 @@ def iterate_omitted_states(verified: bytes, genesis: Genesis, storage: StateStor
     wires = decode(bytes(fields[3]), _WireNamespaces, "snapshot.namespaces")
     needed = (each for each in wires if each.namespace == SYSTEM_NAMESPACE or isinstance(each.state, bytes))
     yield from _find_omitted([_load_namespace(each, "snapshot.namespaces") for each in needed], genesis, storage)
+    for namespace, size, state in decode(bytes(fields[5]), _WireBaseline, "snapshot.baseline").states:
+        if isinstance(state, bytes) and size > storage.max_inline_bytes:
+            yield namespace, state
 
 
 def _find_omitted(
@@ -278,6 +305,8 @@ def _find_problem(snapshot: EngineSnapshot, header: BlockHeader, genesis: Genesi
     if any(earlier.position >= later.position for earlier, later in pairwise(snapshot.pending)):
         return "pending.position: the items are not in log order"
     if (system := snapshot.namespaces[0].state) is not None:
+        if compute_baseline_root(snapshot.baseline) != system.get(BASELINE_KEY):
+            return "baseline: the states do not match the system state"
         genesis = read_amended_genesis(system.get, genesis)
     without_state = [namespace.entry.namespace for namespace in snapshot.namespaces if namespace.state is None]
     if without_state != [rollup.id for rollup in genesis.rollups if rollup.supports.attestations]:
@@ -302,6 +331,24 @@ def _dump_namespace(namespace: NamespaceSnapshot, omitted: Container[RollupId]) 
     fields = (entry.namespace, entry.resolved_height, entry.receipt_root)
     state = [encode(entry.state_root)] if tree is None else _dump_chunks(tree.iterate_encoded_entries())
     return _dump_array(*([encode(field)] for field in fields), state)
+
+
+def _dump_baseline(baseline: Baseline, system: StateTree | None, max_inline_bytes: int) -> list[bytes]:
+    states = []
+    for namespace, size, tree in baseline:
+        state = [encode(tree.root)] if size > max_inline_bytes else _dump_chunks(tree.iterate_encoded_entries())
+        states.append(_dump_array([encode(namespace)], [encode(size)], state))
+    return _dump_array([encode(prove(system, BASELINE_KEY) if system and baseline else None)], _dump_array(*states))
+
+
+def _load_baseline(wire: _WireBaseline, storage: StateStorage | None) -> Iterator[BaselineState]:
+    for namespace, size, state in wire.states:
+        if not isinstance(state, bytes):
+            yield BaselineState(namespace, size, _load_state(state, "snapshot.baseline"))
+        elif storage is not None and size > storage.max_inline_bytes:
+            yield BaselineState(namespace, size, storage.open(namespace, state))
+        else:
+            raise DecodeError("snapshot.baseline", f"lacks the entries of namespace {namespace}")
 
 
 def _dump_external(external: ExternalSnapshot, omitted: Container[RollupId]) -> list[bytes]:

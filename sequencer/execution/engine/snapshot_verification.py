@@ -15,36 +15,46 @@ from collections.abc import Iterator
 
 from sequencer.execution.atomicity.decisions import DEPENDENCY_HEIGHTS
 from sequencer.execution.atomicity.pending_record import read_pending_leaf
+from sequencer.execution.engine.baseline import BASELINE_KEY, hash_baseline
 from sequencer.execution.engine.commitments import compute_exec_root, compute_pending_root
-from sequencer.execution.engine.snapshot import MAX_NAMESPACES, SNAPSHOT_FORMAT, read_namespace
+from sequencer.execution.engine.snapshot import MAX_BASELINE_STATES, MAX_NAMESPACES, SNAPSHOT_FORMAT, read_namespace
 from sequencer.protocol.chain.commitment import Commitment
-from sequencer.protocol.codec import CHUNK_LENGTH, MAX_ARRAY_LENGTH, convert, encode
+from sequencer.protocol.codec import CHUNK_LENGTH, MAX_ARRAY_LENGTH, U64, WireStruct, convert, encode
 from sequencer.protocol.codec.stream import MAX_SCALAR_BYTES, ValueStream
 from sequencer.protocol.crypto.merkle import RootBuilder
-from sequencer.protocol.errors import DecodeError, StoreError
+from sequencer.protocol.errors import DecodeError, StoreError, VerificationError
 from sequencer.protocol.items.bundle import MAX_KEY_BYTES
 from sequencer.protocol.items.leaves import ExecutionEntry
 from sequencer.protocol.items.outcome import MAX_REASON_BYTES
-from sequencer.protocol.primitives import MAX_VALUE_BYTES, Digest
+from sequencer.protocol.primitives import MAX_VALUE_BYTES, Digest, RollupId
 from sequencer.protocol.state.state_tree import StateEntry, compute_ordered_root
+from sequencer.protocol.state.tree_proof import TreeProof
 
 MAX_COMMITMENT_BYTES = 1_024
 MAX_OUTCOME_BYTES = MAX_REASON_BYTES + MAX_SCALAR_BYTES
 MAX_ENTRY_BYTES = MAX_KEY_BYTES + MAX_VALUE_BYTES + 16
+MAX_PROOF_BYTES = 48 << 10
+"""Enough for a full bucket below 64 branches."""
+
+
+class _BaselineRoot(WireStruct, frozen=True):
+    namespace: RollupId
+    size: U64
+    root: Digest
 
 
 def verify_snapshot(data: bytes, certified: Commitment) -> None:
     """Raise `StoreError` unless the bytes hash to the roots of the certified commitment."""
     try:
         problem = _find_problem(ValueStream(data, "snapshot"), certified)
-    except DecodeError as error:
+    except (DecodeError, VerificationError) as error:
         problem = str(error)
     if problem is not None:
         raise StoreError(f"snapshot of height {certified.height}: {problem}")
 
 
 def _find_problem(stream: ValueStream, certified: Commitment) -> str | None:
-    stream.enter_array(6)
+    stream.enter_array(7)
     if [stream.read(MAX_SCALAR_BYTES) for _ in range(2)] != [SNAPSHOT_FORMAT, certified.digest]:
         return "commitment_digest: differs from the certified commitment, or the format is unknown"
     if _read_newest_digest(stream) != certified.digest:
@@ -54,6 +64,8 @@ def _find_problem(stream: ValueStream, certified: Commitment) -> str | None:
         return "namespaces: the states do not match exec_root"
     if compute_pending_root([read_pending_leaf(stream) for _ in _iterate_chunked(stream)]) != certified.pending_root:
         return "pending: the items do not match pending_root"
+    if not _is_baseline_of(stream, entries[0].state_root):
+        return "baseline: the states do not match the system state"
     return None if stream.remaining == encode(()) else "external_states: must be empty in a canonical snapshot"
 
 
@@ -82,8 +94,25 @@ def _read_newest_digest(stream: ValueStream) -> Digest | None:
 def _read_namespace_entry(stream: ValueStream) -> ExecutionEntry:
     stream.enter_array(4)
     fields = [stream.read(MAX_SCALAR_BYTES) for _ in range(3)]
-    root = _compute_state_root(stream) if stream.is_at_array else stream.read(MAX_SCALAR_BYTES)
-    return read_namespace((*fields, root), "namespaces").entry
+    return read_namespace((*fields, _read_state_root(stream)), "namespaces").entry
+
+
+def _is_baseline_of(stream: ValueStream, system_root: Digest) -> bool:
+    """An empty baseline needs no proof here. `read_snapshot` compares it with the system state."""
+    stream.enter_array(2)
+    untyped, roots = stream.read(MAX_PROOF_BYTES), []
+    for _ in range(stream.enter_array(MAX_BASELINE_STATES)):
+        stream.enter_array(3)
+        roots.append((stream.read(MAX_SCALAR_BYTES), stream.read(MAX_SCALAR_BYTES), _read_state_root(stream)))
+    if untyped is None:
+        return not roots
+    proof = convert(untyped, TreeProof, "baseline.proof")
+    typed = [convert(each, _BaselineRoot, "baseline.states") for each in roots]
+    return proof.compute_root(BASELINE_KEY) == system_root and proof.get_value(BASELINE_KEY) == hash_baseline(typed)
+
+
+def _read_state_root(stream: ValueStream) -> object:
+    return _compute_state_root(stream) if stream.is_at_array else stream.read(MAX_SCALAR_BYTES)
 
 
 def _compute_state_root(stream: ValueStream) -> Digest:

@@ -8,6 +8,8 @@ Each destination has a queue of its own, so a rollup without room delays no othe
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from sequencer.execution.transfers import reserves
 from sequencer.protocol.codec import decode
 from sequencer.protocol.items.assets import SYSTEM_SIZE_KEY, TRANSFER_PREFIX
@@ -37,6 +39,11 @@ def peek(system: Journal, destination: RollupId) -> Transfer | None:
     """Return the oldest queued transfer to a rollup."""
     data = _get_queue(system, destination).peek()
     return None if data is None else decode(data, Transfer, "transfer")
+
+
+def iterate_queued(system: Journal, destination: RollupId) -> Iterator[Transfer]:
+    """Yield the queued transfers to a rollup, oldest first."""
+    return (decode(data, Transfer, "transfer") for data in _get_queue(system, destination).iterate())
 
 
 def pop(system: Journal, transfer: Transfer) -> None:

@@ -23,7 +23,7 @@ from sequencer.node.genesis.executors import (
     make_default_executors,
 )
 from sequencer.node.genesis.overrides import group_state_files, override_parameters, override_state
-from sequencer.node.genesis.rollups import RollupConfig, divide_state_quota
+from sequencer.node.genesis.rollups import DEFAULT_STATE_QUOTA, RollupConfig
 from sequencer.node.home.home import VALIDATOR_HOSTS, NodeKeys
 from sequencer.node.home.key_sets import KeySet
 from sequencer.node.home.member import ExecutorMember, Member, ValidatorMember, describe_validator
@@ -59,8 +59,6 @@ class NetworkConfig:
     """Further accounts that get the fee balance of a service."""
     states: Mapping[str, Mapping[str, StateValue]] = field(default_factory=dict)
     """Further state entries by rollup name. The state files take precedence."""
-    has_l1: bool = False
-    """Whether the genesis will get a contract, which limits the state quotas (A28)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,7 +116,7 @@ def make_genesis(config: NetworkConfig, members: Sequence[Member], accounts: Seq
     owners = [each.account for each in validators] + [each.stake_account for each in executors if each.stake_account]
     # Encrypted bundles have a budget besides those of the rollups (A34).
     budgets = 1 + sum(each.evm_bundles for each in kinds.values())
-    parameters = Parameters(evm_gas_per_second=TOTAL_GAS_PER_SECOND // budgets)
+    parameters = Parameters(evm_gas_per_second=TOTAL_GAS_PER_SECOND // budgets, system_state_quota=DEFAULT_STATE_QUOTA)
     if any(each.engine_api for each in kinds.values()):
         parameters = replace(parameters, max_blocking_heights=GETH_BLOCKING_HEIGHTS)
     parameters = override_parameters(parameters, config.parameters)
@@ -127,7 +125,7 @@ def make_genesis(config: NetworkConfig, members: Sequence[Member], accounts: Seq
         time_ms=time.time_ns() // 1_000_000,
         scheme=SCHEME,
         validators=tuple(each.to_genesis() for each in validators),
-        rollups=tuple(_make_rollups(config, parameters, accounts, members)),
+        rollups=tuple(_make_rollups(config, accounts, members)),
         fee_balances=make_fee_balances(accounts, [*config.payers, *payers], owners),
         parameters=parameters,
         ethereum_state=tuple(sorted(make_standard_contracts().items())),
@@ -140,11 +138,10 @@ def make_genesis(config: NetworkConfig, members: Sequence[Member], accounts: Seq
 
 
 def _make_rollups(
-    network: NetworkConfig, parameters: Parameters, accounts: Sequence[DevAccount], members: Sequence[Member]
+    network: NetworkConfig, accounts: Sequence[DevAccount], members: Sequence[Member]
 ) -> Iterator[Rollup]:
-    quotas = divide_state_quota(network.rollups, parameters.system_state_quota, network.has_l1)
     files = group_state_files(network.state_files, [config.name for config in network.rollups])
-    for number, (config, quota) in enumerate(zip(network.rollups, quotas, strict=True), 1):
+    for number, config in enumerate(network.rollups, 1):
         executors = list_genesis_executors(members, config.name)
         if len(executors) != config.executors:
             raise LocalError(
@@ -154,6 +151,7 @@ def _make_rollups(
         entries = {**make_rollup_state(config, accounts), **network.states.get(config.name, {})}
         entries = override_state(entries, files[config.name], config.supports.ethereum)
         state = tuple(sorted((key, value) for key, value in entries.items() if value))
+        quota = config.state_quota or DEFAULT_STATE_QUOTA * config.supports.state_quota
         plugin = describe_plugin(config.vm)
         fields = config.chain_id, plugin, b"", quota, config.call_group, config.gas_per_second, config.security
         yield Rollup(number, config.name, config.vm, kind, state, executors, *fields)

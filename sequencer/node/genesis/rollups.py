@@ -5,7 +5,7 @@ Every command imports this module for its help, so it must import nothing slow.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from itertools import count
 from typing import Any, NamedTuple
@@ -22,7 +22,7 @@ from sequencer.protocol.chain.kinds import (
     find_kind,
 )
 from sequencer.protocol.errors import DecodeError, LocalError
-from sequencer.protocol.parameters import MAX_SCANNED_BYTES, MAX_STATE_QUOTA
+from sequencer.protocol.parameters import MAX_STATE_QUOTA
 from sequencer.protocol.primitives import NAME_PATTERN
 
 MAX_ROLLUPS = 64
@@ -35,11 +35,8 @@ MAX_LOCAL_EXECUTORS = 32
 """Limit on the total number of executors across all rollups."""
 FIRST_CHAIN_ID = 901
 """A devnet numbers its Ethereum rollups from here."""
-REGISTRATION_BYTES = 64 << 20
-"""The default quotas leave this much to the embedded rollups that register later."""
-MAX_DEFAULT_STATE_QUOTA = 128 << 20
-DEFAULT_EVM_QUOTA = 4 << 30
-"""For each EVM rollup of a network without an L1."""
+DEFAULT_STATE_QUOTA = 4 << 30
+"""For the system state and for each embedded rollup."""
 DEFAULT_CALL_GROUP = 1
 DEFAULT_GAS_PER_SECOND = 15_000_000
 
@@ -87,7 +84,7 @@ class RollupConfig:
     chain_id: int = 0
     """The EIP-155 chain id of an Ethereum rollup."""
     state_quota: int = 0
-    """The size in bytes at which an embedded rollup's state stops growing, or 0 for `divide_state_quota` to choose."""
+    """The size in bytes at which an embedded rollup's state stops growing, or 0 for `DEFAULT_STATE_QUOTA`."""
     call_group: int = 0
     """The call group of an embedded EVM rollup, or 0 for none."""
     gas_per_second: int = 0
@@ -120,22 +117,6 @@ def parse_rollups(text: str, chain_ids: Iterable[int] | None = None) -> tuple[Ro
         replace(rollup, chain_id=next(free)) if rollup.supports.ethereum and not rollup.chain_id else rollup
         for rollup in rollups
     )
-
-
-def divide_state_quota(rollups: Sequence[RollupConfig], system_quota: int, has_l1: bool) -> list[int]:
-    """Return each rollup's quota. Those that count towards the common limit and name none share its rest (A28)."""
-    exempt = [each for each in rollups if each.supports.evm_bundles and not has_l1]
-    scanned = [each for each in rollups if each.supports.state_quota and each not in exempt]
-    sharing, limit = [each for each in scanned if not each.state_quota], MAX_SCANNED_BYTES - system_quota
-    left = limit - sum(each.state_quota for each in scanned)
-    if left < len(sharing):
-        names = ", ".join(each.name for each in scanned)
-        raise LocalError(f"--rollups: {names} can have {limit} bytes in total; lower a state_quota")
-    share = min(
-        MAX_DEFAULT_STATE_QUOTA, max(left - REGISTRATION_BYTES, left // 2, len(sharing)) // max(1, len(sharing))
-    )
-    defaults = {each.name: share for each in sharing} | {each.name: DEFAULT_EVM_QUOTA for each in exempt}
-    return [each.state_quota or defaults.get(each.name, 0) for each in rollups]
 
 
 def _parse_rollup(part: str) -> RollupConfig:

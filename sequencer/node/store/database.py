@@ -40,8 +40,8 @@ class Database(Protocol):
 class RocksDatabase:
     """Implements `Database`. The handlers are broad because `rocksdict` raises plain `Exception` for every failure."""
 
-    def __init__(self, directory: Path, disk: Disk) -> None:
-        self._directory, self._disk = directory, disk
+    def __init__(self, directory: Path, disk: Disk, *, is_read_only: bool = False) -> None:
+        self._directory, self._disk, self._is_read_only = directory, disk, is_read_only
         self._exists = directory.exists()
         self._opened: Rdict | None = None
         self._is_closed = False
@@ -95,13 +95,13 @@ class RocksDatabase:
             if self._is_closed:
                 raise StoreError("the database is closed")
             if self._opened is None:
-                self._opened, self._exists = _open_rocksdb(self._directory), True
+                self._opened, self._exists = _open_rocksdb(self._directory, self._is_read_only), True
                 self._disk.sync_directory(self._directory.parent)
             return self._opened
 
 
-def _open_rocksdb(directory: Path) -> Rdict:
-    from rocksdict import BlockBasedOptions, DBCompressionType, Options, Rdict
+def _open_rocksdb(directory: Path, is_read_only: bool) -> Rdict:
+    from rocksdict import AccessType, BlockBasedOptions, DBCompressionType, Options, Rdict
 
     options, table = Options(raw_mode=True), BlockBasedOptions()
     table.set_bloom_filter(_FILTER_BITS_PER_KEY, False)
@@ -109,8 +109,9 @@ def _open_rocksdb(directory: Path) -> Rdict:
     options.set_compression_type(DBCompressionType.lz4())
     options.set_write_buffer_size(WRITE_BUFFER_BYTES)
     options.set_max_write_buffer_number(WRITE_BUFFERS)
-    options.set_max_open_files(MAX_OPEN_FILES)
+    options.set_max_open_files(-1 if is_read_only else MAX_OPEN_FILES)  # The writer may delete a reader's files.
     options.set_target_file_size_base(256 << 20)  # With few open files, smaller ones would often be reopened.
     options.set_max_log_file_size(_LOG_BYTES)
     options.set_keep_log_file_num(2)
-    return Rdict(str(directory), options, {"default": options})
+    access = AccessType.read_only() if is_read_only else AccessType.read_write()
+    return Rdict(str(directory), options, {"default": options}, access)

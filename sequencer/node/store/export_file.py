@@ -7,20 +7,19 @@ from __future__ import annotations
 
 import sqlite3
 import weakref
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
 
 from sequencer.node.store.database import Record
 from sequencer.node.store.states import StateStore
 from sequencer.protocol.errors import StoreError
-from sequencer.protocol.primitives import RollupId
-from sequencer.protocol.state.state_tree import StateTree
+from sequencer.protocol.state.storage import StateList
 
 _EXPORT_KEY = b"export"
 
 
-def write_export_file(path: Path, export: bytes, states: Mapping[RollupId, StateTree]) -> None:
+def write_export_file(path: Path, export: bytes, states: StateList) -> None:
     """Create the file atomically, or raise `StoreError`."""
     partial = path.with_name(f"{path.name}.partial")
     partial.unlink(missing_ok=True)

@@ -16,8 +16,8 @@ import fcntl
 import os
 import threading
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import ExitStack, closing
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack, closing, nullcontext
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -84,7 +84,7 @@ from sequencer.protocol.host.stored_data import StoredBlocks
 from sequencer.protocol.light.follower import MAX_RECENT_EPOCHS
 from sequencer.protocol.primitives import Digest, Epoch, Height, RollupId, View
 from sequencer.protocol.results.executed import ExecutedBlock
-from sequencer.protocol.state.state_tree import StateTree
+from sequencer.protocol.state.storage import StateList
 
 MAX_LOAD_BYTES = 3 << 20
 """A soft limit on the batch payloads or the proofs that are loaded for one response."""
@@ -180,7 +180,7 @@ class NodeStore:
             self.states = StateStore(self._database, self._options.state_cache_bytes)
             self._evidence = opened.enter_context(closing(EvidenceLog(home / EVIDENCE_FILE, disk)))
             self._epoch_changes = EpochChangeStore(home / EPOCH_DIRECTORY, disk)
-            self._claims = ClaimStore(home, disk)
+            self._claims = ClaimStore(home, disk, self.states)
             self.reader = BlockReader(
                 self._blocks.directory,
                 self._blocks.index_path,
@@ -379,7 +379,8 @@ class NodeStore:
                     values.append(block)
                     self._update_mark(block)
                 case PersistClaims():  # A snapshot may later spare the node from executing the block again.
-                    self._claims.save(effect)
+                    with self._snapshot_lock if self._claims.is_large(effect.claims) else nullcontext():
+                        self._claims.save(effect)
                 case StoreExecution(executed):
                     values.append(executed)
                 case StoreCommitmentCertificate(certificate):
@@ -443,11 +444,10 @@ class NodeStore:
             self.archive.flush()  # A restart replays only the blocks above the snapshot.
         self._save(effect.header, effect.commitment, *effect.split(self.states.max_inline_bytes))
         with self._snapshot_lock:
-            self.states.prune(root for height in self._snapshots.heights for root in self._snapshots.get_roots(height))
+            roots = [root for height in self._snapshots.heights for root in self._snapshots.get_roots(height)]
+            self.states.prune(roots + self._claims.list_roots())
 
-    def _save(
-        self, header: BlockHeader, commitment: Commitment, data: bytes, states: Mapping[RollupId, StateTree]
-    ) -> None:
+    def _save(self, header: BlockHeader, commitment: Commitment, data: bytes, states: StateList) -> None:
         """The file is written last, so that a crash leaves either a complete snapshot or none."""
         with self._snapshot_lock:
             roots = self.states.save(states)

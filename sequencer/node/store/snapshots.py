@@ -20,7 +20,7 @@ from typing import Annotated, NamedTuple
 
 from msgspec import Meta
 
-from sequencer.execution.engine.snapshot import MAX_NAMESPACES
+from sequencer.execution.engine.snapshot import MAX_BASELINE_STATES, MAX_NAMESPACES
 from sequencer.node.store.block_reader import BlockReader
 from sequencer.node.store.disk import Disk, remove_file, try_read, wrap_os_errors
 from sequencer.node.store.encoding import (
@@ -60,7 +60,7 @@ class SnapshotMetadata(WireStruct, frozen=True):
     commitment: Commitment
     size: U64
     chunks: Annotated[ChunkDigests, Meta(min_length=1, max_length=MAX_FRAME_BODY_BYTES // DIGEST_BYTES)]
-    roots: Annotated[tuple[StateRoot, ...], Meta(max_length=MAX_NAMESPACES)]
+    roots: Annotated[tuple[StateRoot, ...], Meta(max_length=MAX_NAMESPACES + MAX_BASELINE_STATES)]
     """The large states, which are in the `StateStore`."""
 
     def validate(self) -> None:

@@ -10,7 +10,7 @@ Whatever a crash leaves behind is therefore reachable from a listed root, and is
 from __future__ import annotations
 
 import threading
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from hashlib import sha256
 from itertools import islice
@@ -34,7 +34,7 @@ from sequencer.protocol.state.state_tree import (
     iterate_new_nodes,
     list_child_digests,
 )
-from sequencer.protocol.state.storage import MAX_INLINE_STATE_BYTES, NodeId, StateRoot
+from sequencer.protocol.state.storage import MAX_INLINE_STATE_BYTES, NodeId, StateList, StateRoot
 
 STATE_DIRECTORY = "state"
 DEFAULT_CACHE_BYTES = 32 << 20
@@ -58,6 +58,8 @@ class StateStore:
         self, database: Database, cache_bytes: int = DEFAULT_CACHE_BYTES, max_inline_bytes: int = MAX_INLINE_STATE_BYTES
     ) -> None:
         self.max_inline_bytes = max_inline_bytes
+        self.saved_bytes = 0
+        """The size of all nodes that `save` has written."""
         self._database = database
         self._failure: str | None = None
         self._young: dict[Digest, TreeNode] = {}
@@ -65,6 +67,8 @@ class StateStore:
         """The two generations of the cache. When the young one is full, it replaces the old one."""
         self._young_bytes, self._generation_bytes = 0, cache_bytes // 2
         self._newest: dict[RollupId, StateTree] = {}
+        self._newest_by_root: dict[StateRoot, StateTree] = {}
+        """The newest snapshot's current states, and all of its states including the baseline."""
         self._newest_height = 0
         self._lock = threading.Lock()
         """Guards the list of roots and the two sets below."""
@@ -80,7 +84,7 @@ class StateStore:
         return StateTree(version.load(b"", root), root, 0, version)
 
     def unload(self, namespace: RollupId, state: StateTree) -> StateTree:
-        saved = self._newest.get(namespace)
+        saved = self._newest_by_root.get((namespace, state.root)) or self._newest.get(namespace)
         return state if saved is None or saved.source is state.source else state.unload(saved)
 
     def open_partial(self, namespace: RollupId) -> _Import:
@@ -138,30 +142,34 @@ class StateStore:
         for part in _split((_make_key(namespace, *node), preimage) for node, preimage in nodes):
             self._write(part)
 
-    def save(self, states: Mapping[RollupId, StateTree]) -> tuple[StateRoot, ...]:
+    def save(self, states: StateList) -> tuple[StateRoot, ...]:
         """Durably add the nodes that the newest snapshot lacks, and return the roots. A tree may have any source."""
         self.check()
-        roots = tuple((namespace, state.root) for namespace, state in sorted(states.items()))
+        roots = tuple((namespace, state.root) for namespace, state in states)
         if roots:
             with self._lock:
                 self._write_roots({*self._read_roots(), *roots})
-            for namespace, state in states.items():
-                source = state.source
+            bases = dict(self._newest)
+            for namespace, state in states:
+                source = self._newest_by_root.get((namespace, state.root), state).source
                 if not (isinstance(source, _Version) and source.store is self and source.id == (namespace, state.root)):
-                    self._write_nodes(namespace, self._encode_new_nodes(namespace, state))
+                    self._write_nodes(namespace, self._encode_new_nodes(bases.get(namespace, StateTree()), state))
+                    bases[namespace] = state
             self._database.sync()
         return roots
 
-    def _encode_new_nodes(self, namespace: RollupId, state: StateTree) -> Iterator[tuple[NodeId, bytes]]:
-        for path, digest, node in iterate_new_nodes(self._newest.get(namespace, StateTree()), state):
+    def _encode_new_nodes(self, base: StateTree, state: StateTree) -> Iterator[tuple[NodeId, bytes]]:
+        for path, digest, node in iterate_new_nodes(base, state):
             preimage = encode_node(node)
+            self.saved_bytes += len(preimage)
             self._cache(digest, node if isinstance(node, bytes) else decode_node(preimage))
             yield (path, digest), preimage
 
     def set_newest(self, height: Height, roots: Iterable[StateRoot]) -> None:
         """Make a durable snapshot's states the base of `save` and `unload`, unless a higher one is already."""
         if height >= self._newest_height:
-            self._newest = {namespace: self.open(namespace, root) for namespace, root in roots}
+            self._newest_by_root = {each: self.open(*each) for each in roots}
+            self._newest = {namespace: state for (namespace, _), state in self._newest_by_root.items()}
             self._newest_height = height
 
     def prune(self, retained: Iterable[StateRoot]) -> None:

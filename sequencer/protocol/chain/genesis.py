@@ -33,7 +33,6 @@ from sequencer.protocol.parameters import (
     MAX_COMMITTEE_SIZE,
     MAX_DECIDE_WITHIN,
     MAX_LANES_MEMORY_BYTES,
-    MAX_SCANNED_BYTES,
     MAX_STATE_QUOTA,
     Parameters,
 )
@@ -321,9 +320,6 @@ class Genesis(WireStruct, frozen=True, dict=True):
         seats = {account for rollup in self.rollups if rollup.supports.steps for account in rollup.seat_accounts}
         if not seats.isdisjoint(each.account or each.public_key for each in self.validators):
             raise DecodeError("rollups.executors.account", "must not be a validator's account on a secured rollup")
-        if (total := self.scanned_bytes) > MAX_SCANNED_BYTES:
-            detail = f"must add up to at most {MAX_SCANNED_BYTES} with system_state_quota, not {total}; lower a quota"
-            raise DecodeError("rollups.state_quota", detail)
         # Receivers would never accept a batch that exceeds its lane's share of memory (L3).
         limit = MAX_LANES_MEMORY_BYTES // len(self.validators) - BATCH_OVERHEAD_BYTES
         if self.parameters.max_batch_bytes > limit:
@@ -423,12 +419,6 @@ class Genesis(WireStruct, frozen=True, dict=True):
             directory_digest=self.directory_digest,
             securities={rollup.id: rollup.supports for rollup in self.rollups if rollup.supports.steps},
         )
-
-    @property
-    def scanned_bytes(self) -> int:
-        """The sum of the state quotas, except those of EVM rollups without an L1, which have no claims (A28)."""
-        exempt = sum(each.state_quota for each in self.rollups if each.supports.evm_bundles and self.l1 is None)
-        return sum(self.state_quotas.values()) - exempt
 
     @property
     def state_quotas(self) -> dict[RollupId, int]:

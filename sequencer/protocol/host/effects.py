@@ -9,8 +9,7 @@ event that responds to it carry the same id.
 from __future__ import annotations
 
 import enum
-from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import TypeAlias, TypeVar
 
 from msgspec import Struct
@@ -30,11 +29,10 @@ from sequencer.protocol.host.recovery import VoteRecord
 from sequencer.protocol.host.stored_data import StoreRequest
 from sequencer.protocol.items.attestation import ExecutorVote
 from sequencer.protocol.items.outcome import Rejection
-from sequencer.protocol.primitives import Digest, Epoch, RollupId, ValidatorId
-from sequencer.protocol.results.claims import EpochClaims
+from sequencer.protocol.primitives import Digest, Epoch, ValidatorId
 from sequencer.protocol.results.executed import ExecutedBlock
-from sequencer.protocol.state.state_tree import StateTree
-from sequencer.protocol.state.storage import CapturedSnapshot, NodeId, SplitSnapshot, StateRoot
+from sequencer.protocol.state.solvency_proof import EpochClaims
+from sequencer.protocol.state.storage import CapturedSnapshot, NodeId, SplitSnapshot, StateList, StateRoot
 
 
 @dataclass(frozen=True, slots=True)
@@ -158,7 +156,7 @@ class SaveSnapshot:
     def split(self, max_inline_bytes: int) -> SplitSnapshot:
         """Encode the snapshot without its large states, unless it is encoded already."""
         snapshot = self.snapshot
-        return SplitSnapshot(snapshot, {}) if isinstance(snapshot, bytes) else snapshot.split(max_inline_bytes)
+        return SplitSnapshot(snapshot, ()) if isinstance(snapshot, bytes) else snapshot.split(max_inline_bytes)
 
 
 @dataclass(frozen=True, slots=True)
@@ -184,7 +182,7 @@ class InstallSnapshot:
 
     manifest: SnapshotManifest
     snapshot: bytes
-    states: Mapping[RollupId, StateTree] = field(default_factory=dict)
+    states: StateList = ()
     """The states of which `snapshot` has only the roots."""
 
 

@@ -7,9 +7,7 @@ SHA-256, because the settlement contract on the L1 verifies the same paths for e
 from __future__ import annotations
 
 import enum
-from bisect import bisect_left
 from collections import Counter
-from collections.abc import Iterator
 from hashlib import sha256
 from typing import Annotated, NamedTuple, TypeAlias
 
@@ -17,15 +15,18 @@ from msgspec import Meta
 
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.l1 import L1Address
-from sequencer.protocol.codec import U64, U64_MAX, WireStruct
+from sequencer.protocol.codec import U32_MAX, U64, U64_MAX, WireStruct
 from sequencer.protocol.crypto.hashing import Tag, hash_tagged
-from sequencer.protocol.crypto.merkle import MAX_PATH_LENGTH, compute_root
+from sequencer.protocol.crypto.merkle import compute_root
 from sequencer.protocol.items.assets import sum_genesis_assets
 from sequencer.protocol.items.inbox import ETHER
-from sequencer.protocol.primitives import Digest, Epoch, Height, RollupId
+from sequencer.protocol.primitives import Digest, ReadState, RollupId
 
 CLAIM_BYTES = 69
-_PAYEE_OFFSET = 33
+MAX_SIBLINGS = 348
+"""Four for each of the 86 digits of a position and for the bucket, so that every claim has a valid proof (S4)."""
+INDEX_NAMESPACE = U32_MAX
+"""The namespace in which the claim index is stored and synced (S11). A rollup with this id only makes saving slower."""
 EXIT_PREFIX = "exit/"
 """The system key `exit/<hex account>` holds the L1 address that the account has registered with `set_exit` (S7)."""
 WITHDRAWALS_ADDRESS = (0xB0D6).to_bytes(20)
@@ -93,7 +94,7 @@ class ClaimProof(WireStruct, frozen=True):
     """A claim and its path, which are the arguments of the contract's `withdraw` and `exit`."""
 
     claim: Claim
-    path: Annotated[tuple[Sibling, ...], Meta(max_length=MAX_PATH_LENGTH)]
+    path: Annotated[tuple[Sibling, ...], Meta(max_length=MAX_SIBLINGS)]
 
     def compute_root(self) -> SumNode | None:
         """Return the root that the path implies, or None if a sum exceeds a u64, which no asset's supply does."""
@@ -107,52 +108,21 @@ class ClaimProof(WireStruct, frozen=True):
 
 
 class AssetClaims(WireStruct, frozen=True):
-    """The sum tree of one asset."""
+    """The root and the totals of the sum tree of one asset."""
 
     asset: Asset
     root: Digest
     total: U64
     subtotals: Annotated[tuple[U64, ...], Meta(min_length=len(ClaimKind), max_length=len(ClaimKind))]
     """The total of each `ClaimKind`."""
-    leaves: bytes
-    """The encoded claims in ascending order."""
-    subtree_roots: bytes
-    """The inner nodes from which `SumTree` builds paths quickly."""
-
-    @property
-    def count(self) -> int:
-        """The number of claims."""
-        return len(self.leaves) // CLAIM_BYTES
-
-    def find(self, kind: ClaimKind, claim_id: Digest) -> int | None:
-        """Return the index of a claim, or None if there is no such claim."""
-        prefix = kind.to_bytes(1) + claim_id
-        starts = range(0, len(self.leaves), CLAIM_BYTES)
-        index = bisect_left(starts, prefix, key=lambda start: self.leaves[start : start + _PAYEE_OFFSET])
-        return index if self.leaves.startswith(prefix, index * CLAIM_BYTES) else None
-
-    def find_payable(self, payee: bytes, start: int = 0) -> Iterator[int]:
-        """Yield the indices, from `start` on, of the claims with this payee."""
-        while start < self.count and (position := self.leaves.find(payee, start * CLAIM_BYTES + _PAYEE_OFFSET)) >= 0:
-            index, offset = divmod(position - _PAYEE_OFFSET, CLAIM_BYTES)
-            if offset == 0:
-                yield index
-            start = index + 1
+    count: U64
+    """The number of claims."""
 
 
-class EpochClaims(WireStruct, frozen=True):
-    """All that a node needs to prove the claims of an epoch, apart from the certificate of its closing block."""
-
-    epoch: Epoch
-    height: Height
-    assets: tuple[AssetClaims, ...]
-    """Sorted by asset."""
-    deposits_proof: bytes
-    """An encoded `KeyProof` of the system key `ether_deposited` at `height`."""
-
-    def get_asset(self, asset: str) -> AssetClaims | None:
-        """Return the claims on an asset, or None if the network has no such asset."""
-        return next((each for each in self.assets if each.asset == asset), None)
+def choose_payee(read: ReadState, asset: str, account: str, recovery_address: bytes) -> bytes:
+    """Return the payee of a hexadecimal account's balance or transfer. `read` must have the exit addresses (S2)."""
+    exit_address = read(EXIT_PREFIX + account) if asset == ETHER else None
+    return bytes(exit_address or recovery_address or NO_PAYEE)
 
 
 def encode_asset_entry(asset: str, root: SumNode) -> bytes:

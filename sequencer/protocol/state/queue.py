@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import NamedTuple
 
 from sequencer.protocol.state.journal import Journal
@@ -20,6 +21,10 @@ class StateQueue(NamedTuple):
     def peek(self) -> bytes | None:
         value = self.journal.get(f"{self.name}/{self.journal.get_amount(f'{self.name}/head')}")
         return value if isinstance(value, bytes) else None
+
+    def iterate(self) -> Iterator[bytes]:
+        head, tail = (self.journal.get_amount(f"{self.name}/{end}") for end in ("head", "tail"))
+        return (bytes(self.journal.get(f"{self.name}/{position}") or b"") for position in range(head, tail))
 
     def pop(self) -> None:
         self.journal.set(f"{self.name}/{self.journal.get_amount(f'{self.name}/head')}", None)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import dataclass
 from itertools import pairwise
 from typing import Annotated, NamedTuple
 
@@ -16,20 +17,42 @@ from sequencer.protocol.ethereum.state import make_account_key
 from sequencer.protocol.items.assets import BALANCE_PREFIX
 from sequencer.protocol.items.inbox import ETHER
 from sequencer.protocol.items.leaves import MerklePath
-from sequencer.protocol.primitives import Digest, RollupId
+from sequencer.protocol.primitives import Digest, Epoch, Height, RollupId
 from sequencer.protocol.results.claims import (
     Asset,
+    AssetClaims,
     ClaimKind,
     ClaimProof,
-    EpochClaims,
+    choose_payee,
     compute_claim_id,
     list_asset_entries,
 )
 from sequencer.protocol.results.proofs import ProofFile
+from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_proof import KeyProof
+from sequencer.protocol.state.state_tree import StateTree
 from sequencer.protocol.state.sum_tree import SumTree
 
 SOLVENCY_PROOF_FORMAT = "ssq-solvency-1"
+
+
+@dataclass(frozen=True, slots=True)
+class EpochClaims:
+    """All that a node needs to prove the claims of an epoch, apart from the certificate of its closing block."""
+
+    epoch: Epoch
+    height: Height
+    assets: tuple[AssetClaims, ...]
+    """Sorted by asset."""
+    deposits_proof: bytes
+    """An encoded `KeyProof` of the system key `ether_deposited` at `height`."""
+    index_bytes: int
+    index: StateTree
+    """The claim index, which holds the sum trees (S11)."""
+
+    def get_asset(self, asset: str) -> AssetClaims | None:
+        """Return the totals of an asset, or None if the network has no such asset."""
+        return next((each for each in self.assets if each.asset == asset), None)
 
 
 class BalanceProof(NamedTuple):
@@ -72,10 +95,13 @@ def build_solvency_proof(
     """Return the proof, or None if the account has no balance claim on the asset."""
     if (assigned := claims.get_asset(asset)) is None:
         return None
-    tree, balances = SumTree(assigned.leaves, assigned.subtree_roots), []
-    for rollup in genesis.rollups:
-        if (index := assigned.find(ClaimKind.BALANCE, compute_balance_id(rollup.id, asset, account))) is not None:
-            balances.append(BalanceProof(rollup.id, tree.prove(index)))
+    tree, balances = SumTree(index := Journal(claims.index), asset), []
+    for rollup in (each for each in genesis.rollups if each.supports.account_claims):
+        payee = (
+            account if len(account) == 20 else choose_payee(index.get, asset, account.hex(), rollup.recovery_address)
+        )
+        if proof := tree.find(ClaimKind.BALANCE.to_bytes(1) + compute_balance_id(rollup.id, asset, account) + payee):
+            balances.append(BalanceProof(rollup.id, proof))
     if not balances:
         return None
     entries, position = list_asset_entries(claims.assets), claims.assets.index(assigned)
@@ -83,8 +109,6 @@ def build_solvency_proof(
     return SolvencyProof(chain, asset, account, tuple(balances), path, KeyProof.from_bytes(claims.deposits_proof))
 
 
-def iterate_payable(claims: EpochClaims, payee: bytes, start: int = 0) -> Iterator[tuple[int, ClaimProof]]:
-    """Yield the index and proof of each claim on ether with this payee, from index `start` on, withdrawals first."""
-    if (assigned := claims.get_asset(ETHER)) is not None:
-        tree = SumTree(assigned.leaves, assigned.subtree_roots)
-        yield from ((index, tree.prove(index)) for index in assigned.find_payable(payee, start))
+def iterate_payable(claims: EpochClaims, payee: bytes, start: bytes = b"") -> Iterator[ClaimProof]:
+    """Yield a payee's claims on ether in the order of `kind ‖ id`, from `start` on. Withdrawals come first."""
+    return SumTree(Journal(claims.index), ETHER).iterate(payee, start)

@@ -36,7 +36,6 @@ MAX_BUCKET_ENTRIES = 8
 BRANCH_WIDTH = 16
 MAX_DEPTH = 64
 """The number of hex digits in a path. Buckets at this depth cannot split."""
-BUCKETS_PER_SCAN_STEP = 128
 
 StateEntry: TypeAlias = tuple[str, StateValue]
 Writes: TypeAlias = Mapping[str, StateValue | None]
@@ -156,19 +155,9 @@ class StateTree:
         """Return all entries in tree order: buckets by path, and each bucket's entries by key."""
         return _gather(self.source, self.node, b"")
 
-    def scan(self, prefixes: tuple[str, ...]) -> Iterator[tuple[int, list[StateEntry]]]:
-        """Walk the tree in short steps. Yield the number of entries visited, and those whose key has a prefix."""
-        stack = [(self.node, b"")]
-        while stack:
-            buckets: list[bytes] = []
-            while stack and len(buckets) < BUCKETS_PER_SCAN_STEP:
-                node, path = stack.pop()
-                if isinstance(node, tuple):
-                    stack += zip(_list_children(self.source, node, path), [path + each for each in DIGITS], strict=True)
-                elif node is not EMPTY:
-                    buckets.append(node)
-            entries = list(chain.from_iterable(map(_decode_bucket, buckets)))
-            yield len(entries), [entry for entry in entries if entry[0].startswith(prefixes)]
+    def iterate_entries(self) -> Iterator[StateEntry]:
+        """Yield the entries in tree order, without holding them all in memory."""
+        return chain.from_iterable(map(_decode_bucket, _iterate_buckets(self.source, self.node, b"")))
 
     def iterate_encoded_entries(self) -> Iterator[msgspec.Raw]:
         """Yield the encoding of each entry in tree order."""

@@ -6,7 +6,7 @@ checked against the digest in its parent, so a faulty database can stop a replic
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Sequence
 from typing import NamedTuple, Protocol, TypeAlias
 
 from sequencer.protocol.primitives import Digest, RollupId
@@ -19,13 +19,15 @@ NodeId: TypeAlias = tuple[bytes, Digest]
 """A node's path of child indexes from the root, and its digest."""
 StateRoot: TypeAlias = tuple[RollupId, Digest]
 """A namespace and the root of one version of its state."""
+StateList: TypeAlias = Sequence[tuple[RollupId, StateTree]]
+"""States with their namespaces. The version in a baseline (S12) precedes the current one."""
 
 
 class SplitSnapshot(NamedTuple):
     """An encoded snapshot, and the states of which it contains only the roots."""
 
     data: bytes
-    states: Mapping[RollupId, StateTree]
+    states: StateList
 
 
 class CapturedSnapshot(Protocol):

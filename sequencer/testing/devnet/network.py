@@ -95,9 +95,7 @@ def generate_network(config: DevnetConfig, funded: Sequence[Address] = ()) -> Ne
     payers = [*funded, CONTROLLER.public_key] if config.is_development else funded
     states = {rollup.name: _make_state(config, rollup, funded) for rollup in rollups}
     network = create_network(
-        NetworkConfig(
-            config.name, rollups, config.allocations, config.state_files, parameters, payers, states, bool(config.l1)
-        ),
+        NetworkConfig(config.name, rollups, config.allocations, config.state_files, parameters, payers, states),
         [f"val{index}" for index in range(config.validators)],
         seed=config.seed,
         services=[HOT_ACCOUNT, *(f"load{number}" for number in range(LOAD_ACCOUNTS))],
@@ -117,7 +115,8 @@ def _choose_parameters(config: DevnetConfig) -> dict[str, int]:
     gas = {"evm_gas_per_second": DEVNET_GAS_PER_SECOND, "evm_gas_burst": DEVNET_GAS_PER_SECOND}
     epochs = {"epoch_ms": L1_EPOCH_MS} if config.l1 else {}
     profile = DEVELOPMENT_PARAMETERS if config.is_development else gas
-    return _scale_timing(config.validators) | profile | DEVNET_PARAMETERS | epochs
+    quota = {"system_state_quota": 64 << 20}  # It bounds the undo log, which a revert reads in one step (A44).
+    return _scale_timing(config.validators) | profile | DEVNET_PARAMETERS | epochs | quota
 
 
 def _make_state(config: DevnetConfig, rollup: RollupConfig, funded: Sequence[Address]) -> Mapping[str, StateValue]:

@@ -9,7 +9,7 @@ from sequencer_spec.encoding import U64_MAX, decode, require
 from sequencer_spec.execution.staking import list_keys
 from sequencer_spec.execution.vm import State
 from sequencer_spec.types.committee import Validator
-from sequencer_spec.types.genesis import MAX_SCANNED_BYTES, Genesis, Predecessor, Rollup
+from sequencer_spec.types.genesis import Genesis, Predecessor, Rollup
 from sequencer_spec.types.primitives import MAX_COMMITTEE_SIZE, Epoch
 
 
@@ -40,8 +40,6 @@ def verify_genesis(genesis: Genesis, export: VerifiedExport) -> None:
     verify_validators(genesis, system)
     is_same_deposit = genesis.parameters.upload_deposit == old.parameters.upload_deposit
     require(is_same_deposit or "upload_deposits" not in system, "other upload deposit")
-    quotas = genesis.scanned_bytes + int(system.get("rollup_quotas", 0))
-    require(quotas <= MAX_SCANNED_BYTES, "quotas too large")
 
 
 def verify_validators(genesis: Genesis, system: State) -> None:

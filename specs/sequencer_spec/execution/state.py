@@ -115,7 +115,7 @@ class ChainState:
     gas: dict[int, GasDebt] = field(default_factory=dict)
     """The gas budgets that have been used (A34)."""
     bridge: State = field(default_factory=dict)
-    """The exit addresses and the root of the latest ether tree, by system key (S5, S7)."""
+    """The exit addresses and the roots of the latest ether tree and baseline, by system key (S5, S7, S12)."""
     suspended: dict[RollupId, Height] = field(default_factory=dict)
     changed: dict[RollupId, Height] = field(default_factory=dict)
     """The latest height at which each external rollup changed (A49)."""
@@ -141,6 +141,8 @@ class ChainState:
     outcome_counts: Counter[Height] = field(default_factory=Counter)
     claims: Assignment | None = None
     """The claims of the latest closing block."""
+    baseline: list[tuple[RollupId, int, State]] = field(default_factory=list)
+    """The namespace, size and entries of each state in the baseline of that block (S12)."""
 
     # The results of the latest block
     items: list[tuple[bytes, CheckedItem]] = field(default_factory=list)

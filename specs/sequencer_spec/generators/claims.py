@@ -14,6 +14,7 @@ from sequencer_spec.claims import (
     compute_claim_id,
     compute_sum_root,
     encode_asset_entry,
+    list_in_tree_order,
 )
 from sequencer_spec.encoding import U64_MAX, decode, encode
 from sequencer_spec.ethereum import DELEGATION_PREFIX
@@ -58,8 +59,9 @@ def _assign(given: Json) -> Json:
         states[int(namespace)] = {key: from_hex(text) if text[:2] == "0x" else int(text) for key, text in state.items()}
     deliveries = [decode(from_hex(transfer), Transfer) for transfer in given["deliveries"]]
     assignment = assign_claims(genesis, states[0], states, deliveries)
-    claims = {asset: [to_wire(claim) for claim in claims] for asset, claims in assignment.claims.items()}
-    return {"solvent": assignment.is_solvent, "claims": claims, "claims_root": to_hex(assignment.root)}
+    claims = {asset: [*map(to_wire, list_in_tree_order(claims))] for asset, claims in assignment.claims.items()}
+    roots = {"claims_root": to_hex(assignment.root), "index_root": to_hex(compute_state_root(assignment.claim_index))}
+    return {"solvent": assignment.is_solvent, "claims": claims, **roots}
 
 
 def _make_account(wei: int, code: bytes = b"") -> bytes:
@@ -115,12 +117,18 @@ def _list_assignments() -> list[Case]:
         f"a/{WALLET.hex()}": _make_account(7 * GWEI, delegation),
         f"c/{keccak(delegation).hex()}/0": delegation,
     }
+    holders: State = {f"balance/eth/{fill(i).hex()}": 1 for i in range(20)}
     pending_deposit = Transfer(0, ALPHA, "eth", fill(1), BOB, 9, fill(2), 0, 0)
     return [
         case("With an L1, ether has an empty tree before any deposit", "S1.1 S1.2 S4.5 S5.1 S5.2", {}),
         case("Without an L1, only the assets of the genesis have trees", "S2.2 S5.2", {EVM: evm}, has_l1=False),
         case(
-            "A balance is payable to the exit address, or else to the recovery address",
+            "Ether is payable to the exit address, or else to the recovery address",
+            "S2.1 S2.3 S4.7 S11.1",
+            {0: exits | deposit(ALPHA, 24), ALPHA: {ether: 4, **holders}},
+        ),
+        case(
+            "An exit address does not apply to other assets",
             "S2.1 S2.3 S4.1",
             {0: exits, ALPHA: {ALICE_USD: 60, BOB_USD: 40}},
         ),
@@ -135,7 +143,9 @@ def _list_assignments() -> list[Case]:
         ),
         case("A queued transfer belongs to its recipient", "S2.1 S2.3", {0: queued, ALPHA: sent}),
         case("A transfer whose delivery is pending counts once", "S2.1", {0: admitted, ALPHA: sent}, TRANSFER),
-        case("A pending deposit is in transit", "S2.1", {0: {"ether_deposited": 9}}, pending_deposit),
+        case(
+            "A pending deposit is in transit", "S2.1 S2.3 S11.1", {0: exits | {"ether_deposited": 9}}, pending_deposit
+        ),
         case(
             "Withdrawals to one payee from a rollup and from the system state have different ids",
             "S1.2 S2.1 S4.1",
@@ -170,10 +180,13 @@ def _build_tree(given: Json) -> Json:
 
 
 def _list_trees() -> list[Case]:
-    claims = [to_wire(Claim(ClaimKind.BALANCE, fill(number), PAYEE, 2**58 + number)) for number in range(7)]
+    claims = [
+        to_wire(Claim(ClaimKind.BALANCE, fill(i), PAYEE if i < 16 else fill(i)[:20], 2**58 + i)) for i in range(24)
+    ]
+    counts = {0: "S4.5", 1: "S1.1 S4.2", 2: "S4.3", 5: "S4.4", 7: "S4.4", 14: "S4.1", 15: "S4.7", 24: "S4.7"}
     return [
         Case(f"A tree of {count} claims has one path per claim", rules, {"claims": claims[:count]})
-        for count, rules in ((0, "S4.5"), (1, "S1.1 S4.2"), (2, "S4.3"), (5, "S4.4"), (7, "S4.4"))
+        for count, rules in counts.items()
     ]
 
 
@@ -314,13 +327,14 @@ HANDLERS = [
         """Compute the claims of a closing block (solvency.md, S2 to S6).
         Input: {genesis (encoded), states, deliveries}. `states` maps namespace ids to objects whose values are decimal
         amounts or hex bytes. A missing namespace is empty. `deliveries` are the encoded transfers of the pending ones.
-        Output: {solvent, claims (by asset, each encoded as [kind, id, payee, amount], in tree order), claims_root}.""",
+        Output: {solvent, claims (by asset, each encoded as [kind, id, payee, amount], in tree order), claims_root,
+        index_root (the state root of the claim index, S11)}.""",
         _assign,
         _list_assignments,
     ),
     Handler(
         "sum_tree",
-        """Build a Merkle sum tree over claims in the given order (solvency.md, S4).
+        """Build a Merkle sum tree over sorted claims (solvency.md, S4).
         Input: {claims (encoded)}. Output: {root, total (decimal), proofs (the encoded claim proof of each claim)}.""",
         _build_tree,
         _list_trees,

@@ -264,7 +264,7 @@ def _list_genesis_cases() -> list[Case]:
     external, executors = samples.EXTERNAL, GENESIS.get_rollup(samples.EXTERNAL).executors
     copied = replace(executors[0], public_key=GENESIS.validators[0].public_key)
     seated = replace(executors[0], account=GENESIS.validators[0].public_key)
-    oversized = (replace(GENESIS.rollups[0], state_quota=448 << 20), *GENESIS.rollups[1:])
+    oversized = (replace(GENESIS.rollups[0], state_quota=2**40 + 1), *GENESIS.rollups[1:])
     crowded = replace(parameters(max_batch_bytes=1 << 20), validators=samples.list_validators(*[1] * 64))
     continued = samples.make_continuation(with_l1(*addresses), 7, 90)
     valid = [
@@ -331,7 +331,7 @@ def _list_genesis_cases() -> list[Case]:
         ("A validator's account with a seat of a secured rollup", "22 W1.1", secure(executors=(seated,))),
         ("A challenge window of no heights", "14", parameters(challenge_heights=0)),
         ("Another signature scheme", "13", replace(GENESIS, scheme="ed25519-zip215")),
-        ("State quotas above 512 MiB in total", "18", replace(GENESIS, rollups=oversized)),
+        ("A state quota above 1 TiB", "18", replace(GENESIS, rollups=oversized)),
         ("A continuation that precedes its predecessor", "19", replace(continued, time_ms=GENESIS.time_ms - 1)),
         ("A lane advance of 17", "14", parameters(max_lane_advance=17)),
         ("A pace above twice the base timeout", "14", parameters(pace_ms=601)),
@@ -365,9 +365,7 @@ def _list_genesis_cases() -> list[Case]:
     )
     roomy = rollup(samples.EVM, state_quota=1 << 40)
     valid.append(("An EVM rollup with the largest state quota and no L1", "18", roomy))
-    invalid.append(
-        ("An EVM rollup with that quota and an L1", "18", replace(with_l1(*addresses), rollups=roomy.rollups))
-    )
+    valid.append(("An EVM rollup with that quota and an L1", "18", replace(with_l1(*addresses), rollups=roomy.rollups)))
     constraints = Constraints()
     constraints.add("A genesis", "objects#genesis", replace(small, allowed_validators=keys[:1]))
     constraints.add("A continuation", "objects#genesis", resumed)

@@ -16,9 +16,10 @@ from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
 from sequencer_spec.generators.replication.network import PEERS, Network
 from sequencer_spec.generators.samples import ALPHA, BOB, EXTERNAL, fill, to_wire
 from sequencer_spec.signatures import SignatureKind, encode_signers
-from sequencer_spec.snapshots import PendingRecord, Snapshot, list_in_tree_order, split_chunks
+from sequencer_spec.snapshots import Baseline, PendingRecord, Snapshot, list_in_tree_order, split_chunks
+from sequencer_spec.state_tree import TreeProof
 from sequencer_spec.types.epoch_change import EpochChange, L1Certificate
-from sequencer_spec.types.genesis import MAX_SCANNED_BYTES, Genesis, GenesisValidator, Plugin, Security
+from sequencer_spec.types.genesis import Genesis, GenesisValidator, Plugin, Security
 from sequencer_spec.types.l1 import L1Config
 from sequencer_spec.types.outcome import Status
 from sequencer_spec.types.parameters import Parameters
@@ -57,7 +58,8 @@ def _add_entries(snapshot: Snapshot, added: States) -> Snapshot:
     states = {namespace: snapshot.states[namespace] | entries for namespace, entries in added.items()}
     chunks = {namespace: split_chunks(list_in_tree_order(state)) for namespace, state in states.items()}
     namespaces = tuple(replace(each, state=chunks.get(each.namespace, each.state)) for each in snapshot.namespaces)
-    return replace(snapshot, namespaces=namespaces)
+    proof = snapshot.baseline.proof and TreeProof.build((snapshot.states | states)[0], "baseline")
+    return replace(snapshot, namespaces=namespaces, baseline=replace(snapshot.baseline, proof=proof))
 
 
 def _certify_with(n: Network, added: States, *pending: PendingRecord) -> Snapshot:
@@ -95,10 +97,25 @@ def _list_proofs() -> Iterator[Case]:
     yield _make_case("The changes may end with the commitment itself", "U2.2", n, _export(n, [first, second]))
     n.grow(1)
     export, trust = _export(n, [first, second]), (1, second.commitment.digest)
-    yield _make_case("An export that includes the trusted epoch is valid", "U2.1 U2.3 U2.4", n, export, trust=trust)
+    yield _make_case(
+        "An export that includes the trusted epoch is valid", "U2.1 U2.3 U2.4 S12.1", n, export, trust=trust
+    )
     for subject, other in (("contradicts", (0, fill(9))), ("ends before", (2, fill(9)))):
         name = f"An export that {subject} the trusted epoch is invalid"
         yield _make_case(name, "U2.1", n, export, trust=other, refused="no trusted epoch")
+
+    snapshot = n.ledger.take_snapshot()
+    proof, (system, *others) = snapshot.baseline.proof, snapshot.baseline.states
+    forged = Baseline(proof, (system, *others[:-1], (*others[-1][:2], ((("transit/0", b"x"),),))))
+    for subject, baseline in (
+        ("no baseline", Baseline(None, ())),
+        ("a baseline without a proof", Baseline(None, (system, *others))),
+        ("an altered claim index", forged),
+        ("a forged proof of its baseline", replace(forged, proof=TreeProof((("baseline", forged.root or 1),), ()))),
+        ("a baseline that omits a state", Baseline(proof, tuple(others))),
+    ):
+        altered = replace(export, snapshot=encode(replace(snapshot, baseline=baseline)))
+        yield _make_case(f"An export with {subject} is invalid", "S12.2", n, altered, refused="baseline")
 
     def certify(**changes: Any) -> Export:
         return replace(export, certificate=replace(export.certificate, **changes))
@@ -212,10 +229,8 @@ def _list_state_checks() -> Iterator[Case]:
     yield case("another deposit during an upload", "U3.7", "deposit", {"upload_deposits": 5}, parameters=parameters)
     powers = HEIR.power + sum(each.power for each in n.genesis.validators)
     units = U64_MAX - powers * n.genesis.parameters.stake_unit - sum(amount for _, amount in n.genesis.fee_balances)
-    room = MAX_SCANNED_BYTES - n.genesis.scanned_bytes
-    yield case("the largest supply and quotas", "U3.6 U3.8", "", {"burned": units, "rollup_quotas": room})
+    yield case("the largest supply", "U3.6", "", {"burned": units})
     yield case("a supply beyond 64 bits", "U3.6", "supply", {"burned": units + 1})
-    yield case("no room for the registered quotas", "U3.8", "quotas", {"rollup_quotas": room + 1})
 
 
 def _list_cases() -> list[Case]:

@@ -14,7 +14,8 @@ from sequencer_spec.execution.state import Environment
 from sequencer_spec.execution.vm import BlockPosition
 from sequencer_spec.hashing import ZERO_DIGEST
 from sequencer_spec.item_checks import check_item
-from sequencer_spec.snapshots import Namespace, Snapshot, list_in_tree_order, split_chunks
+from sequencer_spec.snapshots import Baseline, Namespace, Snapshot, list_in_tree_order, split_chunks
+from sequencer_spec.state_tree import TreeProof
 from sequencer_spec.types.batch import decode_payload
 from sequencer_spec.types.block import FinalizedBlock
 from sequencer_spec.types.commitment import Commitment
@@ -78,4 +79,6 @@ class Ledger:
             for key, height, root, receipts in list_execution_entries(self._state)
         )
         decided = tuple(zip(self.commitments, map(split_chunks, self.outcomes), strict=True))
-        return Snapshot(self.commitments[-1].digest, decided, namespaces, ())
+        old = tuple((key, size, split_chunks(list_in_tree_order(state))) for key, size, state in self._state.baseline)
+        baseline = Baseline(TreeProof.build(states[0], "baseline") if old else None, old)
+        return Snapshot(self.commitments[-1].digest, decided, namespaces, (), baseline)

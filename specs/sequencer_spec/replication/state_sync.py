@@ -155,6 +155,11 @@ def find_request(node: Node, snapshot: Snapshot) -> GetStateNodes | None:
                 return GetStateNodes(snapshot.decided[-1][0].height, each.namespace, tuple(missing[:1_024]))
         if size_key in system:
             require(isinstance(each.state, bytes) == (int(system[size_key]) > limit), "the snapshot is not canonical")
+    require(system.get("baseline") == snapshot.baseline.root, "wrong baseline")
+    for namespace, size, state in snapshot.baseline.states:
+        require(isinstance(state, bytes) == (size > node.settings.max_inline_bytes), "the snapshot is not canonical")
+        if isinstance(state, bytes) and (missing := read_tree(node.state_sync, b"", state, {})):
+            return GetStateNodes(snapshot.decided[-1][0].height, namespace, tuple(missing[:1_024]))
     return None
 
 

@@ -32,7 +32,7 @@ from sequencer_spec.types.primitives import (
 )
 
 MAX_GENESIS_ENTRIES = 120_000
-MAX_SCANNED_BYTES = 512 << 20
+MAX_REGISTERED_BYTES = 16 << 30
 DATA_VM = "data"
 EVM_VM = "evm"
 GETH_VM = "geth"
@@ -189,7 +189,6 @@ class Genesis:
         accounts = [validator.account or validator.public_key for validator in self.validators]
         require(_are_distinct(accounts), "the validators' stake accounts must be distinct")
         require(self.bonded_accounts.isdisjoint(accounts), "no validator's account owns a seat of a secured rollup")
-        require(self.scanned_bytes <= MAX_SCANNED_BYTES, "the state quotas are too large (A28)")
         lane_share = (64 << 20) // len(self.validators)
         require(self.parameters.max_batch_bytes + 1_024 <= lane_share, "a batch must fit in its lane's memory (L3)")
         if self.predecessor is not None:
@@ -267,12 +266,6 @@ class Genesis:
         """The quota of the system state and of each embedded rollup (A28)."""
         rollups = {each.id: each.state_quota for each in self.rollups if not each.executors}
         return {0: self.parameters.system_state_quota, **rollups}
-
-    @property
-    def scanned_bytes(self) -> int:
-        """The sum of the state quotas, except those of EVM rollups without an L1 (A28)."""
-        exempt = {each.id for each in self.rollups if each.vm == EVM_VM and self.l1 is None}
-        return sum(quota for namespace, quota in self.state_quotas.items() if namespace not in exempt)
 
     @property
     def blocking_heights(self) -> int:

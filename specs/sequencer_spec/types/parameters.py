@@ -38,7 +38,7 @@ class Parameters:
     fee_per_byte: U64 = 1
     fee_per_work: U64 = 250
     fee_per_state_byte: U64 = 100
-    system_state_quota: Annotated[int, Range(1, 128 << 20)] = 64 << 20
+    system_state_quota: Annotated[int, Range(1, 1 << 40)] = 64 << 20
     max_joint_bundles_per_rollup: Annotated[int, Range(1, 65_535)] = 256
     max_pending_items_per_rollup: Annotated[int, Range(1, 65_535)] = 4_096
     max_blocking_heights: Annotated[int, Range(1, 256)] = 10

@@ -94,7 +94,7 @@ async def test_U2_network_that_lost_its_quorum_continues_with_keys_that_each_ope
 
     data = bytearray(open_export_file(tmp_path / "export")[0])
     data[data.rindex(gold[1].to_bytes(4)) + 3] ^= 1
-    write_export_file(tmp_path / "forged", bytes(data), {})
+    write_export_file(tmp_path / "forged", bytes(data), ())
     join = ("init", "--home", new / "val0", "--genesis", net / "genesis.bin")
     for name in ("forged", "stale"):
         await cli(*join, "--export", tmp_path / name, "--predecessor", old / "val0", code=1)

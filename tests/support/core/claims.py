@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from sequencer.execution.engine.claims import assign_claims
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.chain.block import FLAG_CLOSING
 from sequencer.protocol.chain.epoch_change import EpochChange
@@ -12,9 +13,10 @@ from sequencer.protocol.chain.kinds import EVM_VM
 from sequencer.protocol.items.bundle import Leg
 from sequencer.protocol.items.inbox import Entry
 from sequencer.protocol.items.item import check_item
-from sequencer.protocol.results.claims import ClaimKind, EpochClaims
-from sequencer.protocol.state.solvency_proof import iterate_payable
+from sequencer.protocol.results.claims import ClaimKind
+from sequencer.protocol.state.solvency_proof import EpochClaims, iterate_payable
 from sequencer.testing.devnet.accounts import make_evm_state
+from sequencer.vm.evm.execution import run_to_end
 from tests.support.core.evm import CHAIN_A
 from tests.support.core.execution import make_child, sign_certificate, verify_token
 from tests.support.core.external_rollups import EXTERNAL_GENESIS, ExternalHarness
@@ -60,10 +62,14 @@ class ClaimsHarness(ExternalHarness):
         return self.run_bytes(self.check(self.bundle(*legs, payer=legs[0].signer))[0])[0]
 
     def close(self, *items: bytes) -> EpochClaims:
-        """Execute a closing block whose claims must be solvent."""
+        """Execute a closing block whose claims must be solvent, and equal to those computed without a baseline."""
         self.run_bytes(*items, flags=FLAG_CLOSING)
         assert self.engine.insolvency is None
         assert self.engine.claims is not None
+        engine = self.engine
+        deliveries = [each.transfer for each in engine.pending if each.transfer]
+        rebuilt = run_to_end(assign_claims(engine.genesis, (), engine.capture_states().states, deliveries)).claim_index
+        assert (rebuilt.size, rebuilt.state.root) == (self.engine.claims.index_bytes, self.engine.claims.index.root)
         return self.engine.claims
 
     def certify_first_epoch(self) -> EpochChange:
@@ -74,7 +80,7 @@ class ClaimsHarness(ExternalHarness):
 
 def list_payable(claims: EpochClaims, payee: bytes) -> list[tuple[ClaimKind, int]]:
     """Return the sorted kinds and amounts of a payee's claims on ether, whose paths must lead to the root."""
-    ether, proofs = claims.get_asset("eth"), [proof for _, proof in iterate_payable(claims, payee)]
+    ether, proofs = claims.get_asset("eth"), list(iterate_payable(claims, payee))
     assert ether is not None
     assert all(proof.compute_root() == (ether.root, ether.total) for proof in proofs)
     return sorted((proof.claim.kind, proof.claim.amount) for proof in proofs)

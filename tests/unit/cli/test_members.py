@@ -69,6 +69,7 @@ def test_result_shows_the_choices_with_which_a_coordinator_could_take_over_later
     assert (result["allowed_validators"], result["fee_units"]) == (["0x" + OUTSIDER.hex()], 10**18)
     assert (result["parameters"]["unbonding_ms"], result["executors"]) == (1, {"delta": ["x"]})
     assert result["stake_accounts"] == {"a": "0x" + "aa" * 32}
+    assert result["parameters"]["system_state_quota"] == 4 << 30
     assert "epoch_ms" not in result["parameters"]
 
 

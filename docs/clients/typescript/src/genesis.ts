@@ -8,7 +8,6 @@ import { parameters } from "./parameters.js";
 
 const MAX_GENESIS_BYTES = 24 * 1024 * 1024;
 const LANE_MEMORY_BYTES = 64 * 1024 * 1024;
-const MAX_SCANNED_BYTES = 512 * 1024 * 1024;
 const MAX_ENTRIES = 120_000;
 
 /** The namespace of fee balances, sequence numbers and system items (A27). */
@@ -161,13 +160,6 @@ export function decodeGenesis(data: Uint8Array): Genesis {
     fields.ethereumState.every(({ key, value }) => /^[acs]\//.test(key) && typeof value === "string"),
     "genesis.ethereumState",
     "only the bytes of accounts, code and storage",
-  );
-  const scanned = rollups.filter(({ kind, vm }) => kind === "embedded" && (vm !== "evm" || fields.l1 !== null));
-  const stateBytes = scanned.reduce((sum, { stateQuota }) => sum + stateQuota, 0);
-  c.check(
-    stateBytes + fields.parameters.systemStateQuota <= MAX_SCANNED_BYTES,
-    "genesis.rollups",
-    "given state quotas of at most 512 MiB in total",
   );
   const laneBytes = validators.length * (fields.parameters.maxBatchBytes + 1024);
   c.check(

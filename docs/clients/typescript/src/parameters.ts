@@ -31,7 +31,7 @@ export const parameters = c.refine(
     feePerByte: c.u64,
     feePerWork: c.u64,
     feePerStateByte: c.u64,
-    systemStateQuota: range(1, 134_217_728),
+    systemStateQuota: range(1, 2 ** 40),
     maxJointBundlesPerRollup: range(1, 65_535),
     maxPendingItemsPerRollup: range(1, 65_535),
     maxBlockingHeights: range(1, 256),

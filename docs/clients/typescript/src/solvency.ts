@@ -13,7 +13,7 @@ const BALANCE = 2;
 
 const claimProof = c.struct({
   claim: c.struct({ kind: c.uint(4, 1), id: c.digest, payee: c.bytes(20), amount: c.u64 }),
-  path: c.list(c.struct({ digest: c.digest, total: c.u64, isLeft: c.bool }), 40),
+  path: c.list(c.struct({ digest: c.digest, total: c.u64, isLeft: c.bool }), 348),
 });
 const solvencyFile = c.struct({
   format: c.literal("ssq-solvency-1"),

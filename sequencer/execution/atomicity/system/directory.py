@@ -38,12 +38,12 @@ from sequencer.protocol.chain.staking import KeyRole
 from sequencer.protocol.codec import U32_MAX, decode, encode
 from sequencer.protocol.items.assets import BURNED_KEY, make_fee_balance_key
 from sequencer.protocol.items.bundle import REGISTER, SET_EXECUTOR
-from sequencer.protocol.parameters import MAX_SCANNED_BYTES
+from sequencer.protocol.parameters import MAX_REGISTERED_BYTES
 from sequencer.protocol.primitives import Epoch, ReadState, RollupId
 from sequencer.protocol.state.journal import Journal
 from sequencer.vm.builtin.context import LegContext, OperationTable, Revert, Value
 
-_COUNT_KEY, QUOTAS_KEY, _CHANGED_KEY = "rollups", "rollup_quotas", "directory_epoch"
+_COUNT_KEY, _QUOTAS_KEY, _CHANGED_KEY = "rollups", "rollup_quotas", "directory_epoch"
 
 
 def make_directory_operations(genesis: Genesis) -> OperationTable:
@@ -61,7 +61,6 @@ class _Operations:
         self._names = {rollup.name for rollup in genesis.rollups}
         self._chain_ids = {rollup.chain_id for rollup in genesis.rollups}
         self._keys = {seat.public_key for rollup in genesis.rollups for seat in rollup.executors}
-        self._free_bytes = MAX_SCANNED_BYTES - genesis.scanned_bytes
 
     def register(self, context: LegContext, arguments: tuple[Value, ...]) -> None:
         request: RollupRequest = parse_encoded(arguments, RollupRequest)
@@ -74,7 +73,7 @@ class _Operations:
             raise Revert("DIRECTORY_FULL", f"fewer than {MAX_ROLLUPS} rollups and a free id", "a full directory")
         if request.name in self._names or system.get(make_rollup_name_key(request.name)):
             raise Revert("NAME_TAKEN", "a name that no rollup has", request.name)
-        if request.state_quota > (free := self._free_bytes - system.get_amount(QUOTAS_KEY)):
+        if request.state_quota > (free := MAX_REGISTERED_BYTES - system.get_amount(_QUOTAS_KEY)):
             raise Revert("QUOTA_FULL", f"a state quota of at most {free} bytes, or seats", str(request.state_quota))
         chain_id = derive_chain_id(self._genesis.network_id, rollup, context.signer) if request.supports.ethereum else 0
         if chain_id:
@@ -84,7 +83,7 @@ class _Operations:
         system.add(balance_key, -deposit)
         system.add(BURNED_KEY, deposit)
         system.add(_COUNT_KEY, 1)
-        system.add(QUOTAS_KEY, request.state_quota)
+        system.add(_QUOTAS_KEY, request.state_quota)
         system.set(make_rollup_name_key(request.name), rollup)
         system.set(make_listing_key(rollup), encode(Listing(request, chain_id)))
         system.set(_CHANGED_KEY, system.get_amount(ledger.EPOCH_KEY) + 1)

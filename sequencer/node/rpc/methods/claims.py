@@ -22,8 +22,8 @@ from sequencer.node.rpc.dispatch import CallContext, handles
 from sequencer.protocol.chain.commitment import CertifiedChain
 from sequencer.protocol.chain.epoch_change import EpochChange
 from sequencer.protocol.primitives import Epoch
-from sequencer.protocol.results.claims import EpochClaims, compute_supplies
-from sequencer.protocol.state.solvency_proof import build_solvency_proof, iterate_payable
+from sequencer.protocol.results.claims import compute_supplies
+from sequencer.protocol.state.solvency_proof import EpochClaims, build_solvency_proof, iterate_payable
 from sequencer.protocol.state.state_proof import KeyProof
 
 UNITS_PER_PATH = 4
@@ -34,10 +34,11 @@ UNITS_PER_PATH = 4
 async def get_claims(call: CallContext, params: ClaimsParams) -> ClaimsResponse:
     """Return a page of a payee's claims on ether."""
     claims, _ = await _load(call, params.epoch)
-    found = list(islice(iterate_payable(claims, params.payee, params.start or 0), MAX_CLAIMS_PER_QUERY + 1))
+    found = list(islice(iterate_payable(claims, params.payee, params.start or b""), MAX_CLAIMS_PER_QUERY + 1))
     call.charge(UNITS_PER_PATH * len(found))
-    page = tuple(ClaimInfo.from_proof(proof) for _, proof in found[:MAX_CLAIMS_PER_QUERY])
-    return ClaimsResponse(claims.epoch, claims.height, page, found[-1][0] if len(found) > len(page) else None)
+    page = tuple(ClaimInfo.from_proof(proof) for proof in found[:MAX_CLAIMS_PER_QUERY])
+    cursor = found[-1].claim.kind.to_bytes(1) + found[-1].claim.id if len(found) > len(page) else None
+    return ClaimsResponse(claims.epoch, claims.height, page, cursor)
 
 
 @handles(methods.GET_SOLVENCY)

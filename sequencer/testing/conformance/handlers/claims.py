@@ -10,9 +10,10 @@ from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import VerificationError
 from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.light import verify_solvency
-from sequencer.protocol.results.claims import AssetClaims, Claim, compute_claims_root
+from sequencer.protocol.results.claims import Claim, compute_claims_root
+from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import StateTree, build_tree
-from sequencer.protocol.state.sum_tree import SumTree
+from sequencer.protocol.state.sum_tree import SumTree, compute_position
 from sequencer.testing.conformance.vectors import Json, from_hex
 from sequencer.vm.evm.execution import run_to_end
 
@@ -24,19 +25,18 @@ def _assign(given: Json) -> Json:
         entries = ((key, from_hex(text) if text.startswith("0x") else int(text)) for key, text in state.items())
         states[int(namespace)] = build_tree(entries)
     deliveries = [decode(from_hex(message), Transfer, "deliveries") for message in given["deliveries"]]
-    assets, insolvency = run_to_end(assign_claims(genesis, states, deliveries))
-    claims = {each.asset: _list_claims(each) for each in assets}
-    return {"solvent": insolvency is None, "claims": claims, "claims_root": to_hex(compute_claims_root(assets))}
-
-
-def _list_claims(assigned: AssetClaims) -> list[str]:
-    tree = SumTree(assigned.leaves, assigned.subtree_roots)
-    return [to_hex(encode(tree.prove(index).claim)) for index in range(len(tree))]
+    assets, index, insolvency = run_to_end(assign_claims(genesis, (), states, deliveries))
+    trees = {each.asset: SumTree(Journal(index.state), each.asset) for each in assets}
+    claims = {asset: [to_hex(encode(each.claim)) for each in tree.iterate()] for asset, tree in trees.items()}
+    roots = {"claims_root": to_hex(compute_claims_root(assets)), "index_root": to_hex(index.state.root)}
+    return {"solvent": insolvency is None, "claims": claims, **roots}
 
 
 def _build_tree(given: Json) -> Json:
-    tree = SumTree.from_claims(decode(from_hex(claim), Claim, "claims") for claim in given["claims"])
-    proofs = [to_hex(encode(tree.prove(index))) for index in range(len(tree))]
+    claims = [decode(from_hex(claim), Claim, "claims").to_bytes() for claim in given["claims"]]
+    tree = SumTree(Journal(StateTree()), "eth")
+    run_to_end(tree.update([(compute_position(claim), claim) for claim in claims]))
+    proofs = [to_hex(encode(tree.find(claim))) for claim in claims]
     return {"root": to_hex(tree.root.digest), "total": str(tree.root.total), "proofs": proofs}
 
 

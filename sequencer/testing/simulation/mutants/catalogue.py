@@ -372,7 +372,7 @@ _RESERVES = (
     Mutant(
         "claim_id_without_rollup",
         "S1",
-        Edit("$TAG + $_", "$TAG"),
+        Edit("compute_claim_id($_, $KEY)", "compute_claim_id(0, $KEY)"),
         killed_by=("S2",),
         options=SimulationOptions(epochs="always"),
     ),

@@ -166,13 +166,13 @@ def _(s: Scenario) -> None:
     register(s, "system", "data", "MALFORMED")
 
 
-@DIRECTORY.case("names and state quotas are handed out once", "A51.2")
+@DIRECTORY.case("names and state quotas are handed out once", "A51.2", rollup_deposit=1_000)
 def _(s: Scenario) -> None:
     register(s, "alpha", "data", "NO:system:NAME_TAKEN@*")
     register(s, "new", "transfer", seats=(BOB,))
     register(s, "new", "data", "NO:system:NAME_TAKEN@*", BOB)
-    free = (512 << 20) - s.genesis.scanned_bytes
-    register(s, "large", "amm", "NO:system:QUOTA_FULL@*", state_quota=free + 1)
+    free = 16 << 30
+    register(s, "large", "amm", "MALFORMED", state_quota=free + 1)
     register(s, "large", "amm", state_quota=free)
     register(s, "small", "amm", "NO:system:QUOTA_FULL@*", state_quota=1)
 

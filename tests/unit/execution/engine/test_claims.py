@@ -2,20 +2,31 @@
 
 from __future__ import annotations
 
+import random
 from dataclasses import replace
+from unittest.mock import Mock
 
 import pytest
 
+from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.engine.epoch_end import read_payable_epochs
+from sequencer.execution.engine.snapshot import iterate_omitted_states
+from sequencer.execution.engine.snapshot_verification import verify_snapshot
+from sequencer.node.store.states import StateStore
+from sequencer.protocol.chain.block import FLAG_CLOSING
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE
 from sequencer.protocol.ethereum.state import EMPTY_CODE_HASH, read_account
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.items.bundle import Operation
 from sequencer.protocol.items.inbox import WEI_PER_GWEI, AcceptedCheckpoint, Deposit, Freeze
-from sequencer.protocol.results.claims import WITHDRAWALS_ADDRESS, AssetClaims, Claim, ClaimKind
+from sequencer.protocol.results.claims import WITHDRAWALS_ADDRESS, ClaimKind
+from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.solvency_proof import iterate_payable
-from sequencer.protocol.state.sum_tree import SUBTREE_LEAVES, SumTree
+from sequencer.protocol.state.state_tree import StateTree
+from sequencer.protocol.state.sum_tree import HEAD_BYTES, SumTree, compute_position
 from sequencer.sdk.abi import encode_call
+from sequencer.testing.simulation.runtime.database import SimulatedDatabase
+from sequencer.vm.evm.execution import run_to_end
 from sequencer_spec import claims as spec
 from tests.support.core import evm
 from tests.support.core.claims import EVM, OTHER_PAYEE, PAYEE, RECOVERY, ClaimsHarness, list_payable
@@ -50,7 +61,7 @@ def test_S10_withdrawals_accumulate_under_one_id_and_leave_the_balance() -> None
     assert chain.send(make_leg(ALPHA, withdraw(1, bytes(20)))).startswith("NO:alpha:BAD_ARGUMENT")
     second = chain.close(chain.check(chain.bundle(make_leg(ALPHA, withdraw(5))))[0])
     assert list_payable(second, PAYEE) == [(WITHDRAWAL, 35), (BALANCE, 65)]
-    before, after = ([proof.claim.id for _, proof in iterate_payable(each, PAYEE)] for each in (first, second))
+    before, after = ([proof.claim.id for proof in iterate_payable(each, PAYEE)] for each in (first, second))
     assert before == after
     assert len(set(after)) == 2
 
@@ -121,7 +132,7 @@ def test_S5_checkpoint_reports_the_ether_tree_also_after_a_restart() -> None:
     assert list_payable(claims, L1_SENDER) == [(WITHDRAWAL, 7)]
     chain.restart()
     bridge = chain.engine.get_bridge_state()
-    assert {proof.compute_root() for _, proof in iterate_payable(claims, RECOVERY)} == {(bridge.ether_root, 12)}
+    assert {proof.compute_root() for proof in iterate_payable(claims, RECOVERY)} == {(bridge.ether_root, 12)}
     assert bridge.ether_total == 12
 
 
@@ -165,20 +176,61 @@ def test_large_state_is_assigned_in_several_steps() -> None:
     assert chain.steps > 4
 
 
-@pytest.mark.parametrize("count", [SUBTREE_LEAVES, SUBTREE_LEAVES + 1, 3 * SUBTREE_LEAVES - 5])
-def test_S4_tree_of_several_subtrees_matches_the_specification(count: int) -> None:
-    rows = [(number.to_bytes(32), PAYEE, number) for number in range(count)]
-    tree, expected = (
-        SumTree.from_claims(Claim(BALANCE, *row) for row in rows),
-        [spec.Claim(spec.ClaimKind.BALANCE, *row) for row in rows],
+def test_S12_new_exit_address_redirects_unchanged_balances_and_deposits_across_restarts() -> None:
+    chain = ClaimsHarness()
+    chain.enter(deposit(ALPHA, 100), deposit(BETA, 20))
+    access = declare(write=[f"balance/eth/{account.hex()}" for account in (ALICE, BOB)])
+    assert chain.send(make_leg(ALPHA, transfer(BOB, 50, "eth"), access=access), write_leg(DELTA, "x")) == "PENDING"
+    assert chain.enter(deposit(ALPHA, 3)) == ["PENDING"]
+    chain.close()
+    for old, new, on_beta in (RECOVERY, PAYEE, 21), (PAYEE, OTHER_PAYEE, 22):
+        chain.send(make_leg(0, Operation("set_exit", (new,))))
+        chain.enter(deposit(BETA, 1))
+        chain.restart()
+        claims = chain.close()
+        assert list_payable(claims, new) == [(BALANCE, on_beta), (BALANCE, 100), (IN_TRANSIT, 3)]
+        assert list_payable(claims, old) == []
+    while chain.engine.pending:
+        chain.run_bytes()
+    assert list_payable(chain.close(), OTHER_PAYEE) == [(BALANCE, 22), (BALANCE, 103)]
+
+
+def test_S12_epoch_end_after_state_sync_reads_only_what_has_changed(monkeypatch: pytest.MonkeyPatch) -> None:
+    chain = ClaimsHarness(make_genesis([ALICE, *(number.to_bytes(32) for number in range(2_000))]))
+    chain.close()
+    assert chain.send(make_leg(ALPHA, transfer(BOB, 1))) == "COMMIT"
+    data, states = chain.engine.capture_snapshot().split(0)
+    verify_snapshot(data, chain.engine.commitment)
+    store, served = (
+        StateStore(database := SimulatedDatabase(), max_inline_bytes=0),
+        {each.root: each for _, each in states},
     )
-    assert tuple(tree.root) == tuple(spec.compute_sum_root(expected))
-    for index in (0, SUBTREE_LEAVES - 1, count - 1):
-        assert [*map(tuple, tree.prove(index).path)] == [*map(tuple, spec.ClaimProof.build(expected, index).path)]
+    for namespace, root in iterate_omitted_states(data, chain.genesis, store):
+        store.save([(namespace, served[root])])
+    synced, cold = ClaimsHarness(chain.genesis), StateStore(database, max_inline_bytes=0)
+    monkeypatch.setattr(database, "read", read := Mock(wraps=database.read))
+    synced.engine = ExecutionEngine.restore(chain.genesis, data, chain.engine.header, storage=cold)
+    synced.run_bytes(flags=FLAG_CLOSING)
+    chain.close()
+    assert synced.engine.commitment == chain.engine.commitment
+    assert 0 < read.call_count < len(database.records) / 20
 
 
-def test_search_for_a_payee_ignores_its_bytes_in_other_fields() -> None:
-    decoy = Claim(BALANCE, PAYEE.ljust(32, b"\xa1"), PAYEE[:10] + bytes(10), 1)
-    claims = [decoy, replace(decoy, payee=PAYEE), decoy, replace(decoy, payee=PAYEE)]
-    assigned = AssetClaims("eth", bytes(32), 4, (0, 4, 0, 0), b"".join(claim.to_bytes() for claim in claims), b"")
-    assert [list(assigned.find_payable(PAYEE, start)) for start in (0, 2, 4, 2**64 - 1)] == [[1, 3], [3], [], []]
+def test_S4_tree_matches_the_specification_while_it_grows_and_shrinks() -> None:
+    rng, tree = random.Random(1), SumTree(index := Journal(StateTree()), "eth")
+    payees = (rng.choice([PAYEE, rng.randbytes(20)]) for _ in range(400))
+    candidates = [spec.Claim(rng.choice([*spec.ClaimKind]), rng.randbytes(32), payee, 0) for payee in payees]
+    held: set[spec.Claim] = set()
+    for count in 1, 14, 15, 14, 300, 310, 40, 15, 3, 0:
+        wanted = sorted(replace(each, amount=rng.randint(1, 2)) for each in rng.sample(candidates[: count + 20], count))
+        changes = {(head := each.to_bytes()[:HEAD_BYTES]): head for each in held.difference(wanted)}
+        changes |= {each.to_bytes()[:HEAD_BYTES]: each.to_bytes() for each in wanted if each not in held}
+        run_to_end(tree.update([(compute_position(each), each) for each in changes.values()]))
+        held, (root, pages) = set(wanted), spec.encode_pages(wanted)
+        assert dict(index.compute_state().get_entries()) == {
+            f"page/eth/{at}": page for at, page in pages.items() if page
+        }
+        own = [each.to_bytes() for each in wanted if each.payee == PAYEE][2:]
+        proofs = list(tree.iterate(PAYEE, own[0][:33] if own else b"\xff"))
+        assert [each.claim.to_bytes() for each in proofs] == own
+        assert all(each.compute_root() == tuple(root) for each in proofs)

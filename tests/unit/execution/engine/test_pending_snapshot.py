@@ -23,7 +23,7 @@ from tests.support.core.external_rollups import (
     yes_verdict,
 )
 
-FORMAT, DIGEST, DECIDED, NAMESPACES, PENDING, EXTERNAL_STATES = range(6)
+FORMAT, DIGEST, DECIDED, NAMESPACES, PENDING, BASELINE, EXTERNAL_STATES = range(7)
 
 
 def make_chain(runs: frozenset[int] = frozenset()) -> ExternalHarness:

@@ -35,7 +35,7 @@ TREE = build_tree((f"k{number}", 1) for number in range(3_000))
 
 def save(store: StateStore, tree: StateTree) -> StateTree:
     """Make the tree the only retained version, and return it unloaded."""
-    store.set_newest(0, roots := store.save({1: tree}))
+    store.set_newest(0, roots := store.save([(1, tree)]))
     store.prune(roots)
     return store.unload(1, tree)
 
@@ -71,7 +71,7 @@ def test_random_updates_match_a_tree_in_memory_and_leave_no_garbage(keys: int) -
             expected.get("k1"),
             expected.get_path("k2"),
         )
-        assert list(history[0][1].scan(("k",))) == list(history[0][0].scan(("k",)))
+        assert list(history[0][1].iterate_entries()) == history[0][0].get_entries()
         assert list(iterate_changes(history[0][1], stored)) == list(iterate_changes(history[0][0], expected))
     del history, stored
     save(store, expected)
@@ -87,7 +87,7 @@ def test_state_that_fits_the_cache_is_never_read_from_the_database() -> None:
 def test_saving_writes_only_the_changed_path(monkeypatch: pytest.MonkeyPatch) -> None:
     stored = save(store := StateStore(database := SimulatedDatabase(), 0), TREE)
     monkeypatch.setattr(database, "sync", lambda: None)
-    store.save({1: stored.update({"k1": 2})})
+    store.save([(1, stored.update({"k1": 2}))])
     assert sum(key != ROOTS_KEY for write in database.unsynced for key, _ in write) == len(TREE.get_path("k1")[0]) + 1
 
 
@@ -120,7 +120,7 @@ def test_crash_at_any_write_of_saving_or_pruning_loses_and_leaks_nothing(kept: i
         save(store := StateStore(database := FailingDatabase()), durable := TREE)
         database.writes_left = writes
         with suppress(StoreError):
-            store.set_newest(1, roots := store.save({1: newer}))
+            store.set_newest(1, roots := store.save([(1, newer)]))
             durable = newer
             store.prune(roots)
         is_finished, database.writes_left = database.writes_left > 0, -1

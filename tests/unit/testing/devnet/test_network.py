@@ -162,17 +162,12 @@ def test_only_a_devnet_has_well_known_evm_chain_ids() -> None:
     assert min(drawn) >= 2**32
 
 
-@pytest.mark.parametrize(("l1", "quota"), [(None, 4 << 30), ("anvil", 128 << 20)])
-def test_evm_rollups_have_large_quotas_unless_an_l1_needs_their_claims(l1: str | None, quota: int) -> None:
-    genesis = generate_network(DevnetConfig(1, "a:evm,b:evm", 1, l1=l1)).genesis
-    assert genesis.state_quotas == {0: 64 << 20, 1: quota, 2: quota}
-
-
-def test_rollups_without_a_state_quota_share_what_is_left_apart_from_room_for_registrations() -> None:
-    config = DevnetConfig(1, f"a:state_quota={400 << 20},b,c,d:data,e:executors=1", 1)
-    assert generate_network(config).genesis.state_quotas == {0: 64 << 20, 1: 400 << 20, 2: 12 << 20, 3: 12 << 20, 4: 0}
+@pytest.mark.parametrize("l1", [None, "anvil"])
+def test_embedded_rollups_without_a_state_quota_get_gigabytes(l1: str | None) -> None:
+    config = DevnetConfig(1, f"a:state_quota={400 << 30},b,c:evm,d:data,e:executors=1", 1, l1=l1)
+    assert generate_network(config).genesis.state_quotas == {0: 64 << 20, 1: 400 << 30, 2: 4 << 30, 3: 4 << 30, 4: 0}
     with pytest.raises(LocalError, match="state_quota"):
-        generate_network(DevnetConfig(1, f"a:state_quota={500 << 20}", 1))
+        generate_network(DevnetConfig(1, f"a:state_quota={2 << 40}", 1))
 
 
 @pytest.mark.parametrize(

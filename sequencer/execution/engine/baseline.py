@@ -1,0 +1,55 @@
+"""The *baseline*, from which a closing block derives its claims (S12).
+
+It consists of the claim index of the previous closing block and the states after that block. Comparing those states
+with the current ones shows what the epoch has changed, so transactions need not record anything. The system state
+commits to the baseline, which lets snapshots carry it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple, TypeAlias
+
+from sequencer.protocol.chain.genesis import Genesis, Rollup
+from sequencer.protocol.codec import encode
+from sequencer.protocol.crypto.merkle import compute_root
+from sequencer.protocol.items.assets import make_size_key
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, RollupId
+from sequencer.protocol.state.state_tree import StateTree
+
+BASELINE_KEY = "baseline"
+
+
+class BaselineState(NamedTuple):
+    """One state of a baseline."""
+
+    namespace: RollupId
+    size: int
+    """In bytes (A28). It decides whether a snapshot contains the entries."""
+    state: StateTree
+
+
+Baseline: TypeAlias = tuple[BaselineState, ...]
+"""The states in order of namespace, and then the claim index. It is empty until the first epoch ends."""
+
+
+def has_own_claims(genesis: Genesis, rollup: Rollup) -> bool:
+    """Return whether claims are derived from the rollup's state (S2)."""
+    return genesis.l1 is not None if rollup.supports.evm_bundles else rollup.supports.account_claims
+
+
+def make_baseline(genesis: Genesis, states: Mapping[RollupId, StateTree], index: BaselineState) -> Baseline:
+    """Return the baseline for the next epoch."""
+    read = states[SYSTEM_NAMESPACE].get
+    namespaces = (SYSTEM_NAMESPACE, *(each.id for each in genesis.rollups if has_own_claims(genesis, each)))
+    return (*(BaselineState(each, int(read(make_size_key(each)) or 0), states[each]) for each in namespaces), index)
+
+
+def compute_baseline_root(baseline: Baseline) -> Digest | None:
+    """Return the value of `BASELINE_KEY`."""
+    return hash_baseline([(namespace, size, state.root) for namespace, size, state in baseline])
+
+
+def hash_baseline(roots: Sequence[object]) -> Digest | None:
+    """Return that value, given the namespace, size and root of each state."""
+    return compute_root([encode(each) for each in roots]) if roots else None
