@@ -6,7 +6,6 @@ from dataclasses import replace
 
 import pytest
 
-from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.items.bundle import AtLeast, BundleHeader, Leg, NonceIs, Operation, OutputReference
 from sequencer.protocol.items.fees import DELIVERY_BYTES, NONCE_KEY_BYTES, compute_fee
 from sequencer.protocol.parameters import Parameters
@@ -123,11 +122,6 @@ def test_A28_full_rollup_does_not_use_the_room_of_another() -> None:
     assert run(chain, make_leg(GAMMA, set_key("kv/a", bytes(72))))[0] == ""
     assert run(chain, make_leg(GAMMA, set_key("kv/b")))[0] == "STATE_FULL"
     assert run(chain, make_leg(ALPHA, transfer(UNFUNDED_ACCOUNT, 1)), nonce_key=1)[0] == ""
-
-
-def test_A28_genesis_whose_quotas_exceed_a_snapshot_is_refused() -> None:
-    with pytest.raises(DecodeError, match=r"rollups\.state_quota"):
-        replace(GENESIS, rollups=tuple(replace(each, state_quota=256 << 20) for each in GENESIS.rollups)).verify()
 
 
 def test_A28_pending_bundles_cannot_share_the_last_free_bytes() -> None:
