@@ -29,8 +29,6 @@ MAX_INCLUSION_VIEWS = 1_000
 MAX_LANE_WINDOW = 256
 MAX_UNDECIDED_PER_ROLLUP = 65_535
 MAX_STATE_QUOTA = 1 << 40
-MAX_REGISTERED_BYTES = 16 << 30
-"""Limit on the sum of the quotas of the registered rollups, which take disk space without the operators' consent."""
 MAX_STAKE_UNIT = 10**15
 
 _MINUTE_MS = 60_000

@@ -130,9 +130,13 @@ def describe_genesis(genesis: Genesis) -> dict[str, object]:
     from sequencer.protocol.parameters import Parameters
 
     unit, predecessor, rollups = genesis.parameters.stake_unit, genesis.predecessor, genesis.rollups
-    defaults = asdict(Parameters())
+    defaults, rules = asdict(Parameters()), genesis.registration
     optional = {
         "allowed_validators": [to_hex(account) for account in genesis.allowed_validators or ()],
+        "allowed_registrants": [to_hex(account) for account in rules.accounts or ()],
+        "open_call_groups": list(rules.call_groups),
+        "registered_gas_per_second": rules.accounts != () and rules.gas_per_second,
+        "registered_state_bytes": rules.accounts != () and rules.state_bytes,
         "fee_units": sum(amount for _, amount in genesis.fee_balances if predecessor is None),
         "executors": {
             rollup.name: [each.name for each in rollup.executors] for rollup in rollups if rollup.supports.attestations
@@ -152,5 +156,6 @@ def describe_genesis(genesis: Genesis) -> dict[str, object]:
         "stakes": {validator.name: validator.power * unit for validator in genesis.validators},
         "stake_accounts": {validator.name: to_hex(validator.account) for validator in genesis.committee.validators},
         "staking": "open" if genesis.allowed_validators is None else "closed",
+        "registration": "open" if rules.accounts is None else "closed",
         **{name: value for name, value in optional.items() if value},
     }

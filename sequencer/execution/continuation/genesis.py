@@ -38,6 +38,7 @@ def continue_genesis(draft: Genesis, export: VerifiedExport) -> Genesis:
         rollups=tuple(rollups),
         parameters=draft.parameters,
         allowed_validators=draft.allowed_validators,
+        registration=draft.registration,
         predecessor=Predecessor(last, validators, next_id, old.network_id, old.first_time_ms, old.first_parameters),
     )
 

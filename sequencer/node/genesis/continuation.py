@@ -17,7 +17,7 @@ from sequencer.node.genesis.network import NetworkSpec, make_validator_keys
 from sequencer.node.genesis.overrides import override_parameters
 from sequencer.node.genesis.stakes import set_stakes
 from sequencer.node.home.member import Member, ValidatorMember, describe_validator
-from sequencer.protocol.chain.genesis import Genesis, Rollup
+from sequencer.protocol.chain.genesis import Genesis, RegistrationRules, Rollup
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.primitives import Address
 from sequencer.vm.discovery import load_vm
@@ -36,6 +36,8 @@ class Continuation(NamedTuple):
     """The other stake accounts that may validate, or None if every account may."""
     stake: int | None = None
     """The stake of each validator. It defaults to the largest one in the predecessor's genesis."""
+    registration: RegistrationRules | None = None
+    """None keeps the predecessor's rules."""
 
 
 def generate_continuation(continuation: Continuation, names: Sequence[str]) -> NetworkSpec:
@@ -52,7 +54,7 @@ def generate_continuation(continuation: Continuation, names: Sequence[str]) -> N
 
 def assemble_continuation(continuation: Continuation, members: Sequence[Member]) -> NetworkSpec:
     """Return the genesis and the state from which it resumes, without any private key, or raise `LocalError`."""
-    export, name, parameters, quotas, allowed, stake = continuation
+    export, name, parameters, quotas, allowed, stake, registration = continuation
     old = export.genesis
     if executors := [each.name for each in members if not isinstance(each, ValidatorMember)]:
         raise LocalError(f"--member: {executors[0]} is an executor; it keeps its seat with `sequencer node upgrade`")
@@ -66,6 +68,7 @@ def assemble_continuation(continuation: Continuation, members: Sequence[Member])
         validators=tuple(each.to_genesis() for each in members if isinstance(each, ValidatorMember)),
         rollups=tuple(_update_rollup(each, sizes.get(each.name, each.state_quota)) for each in old.rollups),
         parameters=override_parameters(old.parameters, parameters),
+        registration=registration or old.registration,
     )
     stake, read = stake or max(map_genesis_stakes(old).values()), export.system.get
     # The stakes of the validators that leave can be bonded again, like fee balances.

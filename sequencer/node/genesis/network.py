@@ -28,7 +28,7 @@ from sequencer.node.home.home import VALIDATOR_HOSTS, NodeKeys
 from sequencer.node.home.key_sets import KeySet
 from sequencer.node.home.member import ExecutorMember, Member, ValidatorMember, describe_validator
 from sequencer.protocol.chain.directory import DERIVED_CHAIN_IDS
-from sequencer.protocol.chain.genesis import Genesis, Rollup, RollupKind
+from sequencer.protocol.chain.genesis import Genesis, RegistrationRules, Rollup, RollupKind
 from sequencer.protocol.crypto.signatures import SCHEME
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.parameters import Parameters
@@ -59,6 +59,7 @@ class NetworkConfig:
     """Further accounts that get the fee balance of a service."""
     states: Mapping[str, Mapping[str, StateValue]] = field(default_factory=dict)
     """Further state entries by rollup name. The state files take precedence."""
+    registration: RegistrationRules = field(default_factory=RegistrationRules)
 
 
 @dataclass(frozen=True, slots=True)
@@ -129,6 +130,7 @@ def make_genesis(config: NetworkConfig, members: Sequence[Member], accounts: Seq
         fee_balances=make_fee_balances(accounts, [*config.payers, *payers], owners),
         parameters=parameters,
         ethereum_state=tuple(sorted(make_standard_contracts().items())),
+        registration=config.registration,
     )
     if config.allocations:
         genesis = allocate(genesis, config.allocations)

@@ -34,7 +34,7 @@ from sequencer.protocol.crypto.hashing import Tag, hash_tagged
 from sequencer.protocol.crypto.signatures import Signer, Verifier, is_valid_public_key
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum.state import make_account_key, read_account
-from sequencer.protocol.parameters import MAX_REGISTERED_BYTES, Parameters
+from sequencer.protocol.parameters import MAX_STATE_QUOTA, Parameters
 from sequencer.protocol.primitives import (
     NAME_PATTERN,
     SYSTEM_NAME,
@@ -72,7 +72,7 @@ class RollupRequest(WireStruct, frozen=True):
     """The account that owns each seat. An embedded rollup has none."""
     plugin: Plugin | None = None
     """None if the VM is built in."""
-    state_quota: Annotated[int, Meta(ge=0, le=MAX_REGISTERED_BYTES)] = 0
+    state_quota: Annotated[int, Meta(ge=0, le=MAX_STATE_QUOTA)] = 0
     """In bytes, for an embedded rollup that has state (A28)."""
     gas_per_second: Annotated[int, Meta(ge=0, le=MAX_GAS_PER_SECOND)] = 0
     """For an Ethereum rollup (A36)."""

@@ -56,7 +56,7 @@ MAX_GENESIS_ENTRIES = 120_000
 DEVELOPMENT_TIME_MS = 1_767_225_600_000
 """2026-01-01 00:00 UTC, the time of a genesis that is generated from a seed. No real network is this old (E9)."""
 MAX_GENESIS_BYTES = 24 << 20
-MAX_ALLOWED_VALIDATORS = 1_024
+MAX_ALLOWED_ACCOUNTS = 1_024
 MAX_ROLLUPS = 256
 """Limit on the rollups of a network, including those that register later."""
 MAX_STANDARD_ENTRIES = 256
@@ -217,6 +217,25 @@ class Rollup(WireStruct, frozen=True):
         return self.executor_set.threshold
 
 
+class RegistrationRules(WireStruct, frozen=True):
+    """Who may register a rollup, and what the validators provide for all such rollups together (A51)."""
+
+    accounts: Annotated[tuple[Address, ...], Meta(max_length=MAX_ALLOWED_ACCOUNTS)] | None = ()
+    """None opens registration to all accounts."""
+    call_groups: Annotated[
+        tuple[Annotated[int, Meta(ge=1, le=MAX_CALL_GROUP)], ...], Meta(max_length=MAX_CALL_GROUP)
+    ] = ()
+    """The groups that a registered rollup may join. Their members can grow each other's state (A45)."""
+    gas_per_second: U64 = 10_000_000
+    """Limit on the sum of the gas rates of the embedded EVM rollups (A34)."""
+    state_bytes: U64 = 64 << 30
+    """Limit on the sum of the state quotas (A28)."""
+
+    def validate(self) -> None:
+        _check_ascending("accounts", self.accounts or ())
+        _check_ascending("call_groups", self.call_groups)
+
+
 class Predecessor(WireStruct, frozen=True):
     """The block after which a continuation takes over, and what it must know about the time before (U3)."""
 
@@ -285,7 +304,7 @@ class Genesis(WireStruct, frozen=True, dict=True):
     parameters: Parameters
     l1: L1Config | None = None
     """The contract on which the network settles, if it has one."""
-    allowed_validators: Annotated[tuple[Address, ...], Meta(max_length=MAX_ALLOWED_VALIDATORS)] | None = ()
+    allowed_validators: Annotated[tuple[Address, ...], Meta(max_length=MAX_ALLOWED_ACCOUNTS)] | None = ()
     """The stake accounts that may validate besides those of `validators`. None opens staking to all accounts (K1)."""
     predecessor: Predecessor | None = None
     """Set in a continuation, whose rollups and fee balances still describe height 0."""
@@ -293,6 +312,7 @@ class Genesis(WireStruct, frozen=True, dict=True):
     """Whether the EVM rollups follow the rules of a development chain, on which anyone can do anything (A43)."""
     ethereum_state: Annotated[tuple[tuple[StateKey, StoredValue], ...], Meta(max_length=MAX_STANDARD_ENTRIES)] = ()
     """The contracts with which an Ethereum rollup starts if it registers later (A53)."""
+    registration: RegistrationRules = RegistrationRules()
 
     def validate(self) -> None:
         if self.scheme != SCHEME:

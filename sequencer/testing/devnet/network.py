@@ -18,9 +18,9 @@ from sequencer.node.genesis.network import (
     NetworkSpec,
     create_network,
 )
-from sequencer.node.genesis.rollups import RollupConfig, parse_rollups
-from sequencer.protocol.chain.genesis import DEVELOPMENT_TIME_MS
-from sequencer.protocol.codec import encode
+from sequencer.node.genesis.rollups import DEFAULT_CALL_GROUP, RollupConfig, parse_rollups
+from sequencer.protocol.chain.genesis import DEVELOPMENT_TIME_MS, RegistrationRules
+from sequencer.protocol.codec import U64_MAX, encode
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.chain_settings import CHAIN_SETTINGS_KEY, ChainSettings
 from sequencer.protocol.ethereum.transaction import MAX_CODE_BYTES
@@ -105,6 +105,7 @@ def generate_network(config: DevnetConfig, funded: Sequence[Address] = ()) -> Ne
         network.genesis,
         time_ms=network.genesis.time_ms if config.seed is None else DEVELOPMENT_TIME_MS,
         allowed_validators=None,
+        registration=RegistrationRules(None, (DEFAULT_CALL_GROUP,), gas_per_second=U64_MAX),
         is_development=config.is_development,
         ethereum_state=tuple(sorted((*network.genesis.ethereum_state, *contracts.items()))),
     )

@@ -6,7 +6,7 @@ import random
 from dataclasses import replace
 
 from p2p.addresses import encode_peer_id
-from sequencer.protocol.chain.genesis import Genesis, GenesisValidator
+from sequencer.protocol.chain.genesis import Genesis, GenesisValidator, RegistrationRules
 from sequencer.protocol.crypto.pvss import derive_public_key
 from sequencer.protocol.crypto.signatures import SCHEME
 from sequencer.protocol.ethereum.transaction import get_address
@@ -93,6 +93,7 @@ def make_genesis(
         parameters=parameters,
         l1=L1_CONFIG if options.has("l1", seed) else None,
         allowed_validators=None,
+        registration=RegistrationRules(None),
     )
     if options.has("optimistic", seed):
         rng = random.Random(f"{seed}/optimistic")

@@ -13,7 +13,7 @@ from sequencer_spec.execution.vm import State, require
 from sequencer_spec.hashing import Tag, hash_tagged
 from sequencer_spec.types.bundle import Operation
 from sequencer_spec.types.directory import DirectoryEntry, ExecutorKey, RollupRequest
-from sequencer_spec.types.genesis import MAX_REGISTERED_BYTES, Genesis, GenesisExecutor, Rollup, RollupKind
+from sequencer_spec.types.genesis import Genesis, GenesisExecutor, Rollup, RollupKind
 from sequencer_spec.types.primitives import Address, Epoch, Height, RollupId
 
 OPERATIONS = ("register", "set_executor")
@@ -67,10 +67,12 @@ class Directory:
         units = max(1, len(request.seats), (request.state_quota + QUOTA_UNIT - 1) // QUOTA_UNIT)
         deposit = units * self._genesis.parameters.rollup_deposit
         quotas = int(self.entries.get("rollup_quotas", 0)) + request.state_quota
+        rules = self._genesis.registration
+        require(rules.accounts is None or payer in rules.accounts, "NOT_ALLOWED")
         require(balances.get(payer, 0) >= deposit, "INSUFFICIENT")
         require(len(known) < 256 and rollup_id <= U32_MAX, "DIRECTORY_FULL")
         require(all(each.name != request.name for each in known), "NAME_TAKEN")
-        require(quotas <= MAX_REGISTERED_BYTES, "QUOTA_FULL")
+        require(quotas <= rules.state_bytes, "QUOTA_FULL")
         digest = hash_tagged(Tag.ROLLUP_CHAIN_ID, self._genesis.network_id + rollup_id.to_bytes(4) + payer)
         chain_id = 2**32 + int.from_bytes(digest) % (2**52 - 2**32 - 20) if request.is_ethereum else 0
         require(not chain_id or all(each.chain_id != chain_id for each in known), "CHAIN_ID_TAKEN")

@@ -31,7 +31,7 @@ from sequencer_spec.types.commitment import Commitment, CommitmentCertificate, C
 from sequencer_spec.types.directory import ExecutorKey, RollupRequest
 from sequencer_spec.types.encryption import ValidatorShares
 from sequencer_spec.types.epoch_change import EpochChange, L1Certificate
-from sequencer_spec.types.genesis import Genesis, Plugin, RollupKind, Security
+from sequencer_spec.types.genesis import Genesis, Plugin, RegistrationRules, RollupKind, Security
 from sequencer_spec.types.inbox import InboxBody, RangeVote
 from sequencer_spec.types.l1 import BridgeState, L1Config, L1Vote
 from sequencer_spec.types.outcome import OutcomeLeaf, Status
@@ -361,13 +361,18 @@ def _list_genesis_cases() -> list[Case]:
         ),
         fee_balances=tuple((key, 5) for key in keys),
         allowed_validators=keys,
+        registration=RegistrationRules(keys, (1, 2, 3, 4)),
         ethereum_state=name_entries("c"),
     )
     roomy = rollup(samples.EVM, state_quota=1 << 40)
     valid.append(("An EVM rollup with the largest state quota and no L1", "18", roomy))
     valid.append(("An EVM rollup with that quota and an L1", "18", replace(with_l1(*addresses), rollups=roomy.rollups)))
     constraints = Constraints()
-    constraints.add("A genesis", "objects#genesis", replace(small, allowed_validators=keys[:1]))
+    constraints.add(
+        "A genesis",
+        "objects#genesis",
+        replace(small, allowed_validators=keys[:1], registration=RegistrationRules(keys[:1], (1,))),
+    )
     constraints.add("A continuation", "objects#genesis", resumed)
     constraints.add_rules("A genesis of longer lists", "objects#genesis", large)
     valid, invalid = valid + constraints.valid, invalid + constraints.invalid

@@ -7,7 +7,7 @@ from typing import Annotated
 
 from sequencer_spec.encoding import U32, U64, Pattern, Range, require
 from sequencer_spec.signatures import is_valid_public_key, verify
-from sequencer_spec.types.genesis import DATA_VM, EVM_VM, GETH_VM, MAX_REGISTERED_BYTES, Name, Plugin, Rollup
+from sequencer_spec.types.genesis import DATA_VM, EVM_VM, GETH_VM, Name, Plugin, Rollup
 from sequencer_spec.types.primitives import SYSTEM_NAME, Address, Digest, OptionalL1Address, PublicKey, Signature
 
 OPERATION_VMS = ("amm", "key_value", "transfer")
@@ -21,7 +21,7 @@ class RollupRequest:
     vm: Annotated[str, Pattern(r"[A-Za-z0-9._-]{1,32}")]
     seats: Annotated[tuple[Address, ...], Range(0, 16)] = ()
     plugin: Plugin | None = None
-    state_quota: Annotated[int, Range(0, MAX_REGISTERED_BYTES)] = 0
+    state_quota: Annotated[int, Range(0, 1 << 40)] = 0
     gas_per_second: Annotated[int, Range(0, 50_000_000)] = 0
     funded_address: OptionalL1Address = b""
     recovery_address: OptionalL1Address = b""

@@ -32,7 +32,6 @@ from sequencer_spec.types.primitives import (
 )
 
 MAX_GENESIS_ENTRIES = 120_000
-MAX_REGISTERED_BYTES = 16 << 30
 DATA_VM = "data"
 EVM_VM = "evm"
 GETH_VM = "geth"
@@ -142,6 +141,20 @@ class Rollup:
 
 
 @dataclass(frozen=True)
+class RegistrationRules:
+    """Who may register a rollup, and what all such rollups may use together (A51)."""
+
+    accounts: Annotated[tuple[Address, ...], Range(0, 1_024)] | None = ()
+    call_groups: Annotated[tuple[Annotated[int, Range(1, 255)], ...], Range(0, 255)] = ()
+    gas_per_second: U64 = 10_000_000
+    state_bytes: U64 = 64 << 30
+
+    def validate(self) -> None:
+        require(is_ascending(self.accounts or ()), "allowed registrants must be strictly ascending")
+        require(is_ascending(self.call_groups), "open call groups must be strictly ascending")
+
+
+@dataclass(frozen=True)
 class Predecessor:
     """The block after which a continuation resumes (U3)."""
 
@@ -170,6 +183,7 @@ class Genesis:
     predecessor: Predecessor | None = None
     is_development: bool = False
     ethereum_state: Annotated[tuple[tuple[StateKey, StoredValue], ...], Range(0, 256)] = ()
+    registration: RegistrationRules = RegistrationRules()
 
     def validate(self) -> None:
         keys = [validator.public_key for validator in self.validators]

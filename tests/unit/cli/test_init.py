@@ -237,3 +237,15 @@ def test_archive_is_written_to_the_settings_and_excludes_a_retention(genesis: Pa
     assert init(genesis, tmp_path / "full", "--archive", "--retain", "5") != 0
     assert init(genesis, tmp_path / "full", "--archive") == 0
     assert read_home(tmp_path / "full").config.storage.archive
+
+
+@pytest.mark.parametrize(
+    ("arguments", "allowed"),
+    [((), ()), (("--allow-registrant", "0x" + "01" * 32), (b"\1" * 32,)), (("--open-registration",), None)],
+)
+def test_registration_is_closed_unless_opened(
+    tmp_path: Path, arguments: tuple[str, ...], allowed: tuple[bytes, ...] | None
+) -> None:
+    assert init_network(tmp_path, *arguments) == 0
+    rules = read_home(tmp_path / "v0").genesis.registration
+    assert (rules.accounts, rules.call_groups) == (allowed, ())

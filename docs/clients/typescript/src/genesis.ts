@@ -87,6 +87,12 @@ const genesis = c.struct({
   predecessor: c.nullable(predecessor),
   isDevelopment: c.bool,
   ethereumState: c.ascending(c.list(c.stateEntry, 256), (entry) => entry.key),
+  registration: c.struct({
+    accounts: c.nullable(c.ascending(c.list(c.publicKey, 1024), (account) => account)),
+    callGroups: c.ascending(c.list(c.uint(255, 1), 255), (group) => group),
+    gasPerSecond: c.u64,
+    stateBytes: c.u64,
+  }),
 });
 
 /** A rollup that was registered after the genesis has a `firstHeight`. */

@@ -38,7 +38,6 @@ from sequencer.protocol.chain.staking import KeyRole
 from sequencer.protocol.codec import U32_MAX, decode, encode
 from sequencer.protocol.items.assets import BURNED_KEY, make_fee_balance_key
 from sequencer.protocol.items.bundle import REGISTER, SET_EXECUTOR
-from sequencer.protocol.parameters import MAX_REGISTERED_BYTES
 from sequencer.protocol.primitives import Epoch, ReadState, RollupId
 from sequencer.protocol.state.journal import Journal
 from sequencer.vm.builtin.context import LegContext, OperationTable, Revert, Value
@@ -65,6 +64,9 @@ class _Operations:
     def register(self, context: LegContext, arguments: tuple[Value, ...]) -> None:
         request: RollupRequest = parse_encoded(arguments, RollupRequest)
         system, balance_key = context.journal, make_fee_balance_key(context.signer)
+        rules = self._genesis.registration
+        if rules.accounts is not None and context.signer not in rules.accounts:
+            raise Revert("NOT_ALLOWED", "an account that the genesis allows to register", f"0x{context.signer.hex()}")
         deposit, count = request.compute_deposit(self._genesis.parameters), system.get_amount(_COUNT_KEY)
         if (balance := system.get_amount(balance_key)) < deposit:
             raise Revert("INSUFFICIENT", f"a fee balance of at least {deposit} after the fee", str(balance))
@@ -73,7 +75,7 @@ class _Operations:
             raise Revert("DIRECTORY_FULL", f"fewer than {MAX_ROLLUPS} rollups and a free id", "a full directory")
         if request.name in self._names or system.get(make_rollup_name_key(request.name)):
             raise Revert("NAME_TAKEN", "a name that no rollup has", request.name)
-        if request.state_quota > (free := MAX_REGISTERED_BYTES - system.get_amount(_QUOTAS_KEY)):
+        if request.state_quota > (free := rules.state_bytes - system.get_amount(_QUOTAS_KEY)):
             raise Revert("QUOTA_FULL", f"a state quota of at most {free} bytes, or seats", str(request.state_quota))
         chain_id = derive_chain_id(self._genesis.network_id, rollup, context.signer) if request.supports.ethereum else 0
         if chain_id:

@@ -22,9 +22,10 @@ from sequencer_spec.generators.execution.scenario import Scenario, Suite, leg, o
 from sequencer_spec.generators.samples import get_key, get_seed
 from sequencer_spec.signatures import sign
 from sequencer_spec.types.directory import ExecutorKey, RollupRequest, compute_possession_bytes
-from sequencer_spec.types.genesis import Genesis, Plugin
+from sequencer_spec.types.genesis import Genesis, Plugin, RegistrationRules
 
 NEW = ZETA + 1
+OPEN = RegistrationRules(None, (1,), 20_000_000, 16 << 30)
 CONTRACT = bytes(19) + b"\x01"
 STANDARD_STATE = (
     (f"a/{CONTRACT.hex()}", (1).to_bytes(8) + bytes(32) + keccak(b"\x00")),
@@ -32,7 +33,7 @@ STANDARD_STATE = (
 )
 
 
-def make_network(last_id: int = 0, **options: Any) -> Genesis:
+def make_network(last_id: int = 0, registration: RegistrationRules = OPEN, **options: Any) -> Genesis:
     """Return a genesis in which bob owns all seats, and every third block closes an epoch."""
     genesis = make_genesis(has_executors=True, **{"epoch_ms": 3_000, "rollup_deposit": 1_000_000, **options})
     rollups = [
@@ -40,7 +41,7 @@ def make_network(last_id: int = 0, **options: Any) -> Genesis:
         for rollup in genesis.rollups
     ]
     rollups += [make_rollup(last_id, "last", "data", {})] if last_id else []
-    return replace(genesis, rollups=tuple(rollups), ethereum_state=STANDARD_STATE)
+    return replace(genesis, rollups=tuple(rollups), ethereum_state=STANDARD_STATE, registration=registration)
 
 
 DIRECTORY = Suite(make_network)
@@ -172,9 +173,17 @@ def _(s: Scenario) -> None:
     register(s, "new", "transfer", seats=(BOB,))
     register(s, "new", "data", "NO:system:NAME_TAKEN@*", BOB)
     free = 16 << 30
-    register(s, "large", "amm", "MALFORMED", state_quota=free + 1)
+    register(s, "large", "amm", "NO:system:QUOTA_FULL@*", state_quota=free + 1)
     register(s, "large", "amm", state_quota=free)
     register(s, "small", "amm", "NO:system:QUOTA_FULL@*", state_quota=1)
+
+
+@DIRECTORY.case(
+    "only the accounts that the genesis allows can register", "A51.2", registration=RegistrationRules((BOB,))
+)
+def _(s: Scenario) -> None:
+    register(s, "news", "data", "NO:system:NOT_ALLOWED@*")
+    register(s, "news", "data", payer=BOB)
 
 
 @DIRECTORY.case("the deposit is due for each seat", "A51.2 A51.3", fee_balances={ALICE: 2_500_000})

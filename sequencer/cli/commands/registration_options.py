@@ -1,0 +1,81 @@
+"""The options of `init` that say who may register rollups, and what the validators provide for them."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Annotated, NamedTuple
+
+from typer import Option
+
+from sequencer.cli.common import CommandError, reject_options
+from sequencer.cli.keyring import resolve_address
+from sequencer.protocol.chain.kinds import MAX_CALL_GROUP
+
+if TYPE_CHECKING:
+    from sequencer.protocol.chain.genesis import RegistrationRules
+
+_SECTION = "Rollups that register later"
+
+AllowRegistrant = Annotated[
+    list[str] | None,
+    Option(metavar="ACCOUNT", rich_help_panel=_SECTION, help="An account that may register rollups. Repeatable."),
+]
+OpenRegistration = Annotated[
+    bool, Option("--open-registration", rich_help_panel=_SECTION, help="Let every account register rollups.")
+]
+OpenCallGroup = Annotated[
+    list[int] | None,
+    Option(
+        metavar="N",
+        min=1,
+        max=MAX_CALL_GROUP,
+        rich_help_panel=_SECTION,
+        help="A call group that they may join. Repeatable.",
+    ),
+]
+RegisteredGas = Annotated[
+    int | None,
+    Option(
+        metavar="GAS",
+        min=0,
+        rich_help_panel=_SECTION,
+        help="Gas per second that validators run for all of them (default 10000000).",
+    ),
+]
+RegisteredState = Annotated[
+    int | None,
+    Option(
+        metavar="BYTES",
+        min=0,
+        rich_help_panel=_SECTION,
+        help="State that validators hold for all of them (default 64 GiB).",
+    ),
+]
+
+
+class RegistrationOptions(NamedTuple):
+    """The options by name. Each is None if it was not given."""
+
+    allow_registrant: Sequence[str] | None
+    open_registration: bool | None
+    open_call_group: Sequence[int] | None
+    registered_gas: int | None
+    registered_state: int | None
+
+    def make_rules(self, previous: RegistrationRules | None = None) -> RegistrationRules:
+        """Return the rules. An upgrade keeps the `previous` limits by default, but no permission."""
+        from sequencer.protocol.chain.genesis import RegistrationRules
+
+        if self.open_registration:
+            reject_options("cannot be used with --open-registration", allow_registrant=self.allow_registrant)
+        try:
+            accounts = {resolve_address(account) for account in self.allow_registrant or ()}
+        except CommandError as error:
+            raise CommandError(f"--allow-registrant: {error}", error.reason) from None
+        previous = previous or RegistrationRules()
+        return RegistrationRules(
+            None if self.open_registration else tuple(sorted(accounts)),
+            tuple(sorted(set(self.open_call_group or ()))),
+            previous.gas_per_second if self.registered_gas is None else self.registered_gas,
+            previous.state_bytes if self.registered_state is None else self.registered_state,
+        )
