@@ -225,6 +225,7 @@ ABORT_SENTENCES = {
     "STATE_UNFUNDED": "The payer's fee balance does not cover the state that the bundle would add.",
     "SUSPENDED": "{} is suspended after missing a deadline.",
     "TIMEOUT": "{} gave no valid verdict by the deadline.",
+    "UNDERPRICED": "The price of state or of waiting exceeded the bundle's max_price. Raise it, or send again later.",
     "UPLOAD_GAP": "The part does not continue the account's upload. Start again at offset 0.",
     "UPLOAD_MALFORMED": "The complete upload cannot be decoded, so its deposit was burned.",
     "UPLOAD_NOT_ALLOWED": "An assertion without a certificate needs the bond, and a segment that is overdue.",

@@ -165,6 +165,8 @@ class TransactionObject(StrictStruct, frozen=True):
     """May be omitted only in a simulation."""
     no_wait: bool = False
     """Whether to abort with `CONTENDED` instead of waiting for another item (A26)."""
+    max_price: bundles.MaxPrice = bundles.DEFAULT_MAX_PRICE
+    """The highest multiple of a resource's lowest fee that the payer accepts (A54)."""
 
 
 class RawTransaction(StrictStruct, frozen=True):
@@ -228,6 +230,7 @@ def _to_bundle(transaction: TransactionObject, genesis: Genesis) -> Bundle:
         transaction.deps,
         tuple(_to_leg(leg, genesis, f"$.legs[{index}]") for index, leg in enumerate(transaction.legs)),
         transaction.no_wait,
+        transaction.max_price,
     )
 
 
@@ -306,6 +309,7 @@ def make_transaction_object(bundle: Bundle, genesis: Genesis, signatures: tuple[
         [_from_leg(leg, genesis) for leg in bundle.legs],
         signatures,
         bundle.no_wait,
+        bundle.max_price,
     )
 
 

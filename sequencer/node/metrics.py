@@ -104,6 +104,12 @@ class NodeCollector(Collector):
         evm_rollups = [rollup for rollup in self.replica.engine.genesis.rollups if rollup.supports.evm_bundles]
         base_fees = {rollup.name: self.replica.engine.get_base_fee(rollup.id) for rollup in evm_rollups}
         yield _make_gauge("base_fee_wei", "Base fee of the EVM rollup's next block.", "rollup", base_fees)
+        description = "Multiple of the lowest fee, for each resource whose price is raised."
+        family = GaugeMetricFamily("sequencer_price", description, labels=["namespace", "resource"])
+        for namespace, prices in self.replica.engine.describe_prices().items():
+            for resource, price in prices.items():
+                family.add_metric([namespace, resource], price)
+        yield family
 
 
 def _collect_events(*sources: Mapping[str, int]) -> Metric:

@@ -88,7 +88,7 @@ class Parameters(WireStruct, frozen=True):
     snapshot_interval_heights: Annotated[int, Meta(ge=1, le=10**9)] = 1_000
     """C_CK: nodes save a state snapshot at every multiple of this height."""
     fee_base: U64 = 1_000
-    """The fee for every admitted bundle."""
+    """The fee for every admitted bundle, and per key that a slow bundle holds for one height (A25)."""
     fee_per_byte: U64 = 1
     """The fee per byte of a signed bundle."""
     fee_per_work: U64 = 250
@@ -103,8 +103,8 @@ class Parameters(WireStruct, frozen=True):
     """Limit on all undecided items of a rollup (A3)."""
     max_blocking_heights: Annotated[int, Meta(ge=1, le=256)] = 10
     """How long a bundle may stay pending once it blocks an item. The minimum timeout applies if it is longer (A25)."""
-    fee_per_key_height: U64 = 1_000
-    """The fee per key that a slow bundle holds and per height (A25)."""
+    max_price_exponent: Annotated[int, Meta(ge=0, le=22)] = 22
+    """No price exceeds e to this power times the lowest fee, so 0 fixes all prices. 22 fits in 63 bits (A54)."""
     evm_gas_per_second: Annotated[int, Meta(ge=1, le=10**9)] = 10_000_000
     """The gas that each embedded EVM rollup may spend per second of block time. Above half, its fee rises (A34)."""
     evm_gas_burst: Annotated[int, Meta(ge=1, le=10**9)] = 1 << 24

@@ -12,6 +12,7 @@ from dataclasses import replace
 
 from sequencer.api.encoding import from_json
 from sequencer.api.erc7796 import ConditionalOptions
+from sequencer.api.results.common import Prices
 from sequencer.protocol.chain.directory import ExecutorKey, RollupRequest
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.staking import Registration
@@ -22,7 +23,9 @@ from sequencer.protocol.errors import LocalError
 from sequencer.protocol.items.accusation import Offence
 from sequencer.protocol.items.bundle import (
     ACCUSE,
+    ANY_PRICE,
     BOND,
+    DEFAULT_MAX_PRICE,
     MAX_ACCESS_KEYS_PER_LEG,
     MAX_CONDITIONS_PER_LEG,
     MAX_ENTRIES_PER_LEG,
@@ -46,7 +49,7 @@ from sequencer.protocol.items.bundle import (
 )
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.parameters import MAX_ITEM_BYTES
-from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address, Digest, Height
+from sequencer.protocol.primitives import SYSTEM_NAME, SYSTEM_NAMESPACE, Address, Digest, Height
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.vm.discovery import load_rollup_vm
 from sequencer.vm.registry import make_vm_factory
@@ -55,6 +58,8 @@ DEFAULT_VALID_HEIGHTS = 1_000
 """The default length of the window in which a bundle can be included, in blocks."""
 DEVELOPMENT_VALID_HEIGHTS = 10_000
 """The same on a development network, which can make hundreds of blocks per second (P4)."""
+PRICE_MARGIN = 4
+"""The price of gas takes over 20 s to rise by this factor."""
 DEFAULT_DECIDE_WITHIN = 64
 """The default number of blocks that a bundle waits for the verdicts of external rollups."""
 MAX_ENTRY_BYTES = MAX_ITEM_BYTES - 384
@@ -232,6 +237,7 @@ class BundleBuilder:
         valid_until: Height | None = None,
         decide_within: int | None = None,
         no_wait: bool = False,
+        max_price: int = DEFAULT_MAX_PRICE,
     ) -> Bundle:
         """Return the unsigned bundle.
 
@@ -243,6 +249,7 @@ class BundleBuilder:
             valid_until: The last height at which it can be included. `get_valid_heights` gives the default window.
             decide_within: The timeout for verdicts, in blocks. The default is 64, or 0 if no rollup is external.
             no_wait: Abort with CONTENDED instead of waiting for a conflicting bundle or an undecided dependency.
+            max_price: The highest multiple of the lowest fees to pay. `with_suggested_price` adapts it to congestion.
         """
         rollups = [self._genesis.get_rollup(leg.rollup) for leg in self._legs if leg.rollup != SYSTEM_NAMESPACE]
         default_timeout = DEFAULT_DECIDE_WITHIN if any(each.supports.attestations for each in rollups) else 0
@@ -257,6 +264,7 @@ class BundleBuilder:
             deps=tuple(self._deps),
             legs=tuple(self._legs),
             no_wait=no_wait,
+            max_price=max_price,
         )
         return declare_access(bundle, self._genesis)
 
@@ -322,3 +330,17 @@ def sign_bundle(bundle: Bundle, accounts: Sequence[Account]) -> SignedBundle:
     if missing:
         raise LocalError(f"no key for signer {', '.join(missing)}; provide the key of every signer")
     return SignedBundle(bundle, tuple(by_address[signer].sign(bundle) for signer in bundle.signers))
+
+
+def suggest_max_price(prices: Prices, namespaces: Iterable[str] = ()) -> int:
+    """Return a `max_price` that the prices of the system and of these rollups are unlikely to reach soon (A54)."""
+    raised = [price for name in (SYSTEM_NAME, *namespaces) for price in prices.get(name, {}).values()]
+    return min(max(DEFAULT_MAX_PRICE, PRICE_MARGIN * max(raised, default=1)), ANY_PRICE)
+
+
+def with_suggested_price(bundle: Bundle, genesis: Genesis, prices: Prices) -> Bundle:
+    """Return an unsigned bundle with the `max_price` that suits the `prices` of `Client.get_account`."""
+    used = {*bundle.rollups, *(destination for _, destination in bundle.sends)}
+    return replace(
+        bundle, max_price=suggest_max_price(prices, (each.name for each in genesis.rollups if each.id in used))
+    )

@@ -15,6 +15,7 @@ from typing import Any, TypeVar
 from weakref import WeakValueDictionary
 
 import anyio
+from msgspec import structs
 
 from sequencer.api import methods
 from sequencer.api.claims import ClaimsParams
@@ -74,7 +75,7 @@ from sequencer.protocol.primitives import SYSTEM_NAME, SYSTEM_NAMESPACE, Address
 from sequencer.protocol.results.claims import ClaimProof
 from sequencer.protocol.security.records import StepStatus
 from sequencer.sdk.block_stream import follow_blocks
-from sequencer.sdk.builder import Account, BundleBuilder, make_unique, sign_bundle
+from sequencer.sdk.builder import Account, BundleBuilder, make_unique, sign_bundle, with_suggested_price
 from sequencer.sdk.directory import sync_directory
 from sequencer.sdk.encryption import EncryptedItem, check_payer_option, encrypt_item, fetch_committees
 from sequencer.sdk.epoch_sync import get_time_ms, sync_epochs, verify_with_sync
@@ -453,6 +454,7 @@ class Client(RpcCaller):
         *,
         nonce_key: int = 0,
         no_wait: bool | None = None,
+        max_price: int | None = None,
         encrypt: bool = False,
         escape: bool = False,
         seconds: float = DEFAULT_WAIT_SECONDS,
@@ -464,6 +466,7 @@ class Client(RpcCaller):
 
         `no_wait` defaults to `encrypt`, because a decrypted bundle that waits is public before it has run. With
         `escape`, a bundle on one secured rollup commits without its executors, and is void if it cannot run (W3).
+        `max_price` limits the multiple of the lowest fees that is paid. By default it accepts the current prices.
         """
         no_wait = encrypt if no_wait is None else no_wait
 
@@ -473,6 +476,10 @@ class Client(RpcCaller):
             bundle = builder.build(
                 payer, sequence, account.height, nonce_key=nonce_key, decide_within=within, no_wait=no_wait
             )
+            if max_price is None:
+                bundle = with_suggested_price(bundle, self.genesis, account.prices)
+            else:
+                bundle = structs.replace(bundle, max_price=max_price)
             signed = sign_bundle(make_unique(bundle), [payer, *signers])
             return await self.encrypt(signed, payer) if encrypt else signed
 
@@ -519,7 +526,15 @@ class Client(RpcCaller):
 
     async def encrypt(self, signed: SignedBundle, payer: Account) -> EncryptedItem:
         """Encrypt a signed bundle without sending it. Raises like `get_committees` and `encrypt_item`."""
-        return encrypt_item(signed.item_bytes, signed.bundle, payer, self.genesis, await self.get_committees())
+        return encrypt_item(
+            signed.item_bytes,
+            signed.bundle,
+            payer,
+            self.genesis,
+            await self.get_committees(),
+            0,
+            signed.bundle.max_price,
+        )
 
     async def send_and_wait(
         self,

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
+from msgspec import structs
+
 from sequencer.api import methods
 from sequencer.api.errors import ErrorCode, describe_rejection
 from sequencer.api.results.state import AccountResponse
@@ -14,7 +16,7 @@ from sequencer.protocol.committee import Validators
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.items import fees
-from sequencer.protocol.items.bundle import Bundle, BundleHeader
+from sequencer.protocol.items.bundle import DEFAULT_MAX_PRICE, Bundle, BundleHeader
 from sequencer.protocol.items.encrypted_bundle import make_encrypted_bundle
 from sequencer.protocol.items.item import ClientItem, SignedBundle, check_plaintext
 from sequencer.protocol.items.outcome import Reason, Rejection
@@ -38,7 +40,7 @@ class EncryptedItem:
     signed: SignedBundle
     plaintext: ClientItem = field(repr=False)
     fee: int
-    """The sum of both fees, without those for new state and held keys. Ethereum transactions pay for gas instead."""
+    """The sum of both fees of admission at the lowest prices. Ethereum transactions pay for gas instead."""
 
     def check_funds(self, payer: AccountResponse) -> None:
         """Raise `RejectedError` unless the balance covers both fees. A node could check only the first."""
@@ -87,6 +89,7 @@ def encrypt_item(
     genesis: Genesis,
     verified: VerifiedCommittees,
     gas: int = 0,
+    max_price: int = DEFAULT_MAX_PRICE,
 ) -> EncryptedItem:
     """Encrypt an item that is bound to `header` (H5). `gas` is the sum of its Ethereum transactions' limits.
 
@@ -112,7 +115,7 @@ def encrypt_item(
     if isinstance(plaintext, Rejection):
         message = f"encrypt: {describe_rejection(plaintext.reason.value, plaintext.path, plaintext.detail)}"
         raise LocalError(message, check="encrypt.plaintext")
-    signed = sign_bundle(bundle, [payer])
+    signed = sign_bundle(structs.replace(bundle, max_price=max_price), [payer])
     if len(signed.item_bytes) > MAX_ITEM_BYTES:
         problem = f"{len(item)} bytes become {len(signed.item_bytes)}, but at most {MAX_ITEM_BYTES} are allowed"
         raise LocalError(f"encrypt: {problem}; split the bundle", check="encrypt.size")

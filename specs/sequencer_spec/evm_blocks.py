@@ -123,14 +123,15 @@ def compute_excess(parent: Header, gas_used: int, timestamp: int, parameters: Pa
     target = (parameters.evm_gas_per_second + 1) // 2
     tolerance = parameters.evm_gas_burst + target
     excess = parent.excess + gas_used - target * (timestamp - parent.timestamp)
-    return min(max(0, excess), tolerance + 22 * 16 * target)
+    return min(max(0, excess), tolerance + parameters.max_price_exponent * 16 * target)
 
 
 def compute_base_fee(parent: Header, parameters: Parameters) -> int:
     """Return the base fee of the block after `parent` (A42)."""
     target = (parameters.evm_gas_per_second + 1) // 2
     tolerance = parameters.evm_gas_burst + target
-    return fake_exponential(MIN_BASE_FEE, max(0, parent.excess - tolerance), 16 * target)
+    priced = min(max(0, parent.excess - tolerance), parameters.max_price_exponent * 16 * target)
+    return fake_exponential(MIN_BASE_FEE, priced, 16 * target)
 
 
 def compute_eip1559_base_fee(parent: Header) -> int:

@@ -363,11 +363,12 @@ class CommittedBundle:
     deps: Deps
     legs: Annotated[tuple[Leg | Digest, ...], Range(0, MAX_LEGS)]
     no_wait: bool
+    max_price: Annotated[int, Range(1, 2**32 - 1)]
 
     def compute_id(self, network_id: Digest) -> Digest:
         terms = (self.payer, self.nonce_key, self.sequence, self.valid_from, self.valid_until, self.decide_within)
         digests = [leg.digest if isinstance(leg, Leg) else leg for leg in self.legs]
-        return hash_tagged(Tag.BUNDLE, network_id, encode((*terms, self.deps, digests, self.no_wait)))
+        return hash_tagged(Tag.BUNDLE, network_id, encode((*terms, self.deps, digests, self.no_wait, self.max_price)))
 
 
 @dataclass(frozen=True)

@@ -267,6 +267,7 @@ class InMemoryBackend:
             halt_reason=None,
             peers=3,
             connected=("val1", "val2", "val3"),
+            prices={},
             durability="fsync",
             gossip=GossipCounts(0, 0, 0),
             following=None,
@@ -338,7 +339,7 @@ class InMemoryBackend:
         held = [(s.bundle.payer, s.bundle.nonce_key) for _, s in self.pending if isinstance(s, SignedBundle)]
         pending = tuple(sequence + held.count((address, nonce_key)) for nonce_key, sequence in enumerate(sequences))
         return AccountResponse(
-            address, self.engine.height, Amount(self.engine.get_fee_balance(address)), sequences, pending
+            address, self.engine.height, Amount(self.engine.get_fee_balance(address)), sequences, pending, {}
         )
 
     async def get_committee(self, epoch: int | None) -> Committee:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TypeAlias
+
 from msgspec import Struct
 
 from sequencer.api.encoding import Hex
@@ -21,3 +23,7 @@ class FailureInfo(Struct, frozen=True):
     path: str
     expected: str
     actual: str
+
+
+Prices: TypeAlias = dict[str, dict[str, int]]
+"""The raised prices as multiples of the lowest fee, rounded up, by `system` or rollup and then by resource (A54)."""

@@ -7,6 +7,7 @@ from typing import Annotated
 from msgspec import UNSET, Meta, Struct, UnsetType
 
 from sequencer.api.encoding import U64, Amount, Hex, Hex32, StateValueText
+from sequencer.api.results.common import Prices
 
 
 class StateResponse(Struct, frozen=True):
@@ -57,6 +58,8 @@ class AccountResponse(Struct, frozen=True):
     sequences: Annotated[tuple[U64, ...], Meta(min_length=16)]
     pending_sequences: Annotated[tuple[U64, ...], Meta(min_length=16)]
     """The numbers for new transactions. They follow the consecutive ones in this node's mempool."""
+    prices: Prices
+    """The raised prices by namespace and resource, from which a client chooses `max_price` (A54)."""
 
 
 class ProofResponse(Struct, frozen=True):

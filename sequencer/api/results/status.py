@@ -7,6 +7,7 @@ from typing import Annotated, Literal
 from msgspec import Struct
 
 from sequencer.api.encoding import U64, Hex32, documented_as
+from sequencer.api.results.common import Prices
 from sequencer.protocol.chain.genesis import RollupKind
 from sequencer.protocol.chain.kinds import Security
 
@@ -93,6 +94,8 @@ class StatusResponse(Struct, frozen=True):
     rollups: tuple[RollupStatus, ...]
     state: dict[str, StateUsage]
     """The usage of `system` and of each embedded rollup."""
+    prices: Prices
+    """The raised prices by namespace and resource, as multiples of the lowest fee (A54)."""
     durability: Annotated[str, documented_as(Literal["fsync", "os"])]
     """`fsync`, or `os` if flushing is left to the operating system."""
     gossip: GossipCounts

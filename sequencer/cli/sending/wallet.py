@@ -35,7 +35,6 @@ from sequencer.cli.common import CommandError, resolve_url
 from sequencer.protocol.codec import U64_MAX, decode
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import DecodeError
-from sequencer.protocol.items.fees import compute_fee
 from sequencer.protocol.items.item import SignedBundle, check_item, compute_item_id
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Address, Digest
@@ -46,6 +45,7 @@ from sequencer.sdk.builder import (
     get_valid_heights,
     make_unique,
     sign_bundle,
+    with_suggested_price,
 )
 from sequencer.sdk.client import Client
 from sequencer.sdk.encryption import EncryptedItem
@@ -127,13 +127,13 @@ class Wallet:
         """Return the verified outcome of a submitted transaction, with its total fee if the node reports it."""
         if isinstance(sent, EncryptedItem):
             receipt, bundle_id = await self.client.wait_for_plaintext(sent, seconds), sent.plaintext.id
-            encryption_fee = compute_fee(sent.signed.bundle, self.client.genesis.parameters)
+            paying = [bundle_id, sent.signed.id]
         else:
-            receipt, bundle_id, encryption_fee = await self.client.wait_for_final(sent, seconds), sent, 0
+            receipt, bundle_id, paying = await self.client.wait_for_final(sent, seconds), sent, [sent]
         fee = None
         with suppress(ClientError, DecodeError):
-            if (reported := (await self.client.get_receipt(bundle_id)).fee) is not None:
-                fee = Amount(reported + encryption_fee)
+            if None not in (reported := [(await self.client.get_receipt(each)).fee for each in paying]):
+                fee = Amount(sum(filter(None, reported)))
         status = "committed" if receipt.status is Status.COMMIT else "aborted"
         return TransactionInfo(bundle_id, status, receipt.height, receipt.index, receipt.reason, fee)
 
@@ -143,7 +143,8 @@ class Wallet:
             raise CommandError("a bundle needs a `payer` and a list of `legs`; see `sequencer bundle send --help`")
         genesis = self.client.genesis
         payer, nonce_key = self._resolve(draft["payer"], "$.payer"), draft.get("nonce_key", 0)
-        height = (await self.client.get_status()).height
+        status = await self.client.get_status()
+        height = status.height
         external = {rollup.name for rollup in genesis.rollups if rollup.supports.attestations}
         needs_deadline = any(isinstance(leg, dict) and str(leg.get("rollup")) in external for leg in draft["legs"])
         bundle = {
@@ -162,6 +163,8 @@ class Wallet:
             is_valid_nonce_key = isinstance(nonce_key, int) and 0 <= nonce_key < len(sequences)
             bundle["sequence"] = sequences[nonce_key] if is_valid_nonce_key else 0
         completed = make_unique(declare_access(read_bundle(bundle, genesis), genesis))
+        if "max_price" not in draft:
+            completed = with_suggested_price(completed, genesis, status.prices)
         return dict(to_json(make_transaction_object(completed, genesis)))
 
     def sign(self, bundle: dict[str, Any]) -> SignedBundle:

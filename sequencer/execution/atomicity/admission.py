@@ -6,11 +6,10 @@ pays its fee, even if it then aborts without running. No function here writes to
 
 from __future__ import annotations
 
-from sequencer.execution.atomicity.gas_budget import get_available_gas
 from sequencer.execution.atomicity.open_block import OpenBlock
 from sequencer.execution.atomicity.origin import Origin
-from sequencer.execution.atomicity.outcome import CONTENDED, DEPOSIT_UNFUNDED, BundleOutcome
-from sequencer.execution.atomicity.payment import compute_deposit
+from sequencer.execution.atomicity.outcome import CONTENDED, DEPOSIT_UNFUNDED, UNDERPRICED, BundleOutcome
+from sequencer.execution.atomicity.payment import Quote, quote_waiting
 from sequencer.execution.atomicity.pending_item import PendingItem
 from sequencer.execution.atomicity.state_quota import check_prepaid_room
 from sequencer.execution.atomicity.system import system_state
@@ -20,22 +19,25 @@ from sequencer.protocol.items.assets import make_fee_balance_key
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.inbox import FORCED_ONLY_HEIGHT
 from sequencer.protocol.items.outcome import Reason, Rejection, Status
-from sequencer.protocol.items.secured_bundle import compute_budgeted_gas
+from sequencer.protocol.items.secured_bundle import list_gas_demands
 
 
-def check_payer(block: OpenBlock, bundle: Bundle, origin: Origin, fee: int) -> Rejection | None:
+def check_payer(block: OpenBlock, bundle: Bundle, origin: Origin, quote: Quote) -> Rejection | None:
     """Require the payer's next sequence number, a valid height, the fee, and room for the state that the fee covers."""
     system, height = block.system, block.context.height
     if origin is Origin.FORCED:
         # A bundle that is valid only at this impossible height cannot be ordered in any other way (B8).
         height = FORCED_ONLY_HEIGHT if bundle.valid_from == FORCED_ONLY_HEIGHT else height
-        return system_state.check_payer(system, bundle, height, fee)
-    rejection = system_state.check_payer(system, bundle, height, fee, origin)
-    return rejection or check_prepaid_room(bundle, system.get_amount, block.config.state_quotas)
+        return system_state.check_payer(system, bundle, height, 0)
+    rejection = system_state.check_payer(system, bundle, height, 0 if quote.refusal else quote.fee, origin)
+    return rejection or quote.refusal or check_prepaid_room(bundle, system.get_amount, block.config.state_quotas)
 
 
 def find_early_abort(block: OpenBlock, item: PendingItem, bundle: Bundle) -> BundleOutcome | None:
-    """Return an abort if the bundle needs a suspended rollup (A13), or would wait but may not (A26)."""
+    """Return an abort if the bundle needs a suspended rollup (A13), or would wait but may not (A26).
+
+    This also notes in the item what waiting would cost.
+    """
     for rollup in bundle.rollups if bundle.decide_within else ():
         if system_state.get_suspension(block.system, rollup):
             return BundleOutcome(Status.ABORT, f"SUSPENDED:{block.config.names[rollup]}")
@@ -46,19 +48,26 @@ def find_early_abort(block: OpenBlock, item: PendingItem, bundle: Bundle) -> Bun
         return CONTENDED
     if any(each.access is None and not each.is_external for each in item.participants.values()):
         return CONTENDED  # With unknown keys, it would block a whole rollup.
+    (item.slot_fee, refusal), item.deposit = quote_waiting(block, item, bundle)
+    if refusal:
+        return UNDERPRICED
     balance = block.system.get_amount(make_fee_balance_key(bundle.payer))
-    return DEPOSIT_UNFUNDED if balance < item.fee + compute_deposit(item, bundle, block.config) else None
+    return DEPOSIT_UNFUNDED if balance < item.fee + item.slot_fee + item.deposit else None
+
+
+def check_gas(block: OpenBlock, bundle: Bundle) -> Rejection | None:
+    """Require that each budget has the gas that the bundle declares (A34)."""
+    if any(block.meters.get_spare_gas(each) <= 0 for each in list_gas_demands(bundle, block.config.security.settings)):
+        return Rejection(Reason.GAS_FULL, "item")
+    return None
 
 
 def check_capacity(block: OpenBlock, item: PendingItem, bundle: Bundle, aborts_early: bool) -> Rejection | None:
     """Require gas (A36, W4) and room for a step (W6), and for a bundle that runs, room to wait and to send (A19)."""
     if item.origin is Origin.FORCED:
         return None
-    config = block.config
-    for rollup in compute_budgeted_gas(bundle, config.security.settings):
-        parameters = config.get_gas_parameters(rollup)
-        if get_available_gas(block.system.get_amount, rollup, block.context.time_ms, parameters) <= 0:
-            return Rejection(Reason.GAS_FULL, "item")
+    if rejection := check_gas(block, bundle):
+        return rejection
     for rollup, context in block.supervisor.contexts.items():
         if rollup in bundle.rollups and (rejection := segments.check_room(context, bundle)):
             return rejection

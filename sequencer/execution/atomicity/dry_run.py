@@ -14,10 +14,9 @@ from sequencer.execution.atomicity.coordinator import Coordinator
 from sequencer.execution.atomicity.open_block import OpenBlock
 from sequencer.execution.atomicity.origin import Origin
 from sequencer.execution.atomicity.outcome import COMMIT, BundleOutcome, find_outcome
-from sequencer.execution.atomicity.payment import compute_deposit
+from sequencer.execution.atomicity.payment import quote_admission
 from sequencer.protocol.chain.genesis import ItemRules
 from sequencer.protocol.crypto.signatures import Verifier
-from sequencer.protocol.items import fees
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.item import SignedBundle, check_item
 from sequencer.protocol.items.outcome import Reason, Rejection, Status
@@ -69,9 +68,9 @@ def dry_run_bundle(block: OpenBlock, bundle: Bundle) -> DryRunResult:
     """Apply a bundle to a block that the caller then discards. The bundle never enters the pending table."""
     coordinator = Coordinator(block)
     if bundle.is_encrypted:  # No node can read the plaintext yet (H6).
-        fee = fees.compute_fee(bundle, block.config.parameters)
-        rejection = admission.check_payer(block, bundle, Origin.BATCH, fee)
-        return _reject(rejection) if rejection else DryRunResult(None, Status.PENDING, "", fee, ())
+        quote = quote_admission(block.meters, block.config, bundle)
+        rejection = admission.check_payer(block, bundle, Origin.BATCH, quote)
+        return _reject(rejection) if rejection else DryRunResult(None, Status.PENDING, "", quote.fee, ())
     if bundle.is_system:
         if isinstance(result := coordinator.apply_bundle(0, bundle, Origin.BATCH), Rejection):
             return _reject(result)
@@ -87,7 +86,7 @@ def dry_run_bundle(block: OpenBlock, bundle: Bundle) -> DryRunResult:
         for participant in participants:
             participant.record_verdict(evaluation)
         if (outcome := find_outcome(item, block.config.names)) is None:
-            outcome, surcharge = BundleOutcome(Status.PENDING, ""), compute_deposit(item, bundle, block.config)
+            outcome, surcharge = BundleOutcome(Status.PENDING, ""), item.slot_fee + item.deposit
         elif outcome is COMMIT:
             outputs = dict(enumerate(evaluation.outputs))
             outcome, surcharge = coordinator.try_commit(bundle, item.origin, item.context.height, outputs, item.growth)

@@ -13,8 +13,8 @@ from typing import NamedTuple
 
 from msgspec import structs
 
-from sequencer.execution.atomicity import gas_budget
 from sequencer.execution.atomicity.development.settings import read_settings
+from sequencer.execution.atomicity.meters import Meters
 from sequencer.execution.atomicity.origin import Origin
 from sequencer.execution.atomicity.outcome import (
     COMMIT,
@@ -23,7 +23,13 @@ from sequencer.execution.atomicity.outcome import (
     ExecutionConfig,
     find_immediate_outcome,
 )
-from sequencer.execution.atomicity.state_quota import Growth, find_full_namespace, measure_growth, record_growth
+from sequencer.execution.atomicity.state_quota import (
+    Growth,
+    find_full_namespace,
+    measure_growth,
+    record_growth,
+    sum_growth,
+)
 from sequencer.protocol.ethereum import admission
 from sequencer.protocol.ethereum.block import IncludedTransaction
 from sequencer.protocol.ethereum.block_inputs import Linkage
@@ -31,11 +37,12 @@ from sequencer.protocol.ethereum.cross_chain import SystemTransaction, compute_a
 from sequencer.protocol.ethereum.state import is_contract, read_account, read_storage
 from sequencer.protocol.ethereum.transaction import InvalidTransactionError, check_initcode, get_impersonated_sender
 from sequencer.protocol.items.bundle import Bundle
-from sequencer.protocol.items.evm_bundle import ENCRYPTED_BUDGET, EvmBundle, EvmCondition, EvmConditionKind
+from sequencer.protocol.items.evm_bundle import EvmBundle, EvmCondition, EvmConditionKind
 from sequencer.protocol.items.inbox import FORCED_ONLY_ADDRESS
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.items.wrapper import read_wrapper
-from sequencer.protocol.primitives import RollupId
+from sequencer.protocol.pricing import Resource
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId
 from sequencer.protocol.results.executed import Decision
 from sequencer.protocol.state.journal import Journal
 from sequencer.vm.evm.execution import Environment, Execution, Sliced
@@ -73,6 +80,9 @@ class EvmRunner:
         self.system = system
         self.vms = {rollup: vm for rollup, vm in vms.items() if isinstance(vm, EvmVM)}
         self._chains = {vm.rollup.chain_id: vm for vm in self.vms.values()}
+        self.meters = Meters(config.meters, system, block.time_ms)
+        for rollup, vm in self.vms.items():
+            vm.get_excess = partial(self.meters.get_gas_excess, rollup)
         self._steps = count()
         self._linked: set[EvmVM] = set()
         self.is_suspended = False
@@ -144,19 +154,19 @@ class EvmRunner:
         return None
 
     def check_capacity(self, bundle: EvmBundle, origin: Origin = Origin.BATCH) -> Rejection | None:
-        """Return why the bundle must wait for a lower base fee or for gas. Neither stops a forced item (A31, A34)."""
-        if origin is Origin.FORCED:
+        """Return why the bundle must wait for a lower base fee or for gas.
+
+        A forced item has paid for its gas on the L1, and a plaintext through its encrypted bundle (A31, A34).
+        """
+        if origin is not Origin.BATCH:
             return None
         if rejection := self.check_fees(bundle):
             return rejection
-        if origin is Origin.DECRYPTED:
-            return None
         if self.is_suspended:
             return Rejection(Reason.GAS_FULL, "item")
-        read, time_ms = self.system.get_amount, self.block.time_ms
         for rollup in bundle.rollups:
             # mutant: evm_gas_budget_ignored
-            if gas_budget.get_available_gas(read, rollup, time_ms, self.config.parameters) <= 0:
+            if self.meters.get_available_gas(rollup) <= 0:
                 return Rejection(Reason.GAS_FULL, "item")
             if self.config.is_development and bundle.get_gas(rollup) > self.vms[rollup].gas_left:
                 return Rejection(Reason.GAS_FULL, "item")
@@ -194,9 +204,12 @@ class EvmRunner:
                 self.vms[rollup].inputs.aborted[transaction.hash] = index < len(executions)
             charged, growth = spent, _measure_growth(savepoints)
         record_growth(self.system, growth)
-        for rollup, gas in zip(bundle.rollups, spent, strict=True):
-            budget = ENCRYPTED_BUDGET if origin is Origin.DECRYPTED else rollup
-            gas_budget.spend_gas(self.system, budget, gas, self.block.time_ms, self.config.parameters)
+        if origin is Origin.DECRYPTED:  # It has paid the system's price, so it must not raise any other (H8).
+            self.meters.add(SYSTEM_NAMESPACE, Resource.STATE, sum_growth(growth))
+        else:
+            self.meters.add_growth(growth, origin)
+            for rollup, gas in zip(bundle.rollups, spent, strict=True):
+                self.meters.add(rollup, Resource.GAS, gas, origin)
         receipts = []
         for index, (vm, transaction) in enumerate(legs):
             execution = executions[index] if index < len(executions) else None
@@ -225,6 +238,7 @@ class EvmRunner:
                 vm.journal.revert(savepoint)
             return
         record_growth(self.system, growth)
+        self.meters.add_growth(growth, Origin.BATCH)  # Even a forced wrapper pays the base fee.
         for leg, execution in zip(legs, executions, strict=True):
             receipt = make_receipt(bundle.id, leg.transaction, execution, True, execution.gas_used)
             yield from self._include(self.vms[leg.rollup], receipt, execution)

@@ -51,6 +51,7 @@ class OpenBlock:
         logs = {rollup: auditor.steps for rollup, auditor in auditors.items()}
         self.supervisor = Supervisor(config.security, context, system, config.vm_factories, logs)
         self.evm = EvmRunner(config, context, system, vms)
+        self.meters = self.evm.meters
         self.run_last_legs = self.evm.apply_mixed
         """Runs the legs that wait until every other verdict of their bundle is YES (A48)."""
         self.controller = Controller(genesis, self.evm, items) if genesis.is_development else None

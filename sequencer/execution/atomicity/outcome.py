@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import NamedTuple
 
+from sequencer.execution.atomicity.meters import MeterRules
 from sequencer.execution.atomicity.pending_item import Participant, PendingItem
 from sequencer.execution.security.supervisor import NO_SECURED_ROLLUPS, SecurityConfig
 from sequencer.execution.staking.unbonding import StakingRules
@@ -52,8 +53,7 @@ class ExecutionConfig:
     """The first height of each rollup that can receive transfers, in order of id (A19, A53)."""
     is_development: bool = False
     """Whether the EVM rollups follow the rules of a development network (A43)."""
-    gas_parameters: Mapping[RollupId, Parameters] = field(default_factory=dict)
-    """The parameters of each rollup that has a gas rate of its own (A36)."""
+    meters: Mapping[RollupId, MeterRules] = field(default_factory=dict)
     directory_operations: OperationTable = field(default_factory=dict)
     """The system operations that register rollups and set executors' keys (A51, A52)."""
     geth_rollups: Collection[RollupId] = ()
@@ -61,10 +61,6 @@ class ExecutionConfig:
     security: SecurityConfig = NO_SECURED_ROLLUPS
     sends_at_commit: Collection[RollupId] = ()
     """The rollups whose transfers leave when their bundle commits. Those of the others wait for finality (W7)."""
-
-    def get_gas_parameters(self, budget: RollupId) -> Parameters:
-        """Return the parameters that govern a gas budget (A34)."""
-        return self.gas_parameters.get(budget, self.parameters)
 
 
 class BundleOutcome(NamedTuple):
@@ -78,6 +74,7 @@ COMMIT = BundleOutcome(Status.COMMIT, "")
 CONTENDED = BundleOutcome(Status.ABORT, "CONTENDED")
 DEPOSIT_UNFUNDED = BundleOutcome(Status.ABORT, "DEPOSIT_UNFUNDED")
 STATE_FULL = BundleOutcome(Status.ABORT, "STATE_FULL")
+UNDERPRICED = BundleOutcome(Status.ABORT, "UNDERPRICED")
 STATE_UNFUNDED = BundleOutcome(Status.ABORT, "STATE_UNFUNDED")
 
 

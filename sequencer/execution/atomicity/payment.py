@@ -1,25 +1,32 @@
 """What a bundle pays. All of it is burned, and a forced bundle pays nothing (B8).
 
-1. The *fee* is for the bundle's size and work, and prepays the state of its transfers and of a new nonce key. It is due
-   at admission, whatever the outcome (A17).
-2. The *key fee* is for the keys that a waiting bundle keeps others from using. It is zero for a bundle that is decided
-   promptly, and for a small bundle that only waits behind others (A25).
-3. The *state fee* is for the bytes that a commit adds to the state (A28).
+1. At admission, it pays for its size and work and for what it reserves, whatever its outcome (A17).
+2. If it waits, it pays for its slots, and for its keys once it is slow (A25).
+3. If it commits, it pays for the bytes that it adds to the state (A28).
 
-While a bundle waits, a *deposit* that covers the last two is withheld, so its payer cannot abort it by spending.
+Each part has a lowest fee, and a *surcharge* for every resource whose price is raised (A54). While a bundle waits, a
+*deposit* for its keys and its state is withheld, so its payer cannot abort it by spending.
 """
 
 from __future__ import annotations
 
-from sequencer.execution.atomicity import gas_budget
+from collections.abc import Iterable, Mapping
+from typing import NamedTuple
+
+from sequencer.execution.atomicity.meters import Meters
 from sequencer.execution.atomicity.open_block import OpenBlock
 from sequencer.execution.atomicity.origin import Origin
 from sequencer.execution.atomicity.outcome import ExecutionConfig
 from sequencer.execution.atomicity.pending_item import PendingItem
+from sequencer.execution.atomicity.pending_table import count_slots
+from sequencer.execution.atomicity.state_quota import Growth, sum_growth
 from sequencer.execution.atomicity.system import system_state
 from sequencer.protocol.items import fees
 from sequencer.protocol.items.bundle import MAX_ACCESS_KEYS_PER_LEG, Bundle
-from sequencer.protocol.items.secured_bundle import compute_budgeted_gas
+from sequencer.protocol.items.fees import Usage
+from sequencer.protocol.items.outcome import Reason, Rejection
+from sequencer.protocol.pricing import MIN_PRICE, Resource, round_price
+from sequencer.protocol.primitives import RollupId
 from sequencer.vm.plugin import compute_max_growth
 
 FREE_HEIGHTS = 3
@@ -28,55 +35,100 @@ FREE_KEYS = 8
 """The number of keys that a bundle holds for free while other bundles delay it. It covers two swaps."""
 
 
-def compute_fee(bundle: Bundle, origin: Origin, config: ExecutionConfig) -> int:
+class Quote(NamedTuple):
+    """A fee in fee units."""
+
+    fee: int = 0
+    """No price counts as higher than the bundle's `max_price`."""
+    refusal: Rejection | None = None
+    """Names a price that is higher."""
+
+
+def quote_admission(meters: Meters, config: ExecutionConfig, bundle: Bundle, origin: Origin = Origin.BATCH) -> Quote:
     """Return what the bundle pays at admission."""
-    return 0 if origin is Origin.FORCED else fees.compute_fee(bundle, config.parameters)
+    if origin is Origin.FORCED:
+        return Quote()
+    fee, usage = fees.compute_fee(bundle, config.parameters), fees.list_usage(bundle, config.security.settings)
+    return _add_surcharges(meters, config, bundle, fee, usage) if usage else Quote(fee)
 
 
-def compute_state_fee(growth: int, origin: Origin, config: ExecutionConfig) -> int:
-    """Return the fee for adding `growth` bytes. Deletions earn no refund, because anyone may delete a `kv/` key."""
-    return 0 if origin is Origin.FORCED else config.parameters.fee_per_state_byte * max(growth, 0)
+def quote_growth(block: OpenBlock, bundle: Bundle, origin: Origin, growth: Mapping[RollupId, Growth]) -> Quote:
+    """Return the state fee. Deletions earn no refund, because anyone may delete a `kv/` key."""
+    usage = [Usage(namespace, Resource.STATE, each.total) for namespace, each in growth.items() if each.total > 0]
+    if origin is Origin.FORCED or not usage:
+        return Quote()
+    fee = block.config.parameters.fee_per_state_byte * max(sum_growth(growth), 0)
+    return _add_surcharges(block.meters, block.config, bundle, fee, usage)
 
 
-def compute_deposit(item: PendingItem, bundle: Bundle, config: ExecutionConfig) -> int:
-    """Return an upper bound on the sum of the key fee and the state fee."""
-    growth = sum(
-        compute_max_growth(leg) if leg.rollup in config.plugin_rollups else leg.max_growth
-        for leg in bundle.legs
-        if not config.is_external[leg.rollup]
-    )
-    return compute_state_fee(growth, item.origin, config) + _compute_key_fee(item, config.blocking_heights, config)
+def quote_waiting(block: OpenBlock, item: PendingItem, bundle: Bundle) -> tuple[Quote, int]:
+    """Return the surcharge for the slots of a bundle that starts to wait, and its deposit."""
+    if item.origin is Origin.FORCED:
+        return Quote(), 0
+    config, growth = block.config, dict[RollupId, Growth]()
+    count = count_slots(1, item.is_joint, item.work, item.excess_bytes, config.parameters)
+    count *= max(1, bundle.decide_within // config.blocking_heights)
+    usage = [Usage(rollup, Resource.SLOTS, count) for rollup in bundle.rollups]
+    slots = _add_surcharges(block.meters, config, bundle, 0, usage)
+    for leg in bundle.legs:
+        if not config.is_external[leg.rollup]:
+            size = compute_max_growth(leg) if leg.rollup in config.plugin_rollups else leg.max_growth
+            growth[leg.rollup] = Growth(growth.get(leg.rollup, Growth()).total + size)
+    keys = _quote_keys(block, item, bundle, config.blocking_heights)
+    deposit = keys.fee + quote_growth(block, bundle, item.origin, growth).fee
+    return Quote(slots.fee, slots.refusal or keys.refusal), deposit
 
 
-def spend_gas(block: OpenBlock, bundle: Bundle) -> None:
-    """Take the gas that an admitted bundle declares from the budgets of its rollups (A36, W4)."""
-    for rollup, gas in compute_budgeted_gas(bundle, block.config.security.settings).items():
-        gas_budget.spend_gas(block.system, rollup, gas, block.context.time_ms, block.config.get_gas_parameters(rollup))
+def charge(block: OpenBlock, bundle: Bundle, fee: int, origin: Origin = Origin.BATCH) -> None:
+    """Take an admitted bundle's fee and sequence number, and count what it reserves."""
+    system_state.charge(block.system, bundle, fee, origin)
+    for usage in fees.list_usage(bundle, block.config.security.settings):
+        if not usage.is_counted_later and block.meters.has(usage.namespace, usage.resource):
+            block.meters.add(usage.namespace, usage.resource, usage.amount, origin)
 
 
 def hold_deposit(block: OpenBlock, item: PendingItem, bundle: Bundle) -> None:
-    """Withhold the deposit of a bundle that starts to wait."""
-    item.deposit = compute_deposit(item, bundle, block.config)
+    """Charge a bundle that starts to wait for its slots, and withhold its deposit."""
+    system_state.burn(block.system, bundle.payer, item.slot_fee)
     system_state.hold(block.system, bundle.payer, item.deposit)
+    item.fee += item.slot_fee
 
 
 def release_deposit(block: OpenBlock, item: PendingItem, bundle: Bundle) -> None:
-    """Return the deposit of a bundle that has waited, and charge its key fee."""
-    heights = min(max(block.context.height - item.context.height - FREE_HEIGHTS, 0), block.config.blocking_heights)
-    key_fee = min(_compute_key_fee(item, heights, block.config), item.deposit)
+    """Return the deposit of a bundle that has waited, and charge it for its keys."""
+    age = block.context.height - item.context.height
+    heights = min(max(age - FREE_HEIGHTS, 0), block.config.blocking_heights)
+    key_fee = min(_quote_keys(block, item, bundle, heights).fee, item.deposit)
     # mutant: no_refund
     system_state.hold(block.system, bundle.payer, -item.deposit)
     system_state.burn(block.system, bundle.payer, key_fee)
     item.fee, item.deposit = item.fee + key_fee, 0
+    for holder in item.participants.values() if key_fee and heights else ():
+        if holder.waits_elsewhere and holder.dependents:
+            duration_ms = (block.context.time_ms - item.context.time_ms) * heights // age
+            block.meters.add_duration(holder.rollup, Resource.KEYS, 1, duration_ms)
 
 
-def _compute_key_fee(item: PendingItem, heights: int, config: ExecutionConfig) -> int:
-    if item.origin is Origin.FORCED:
-        return 0
-    holders = [each for each in item.participants.values() if each.waits_elsewhere]
+def _quote_keys(block: OpenBlock, item: PendingItem, bundle: Bundle, heights: int) -> Quote:
+    config, holders = block.config, [each for each in item.participants.values() if each.waits_elsewhere]
     keys = sum(MAX_ACCESS_KEYS_PER_LEG if each.access is None else len(each.access) for each in holders)
     first_keys = min(keys, FREE_KEYS) if item.can_time_out or item.has_deps else 0
     # A bundle that aborts behind an unresolved ancestor goes on holding its keys, so it pays for them in advance.
     excess_heights = config.blocking_heights if any(each.unresolved_ancestors for each in holders) else heights
     # mutant: held_keys_free
-    return config.parameters.fee_per_key_height * (first_keys * heights + max(keys - FREE_KEYS, 0) * excess_heights)
+    amount = first_keys * heights + max(keys - FREE_KEYS, 0) * excess_heights
+    usage = [Usage(each.rollup, Resource.KEYS, amount) for each in holders if amount]
+    return _add_surcharges(block.meters, config, bundle, config.parameters.fee_base * amount, usage)
+
+
+def _add_surcharges(meters: Meters, config: ExecutionConfig, bundle: Bundle, fee: int, usage: Iterable[Usage]) -> Quote:
+    limit, refusal = bundle.max_price * MIN_PRICE, None
+    for each in usage:
+        meter = each.namespace, each.resource
+        if meters.has(*meter) and (price := meters.get_price(*meter)) > MIN_PRICE:
+            fee += fees.compute_surcharge(each, min(price, limit), config.parameters)
+            if price > limit:
+                problem = f"the price of {each.resource} on {config.names[each.namespace]} is {round_price(price)}"
+                detail = f"is {bundle.max_price}, but {problem}; raise it, or wait for the price to fall"
+                refusal = Rejection(Reason.UNDERPRICED, "item.body.max_price", detail)
+    return Quote(fee, refusal)

@@ -185,6 +185,7 @@ class PendingItem:
         "participants",
         "position",
         "progress_at_last_run",
+        "slot_fee",
         "status",
         "transfer",
         "work",
@@ -210,6 +211,8 @@ class PendingItem:
         self.excess_bytes = 0 if bundle is None else bundle.excess_bytes
         self.fee = 0
         """What the bundle has paid so far."""
+        self.slot_fee = 0
+        """What it pays if it starts to wait (A25)."""
         self.deposit = 0
         """What is withheld from its payer until the decision (A17)."""
         self.outputs: dict[int, Outputs] = {}

@@ -20,6 +20,7 @@ from pyrsistent import pmap
 from pyrsistent.typing import PMap
 
 from sequencer.execution.atomicity.access_index import AccessIndex
+from sequencer.execution.atomicity.meters import Meters
 from sequencer.execution.atomicity.origin import Origin
 from sequencer.execution.atomicity.outcome import ExecutionConfig
 from sequencer.execution.atomicity.pending_item import MULTIPLE_PARTNERS, Participant, PendingItem, compute_access
@@ -28,6 +29,7 @@ from sequencer.protocol.items.bundle import GAS_PER_WORK, Bundle
 from sequencer.protocol.items.outcome import Reason, Rejection, Status
 from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.parameters import Parameters
+from sequencer.protocol.pricing import Resource
 from sequencer.protocol.primitives import Digest, Height, RollupId
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.vm.interface import BlockContext
@@ -41,6 +43,8 @@ EXCESS_BYTES_PER_SLOT = 2_048
 PARTNER_SHARE = 3
 """The number of joint bundles that one partner may have per free slot, which gives it three quarters of the slots."""
 
+MAX_METERED_MS = 1_000
+"""The most time that one block counts for occupied slots, so that a stalled network does not raise their price."""
 _POSITION = attrgetter("position")
 
 
@@ -58,6 +62,12 @@ class PendingLimit(StrEnum):
     """Bounds the size of the pending records, which list each item's direct ancestors."""
     EXCESS_BYTES = "excess_bytes"
     """Bounds the memory that large waiting bundles occupy."""
+
+
+def count_slots(items: int, joint_bundles: int, work: int, excess_bytes: int, parameters: Parameters) -> int:
+    """Return the largest part of a limit that some items take, as a part of `max_pending_items_per_rollup` (A25)."""
+    joint = joint_bundles * parameters.max_pending_items_per_rollup // parameters.max_joint_bundles_per_rollup
+    return max(items, joint, work // WORK_PER_SLOT, excess_bytes // EXCESS_BYTES_PER_SLOT)
 
 
 class RollupBacklog:
@@ -167,6 +177,14 @@ class PendingTable:
         """Return the height before the oldest undecided item of each rollup that has one (A11)."""
         backlogs = {rollup: each.undecided.values() for rollup, each in self.rollups.items() if each.undecided}
         return {rollup: next(iter(items)).context.height - 1 for rollup, items in backlogs.items()}
+
+    def meter_slots(self, meters: Meters) -> None:
+        """Count the slots that were occupied since the previous block, on the rollups that are a quarter full (A54)."""
+        parameters, capacity = self._config.parameters, self._config.parameters.max_pending_items_per_rollup
+        for rollup, each in self.rollups.items() if self.items else ():
+            slots = count_slots(each.item_count, each.joint_count, each.work, each.excess_bytes, parameters)
+            if 4 * (slots := max(slots, each.edge_count // EDGES_PER_SLOT)) >= capacity:
+                meters.add_duration(rollup, Resource.SLOTS, min(slots, capacity), MAX_METERED_MS)
 
     def get_records(self) -> Mapping[Digest, PendingRecord]:
         """Return the records by id, which later changes do not affect. It is the same object until an item changes."""

@@ -10,25 +10,29 @@ from __future__ import annotations
 from collections.abc import Generator, Sequence
 from dataclasses import dataclass
 
-from sequencer.execution.atomicity import gas_budget
+from sequencer.execution.atomicity import admission, payment
 from sequencer.execution.atomicity.decisions import BlockDecisions
+from sequencer.execution.atomicity.open_block import OpenBlock
+from sequencer.execution.atomicity.origin import Origin
 from sequencer.execution.atomicity.outcome import COMMIT, BundleOutcome
-from sequencer.execution.atomicity.state_quota import check_prepaid_room
-from sequencer.execution.atomicity.system import system_state
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.committee import CommitteeSource
 from sequencer.protocol.crypto.pvss import SHARE_BYTES, Ciphertext
 from sequencer.protocol.crypto.signatures import Verifier
-from sequencer.protocol.items import fees
 from sequencer.protocol.items.bundle import Bundle
-from sequencer.protocol.items.encrypted_bundle import compute_label, get_block_capacity, get_declared_gas, unpad
-from sequencer.protocol.items.evm_bundle import ENCRYPTED_BUDGET
+from sequencer.protocol.items.encrypted_bundle import (
+    MAX_ENCRYPTED_PER_BLOCK,
+    compute_label,
+    get_block_capacity,
+    get_declared_gas,
+    unpad,
+)
 from sequencer.protocol.items.item import ClientItem, check_plaintext
 from sequencer.protocol.items.outcome import ItemResult, Reason, Rejection, Status
-from sequencer.protocol.primitives import ValidatorIndex
+from sequencer.protocol.pricing import Resource
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, ValidatorIndex
 from sequencer.protocol.share_allocation import ShareAllocation, ValidatorShares, allocate_shares
-from sequencer.protocol.state.journal import Journal
 
 WRONG_RECIPIENTS = BundleOutcome(Status.ABORT, "WRONG_RECIPIENTS")
 BAD_CIPHERTEXT = BundleOutcome(Status.ABORT, "BAD_CIPHERTEXT")
@@ -134,13 +138,13 @@ class BlockDecryption:
     def lacks_shares(self) -> bool:
         return self.round is not None and not self.round.is_complete
 
-    def run(self, bundles: Sequence[Bundle], system: Journal) -> Generator[int, None, None]:
+    def run(self, bundles: Sequence[Bundle], block: OpenBlock) -> Generator[int, None, None]:
         """Process the block's encrypted bundles in order, yielding the work done after each step.
 
         Once `round` is set, the caller must complete it before it resumes the generator.
         """
         self._allocation = allocate_shares(self._committees.get_committee(self._header.epoch))
-        yield from self._admit(bundles, system)
+        yield from self._admit(bundles, block)
         valid: list[tuple[_Admitted, Ciphertext]] = []
         for admitted in self._admissions:
             if isinstance(admitted, _Admitted):
@@ -169,25 +173,19 @@ class BlockDecryption:
             outcome = _make_plaintext_abort(result.reason) if result.status is Status.INADMISSIBLE else COMMIT
         return decisions.add(admitted.bundle.id, (self._header.height, len(results)), outcome, admitted.fee)
 
-    def _admit(self, bundles: Sequence[Bundle], system: Journal) -> Generator[int, None, None]:
-        """Consume sequence numbers and fees. Set gas aside, so that no revealed plaintext lacks it (H6)."""
-        parameters, room = self._genesis.parameters, get_block_capacity(self._allocation)
-        quotas = self._genesis.state_quotas
-        available_gas = gas_budget.get_available_gas(
-            system.get_amount, ENCRYPTED_BUDGET, self._header.time_ms, parameters
-        )
+    def _admit(self, bundles: Sequence[Bundle], block: OpenBlock) -> Generator[int, None, None]:
+        """Consume sequence numbers, fees and gas, so that no revealed transaction lacks gas or is underpriced (H6)."""
+        room = capacity = get_block_capacity(self._allocation)
         for bundle in bundles:
-            fee, gas = fees.compute_fee(bundle, parameters), get_declared_gas(bundle)
-            rejection = system_state.check_payer(system, bundle, self._header.height, fee)
-            if rejection is None and not room:
-                rejection = Rejection(Reason.DECRYPTION_FULL, "item")
-            elif rejection is None and gas and available_gas <= 0:
-                rejection = Rejection(Reason.GAS_FULL, "item")
-            rejection = rejection or check_prepaid_room(bundle, system.get_amount, quotas)
-            self._admissions.append(rejection or _Admitted(bundle, fee))
+            quote = payment.quote_admission(block.meters, block.config, bundle)
+            rejection = admission.check_payer(block, bundle, Origin.BATCH, quote)
             if rejection is None:
-                system_state.charge(system, bundle, fee)
-                room, available_gas = room - 1, available_gas - gas
+                rejection = admission.check_gas(block, bundle) if room else Rejection(Reason.DECRYPTION_FULL, "item")
+            self._admissions.append(rejection or _Admitted(bundle, quote.fee))
+            if rejection is None:
+                payment.charge(block, bundle, quote.fee)
+                block.meters.add(SYSTEM_NAMESPACE, Resource.DECRYPTIONS, MAX_ENCRYPTED_PER_BLOCK // capacity)
+                room -= 1
             yield 1
 
     def _verify(self, admitted: _Admitted) -> Ciphertext | None:

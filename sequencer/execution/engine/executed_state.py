@@ -10,11 +10,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import islice
 
-from sequencer.execution.atomicity import gas_budget
 from sequencer.execution.atomicity.audit import Auditor, AuditRecord
 from sequencer.execution.atomicity.decisions import MAX_REPORTED_WAITS, DecidedHeight, DecidedItem, OutcomeWindow
 from sequencer.execution.atomicity.evm_bundles import EvmRunner
+from sequencer.execution.atomicity.meters import Meters
 from sequencer.execution.atomicity.outcome import ExecutionConfig
+from sequencer.execution.atomicity.payment import quote_admission
 from sequencer.execution.atomicity.pending_record import PendingRecord
 from sequencer.execution.atomicity.state_quota import check_prepaid_room
 from sequencer.execution.atomicity.system import system_state
@@ -46,11 +47,13 @@ from sequencer.protocol.items.evm_bundle import (
     EVM_ACCOUNT_BYTES,
     BudgetId,
     EvmBundle,
+    GasDemand,
     split_evm_account,
 )
 from sequencer.protocol.items.leaves import ExecutionEntry
 from sequencer.protocol.items.outcome import Rejection, Status
 from sequencer.protocol.items.steps import Step
+from sequencer.protocol.pricing import Resource, round_price
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address, Digest, Height, RollupId, StateValue
 from sequencer.protocol.security.records import read_progress, read_segment
 from sequencer.protocol.state.journal import Journal
@@ -92,6 +95,7 @@ class ExecutedState:
         for height in decided:
             self._window.append(height)
         self._explanations = ExplanationTable()
+        self._prices: dict[str, dict[str, int]] | None = None
         self._admission_runner: EvmRunner | None = None
         self._external_blocks: Sequence[SealedBlock] = ()
         """The blocks that this executor sealed at the latest height."""
@@ -109,6 +113,7 @@ class ExecutedState:
             self._explanations.add(each)
         self._history.append(version)
         self._latest, self._system, self._admission_runner = version, Journal(version.system), None
+        self._prices = None
         self._window.append(decided_height)
 
     @property
@@ -309,11 +314,12 @@ class ExecutedState:
 
         `expected_sequence` and `pending_fees` account for the payer's bundles that are already queued.
         """
-        fee = pending_fees + bundle.value + fees.compute_fee(bundle, self._config.parameters)
+        fee, refusal = quote_admission(self.meters, self._config, bundle)
+        fee = 0 if refusal else pending_fees + bundle.value + fee
         rejection = system_state.check_admission(
             bundle, height, expected_sequence, self.get_fee_balance(bundle.payer), fee
         )
-        return rejection or check_prepaid_room(bundle, self._system.get_amount, self._config.state_quotas)
+        return rejection or refusal or check_prepaid_room(bundle, self._system.get_amount, self._config.state_quotas)
 
     def check_header(self, header: BundleHeader, size: int, pending_fees: int) -> Rejection | None:
         """Like `check_admission` for the next block, but with the lowest fee of an item of `size` bytes (O8)."""
@@ -337,15 +343,33 @@ class ExecutedState:
             self._admission_runner = self.make_evm_runner()
         return self._admission_runner.check(bundle, reserved)
 
-    def get_available_gas(self, budget: BudgetId) -> int:
-        """Return the gas that a mempool may pass on after the latest block (A34)."""
-        parameters = self._config.get_gas_parameters(budget)
-        return gas_budget.get_available_gas(self._system.get_amount, budget, self.time_ms, parameters)
+    @property
+    def meters(self) -> Meters:
+        """The prices and gas budgets after the latest block. Callers must not count any use."""
+        return Meters(self._config.meters, self._system, self.time_ms)
+
+    def describe_prices(self) -> dict[str, dict[str, int]]:
+        """Return the raised prices as whole multiples of the lowest fee, by namespace name and resource (A54)."""
+        if self._prices is None:
+            self._prices = {}
+            for namespace, resource, price in self.meters.list_raised_prices():
+                self._prices.setdefault(self._config.names[namespace], {})[resource.value] = round_price(price)
+        return self._prices
+
+    def get_spare_gas(self, demand: GasDemand) -> int:
+        """Return the gas that a mempool may pass on before this demand (A34)."""
+        return self.meters.get_spare_gas(demand)
+
+    def is_gas_scarce(self, budget: BudgetId) -> bool:
+        """Return whether more than half of a budget is spent."""
+        return 2 * self.meters.get_available_gas(budget) < self._config.meters[budget].gas_burst
+
+    def get_gas_price(self, budget: BudgetId) -> int:
+        """Return the price of the gas that a bundle declares (A54)."""
+        return self.meters.get_price(budget, Resource.GAS)
 
     def get_base_fee(self, budget: BudgetId) -> int:
-        """Return the base fee of a rollup's next block in wei. It is 0 for the budgets of wrappers and plaintexts."""
-        if budget not in self._config.evm_rollups:
-            return 0
+        """Return the base fee of an embedded EVM rollup's next block in wei."""
         state, config = self._latest.states[budget], self._config
         return read_chain_settings(state, config.is_development).compute_base_fee(read_head(state), config.parameters)
 

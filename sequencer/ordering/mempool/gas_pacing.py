@@ -1,10 +1,9 @@
 """Release Ethereum transactions no faster than each gas budget admits them, and the highest tips first (A34, O10).
 
 A transaction that is ordered while its budget is spent or its fee is too low has no effect, and counts as spam against
-its lane (L9). The gas that a transaction needs is unknown until it runs, and its gas limit is a poor estimate because
-unused gas is free. A pacer therefore scales the limits by the fraction that recent transactions really used. Both
-amounts exclude the gas that every transaction spends. The declared gas of an encrypted bundle counts in full, because
-a block sets all of it aside (H6).
+its lane (L9). The gas that a transaction needs is unknown until it runs. Unused gas is free, so a pacer counts a gas
+limit in full only while the budget is scarce, which nobody can cause without paying. A bundle pays for all the gas that
+it declares, so that always counts.
 """
 
 from __future__ import annotations
@@ -17,20 +16,21 @@ from itertools import count
 from typing import Protocol
 
 from sequencer.protocol.items.evm_bundle import ENCRYPTED_BUDGET, BudgetId, GasDemand
+from sequencer.protocol.pricing import MIN_PRICE
 from sequencer.protocol.primitives import QueueKey
 
-PRIOR_GAS = 1_000_000
-"""Counts as declared and used, so that the estimate equals the gas limit until much gas has been left unused."""
-SAFETY_FACTOR = 2
-"""Allows for refunds and for variation between transactions."""
-MEMORY_BLOCKS = 8
-"""Each block reduces the weight of earlier ones by the inverse of this number."""
+LIKELY_GAS_FACTOR = 4
+"""While gas is plentiful, a transaction counts with at most this multiple of its minimum gas."""
 
 
 class GasState(Protocol):
     """The budgets and prices after the latest executed block."""
 
-    def get_available_gas(self, budget: BudgetId) -> int: ...
+    def get_spare_gas(self, demand: GasDemand) -> int: ...
+
+    def is_gas_scarce(self, budget: BudgetId) -> bool: ...
+
+    def get_gas_price(self, budget: BudgetId) -> int: ...
 
     def get_base_fee(self, budget: BudgetId) -> int: ...
 
@@ -43,10 +43,9 @@ class BudgetQueue:
     """The nonce keys whose next transaction waits for gas or for a lower base fee, in order of arrival."""
     min_tip: int = 0
     """The highest tip that is still waiting. A transaction that offers less must not overtake it."""
-    backlog_certain: int = 0
-    backlog_possible: int = 0
-    recently_possible: int = 0
-    recently_used: int = 0
+    likely_gas: int = 0
+    max_gas: int = 0
+    """The sum of the gas limits in the backlog."""
 
 
 class GasPacer:
@@ -62,40 +61,25 @@ class GasPacer:
         """Record that an item has entered the backlog (`sign` is 1) or left it (-1)."""
         for demand in demands:
             queue = self.queues[demand.budget]
-            queue.backlog_certain += sign * demand.certain
-            queue.backlog_possible += sign * demand.possible
+            queue.likely_gas += sign * min(demand.certain + demand.possible, LIKELY_GAS_FACTOR * demand.certain)
+            queue.max_gas += sign * (demand.certain + demand.possible)
 
-    def on_executed(self, usage: Iterable[tuple[GasDemand, int]]) -> None:
-        """Learn from the gas that the backlog used in a block. A spent budget discards what was learned about it."""
-        for queue in self.queues.values():
-            queue.recently_possible = queue.recently_possible * (MEMORY_BLOCKS - 1) // MEMORY_BLOCKS
-            queue.recently_used = queue.recently_used * (MEMORY_BLOCKS - 1) // MEMORY_BLOCKS
-        for demand, gas_used in usage:
-            queue = self.queues[demand.budget]
-            queue.recently_possible += demand.possible
-            queue.recently_used += max(0, gas_used - demand.certain)
-        for budget, queue in self.queues.items():
-            if self.state.get_available_gas(budget) <= 0:
-                queue.recently_possible = queue.recently_used = 0
-
-    def has_room(self, budget: BudgetId) -> bool:
-        """Return whether another transaction may enter the backlog. It may exceed the share, so large ones fit too."""
-        if self.is_paused:
-            return False
-        queue = self.queues[budget]
-        possible = PRIOR_GAS + queue.recently_possible
-        used = min(possible, PRIOR_GAS + SAFETY_FACTOR * queue.recently_used)
-        expected = queue.backlog_certain + queue.backlog_possible * used // possible
-        return expected * self.committee_size < self.state.get_available_gas(budget)
+    def has_room(self, demand: GasDemand) -> bool:
+        """Return whether a demand may enter the backlog. It may exceed the share, so large ones fit too."""
+        queue = self.queues[demand.budget]
+        expected = queue.max_gas if self.state.is_gas_scarce(demand.budget) else queue.likely_gas
+        return not self.is_paused and expected * self.committee_size < self.state.get_spare_gas(demand)
 
     def get_tip(self, demand: GasDemand) -> int:
         """Return the wei per gas that the demand offers above the base fee. It is negative if its fee is too low."""
+        if demand.max_price:
+            return min(0, demand.max_price * MIN_PRICE - self.state.get_gas_price(demand.budget))
         return min(demand.max_priority_fee, demand.max_fee - self.state.get_base_fee(demand.budget))
 
     def find_unmet(self, demands: Iterable[GasDemand]) -> GasDemand | None:
         """Return the first demand for which an item has to wait, or None if it may enter the backlog."""
         for demand in demands:
-            if self.get_tip(demand) < self.queues[demand.budget].min_tip or not self.has_room(demand.budget):
+            if self.get_tip(demand) < self.queues[demand.budget].min_tip or not self.has_room(demand):
                 return demand
         return None
 
@@ -120,10 +104,16 @@ class GasPacer:
             turns = count()
             heap = [(-self.get_tip(demand), next(turns), key) for key, demand in queue.waiting.items()]
             heapq.heapify(heap)
-            while heap and heap[0][0] <= 0 and self.has_room(budget) and (budget != ENCRYPTED_BUDGET or can_decrypt()):
+            smallest = GasDemand(
+                budget, 0, is_small_escape=any(each.is_small_escape for each in queue.waiting.values())
+            )
+            while heap and heap[0][0] <= 0 and self.has_room(smallest):
+                if budget == ENCRYPTED_BUDGET and not can_decrypt():
+                    break
                 key = heapq.heappop(heap)[2]
                 queue.min_tip = max(0, -heap[0][0]) if heap else 0
-                served = queue.waiting.get(key)
+                if (served := queue.waiting.get(key)) is None or not self.has_room(served):
+                    continue
                 promote(key)
                 if (following := queue.waiting.get(key)) is not None and following != served:
                     heapq.heappush(heap, (-self.get_tip(following), next(turns), key))

@@ -12,7 +12,7 @@ proportion to its rank for a transaction's nonce key, so that usually only one i
 from __future__ import annotations
 
 from collections import OrderedDict, deque
-from collections.abc import Callable, Collection, Container, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Protocol, TypeAlias
 
@@ -51,7 +51,7 @@ from sequencer.protocol.host.effects import (
 )
 from sequencer.protocol.items.bundle import BundleHeader
 from sequencer.protocol.items.encrypted_bundle import MAX_ENCRYPTED_PER_BLOCK
-from sequencer.protocol.items.evm_bundle import AdmissionState, EvmBundle, GasDemand
+from sequencer.protocol.items.evm_bundle import AdmissionState, EvmBundle
 from sequencer.protocol.items.item import CheckedItem, ClientItem, compute_item_id
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.parameters import Parameters
@@ -78,7 +78,6 @@ INITIAL_GOSSIP_LIMIT = 4 * INITIAL_LIMIT
 MAX_FINALIZATION_TIMES = 1_024
 _OVERLOADED = Rejection(Reason.QUEUE_FULL, "item", "the node has a backlog; wait, then resend from this item onwards")
 _NO_CONSUMERS: Mapping[Nonce, Digest] = {}
-_NO_GAS: Mapping[bytes, int] = {}
 AddToLane: TypeAlias = Callable[[Digest, bytes, Instant], bool]
 """Queues (item id, item bytes, now) for the next batch and returns False if the lane is full."""
 
@@ -320,7 +319,6 @@ class Mempool:
         now: Instant,
         consumers: Mapping[Nonce, Digest] = _NO_CONSUMERS,
         over_capacity: Container[Digest] = (),
-        gas_used: Mapping[bytes, int] = _NO_GAS,
     ) -> None:
         """Drop consumed, expired and old transactions after a block, and requeue those that were ordered too early.
 
@@ -331,14 +329,12 @@ class Mempool:
             now: The current time.
             consumers: The bundle that consumed each (nonce key, sequence number) in the block.
             over_capacity: Bundles rejected by a rollup's pending limit. They are dropped and may be resubmitted.
-            gas_used: The gas that each Ethereum transaction used in the block, by its encoding.
         """
         self._executed_ms = now.mono_ms
         keys = dict.fromkeys(key for key in touched if key in self._nonce_keys)
         passed = (entry for key in keys for entry in self._queues.advance(key, self._accounts.get_sequence(*key)))
         consumed = list({entry.id: entry for entry in passed}.values())
         self._report_to_windows(consumed, height, now)
-        self._pacer.on_executed(_list_gas_usage(consumed, gas_used))
         for done in consumed:
             self._drop_consumed(done, consumers)
         for item_id in own_delivered:
@@ -721,10 +717,3 @@ class Mempool:
             self._reservations.update(nonce, None if newest is None else newest.signed)
             if nonce[0] not in self._nonce_keys:
                 self._lane_queue.pop(nonce[0], None)
-
-
-def _list_gas_usage(entries: Iterable[MempoolEntry], gas_used: Mapping[bytes, int]) -> Iterator[tuple[GasDemand, int]]:
-    for entry in entries if gas_used else ():
-        if isinstance(entry.signed, EvmBundle):
-            legs = zip(entry.signed.demands, entry.signed.transactions, strict=True)
-            yield from ((demand, gas_used[each.raw]) for demand, each in legs if each.raw in gas_used)

@@ -129,13 +129,15 @@ def peek_evm_bundle_id(item: bytes) -> Digest:
 
 
 BudgetId: TypeAlias = RollupId
-"""Names a gas budget by the id of its embedded EVM rollup (A34)."""
+"""Names a gas budget by the id of its rollup (A34)."""
 ENCRYPTED_BUDGET: BudgetId = 0
 """The budget of all encrypted bundles, whose rollups are unknown when they are admitted (H6)."""
+RESERVE_DIVISOR = 8
+"""This part of a budget's burst is kept from bundles that declare their gas, so that they cannot stop exits (A34)."""
 
 
 class GasDemand(NamedTuple):
-    """What one leg or encrypted bundle asks of a budget, and what it offers in wei per gas."""
+    """What an Ethereum transaction or a bundle asks of a budget, and what it offers. Fees are in wei per gas."""
 
     budget: BudgetId
     certain: int
@@ -144,6 +146,15 @@ class GasDemand(NamedTuple):
     """The further gas that it may take."""
     max_fee: int = 0
     max_priority_fee: int = 0
+    max_price: int = 0
+    """That of a bundle, which pays in fee units for all the gas that it declares. It is 0 for a transaction."""
+    is_small_escape: bool = False
+
+    def compute_min_budget(self, burst: int) -> int:
+        """Return the lowest budget that admits the demand, given the budget's burst (A34)."""
+        if self.is_small_escape:
+            return 1 - burst // RESERVE_DIVISOR
+        return min(self.certain + burst // RESERVE_DIVISOR, burst) if self.max_price else 1
 
 
 class AdmissionState(Protocol):

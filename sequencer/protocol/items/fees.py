@@ -1,12 +1,19 @@
-"""The parts of a bundle's fee that follow from the bundle alone (A17).
+"""A bundle's lowest fee, and the resources that it reserves at admission (A17, A54).
 
-Execution adds the fees that depend on state: those for holding keys while pending (A25) and for state growth (A28).
+Execution adds what depends on the state: the prices, the fees for waiting (A25) and the fee for state growth (A28).
 """
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from sequencer.protocol.chain.kinds import Kind
 from sequencer.protocol.items.bundle import Bundle, BundleHeader
+from sequencer.protocol.items.secured_bundle import compute_budgeted_gas, read_part
 from sequencer.protocol.parameters import Parameters
+from sequencer.protocol.pricing import MIN_PRICE, Resource
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId
 
 NONCE_KEY_BYTES = 108
 """The state size of the sequence number that a nonce key's first bundle creates."""
@@ -14,6 +21,50 @@ DELIVERY_BYTES = 121
 """The most state that a delivery creates: the recipient's balance."""
 MAX_FRAMING_BYTES = 39
 """The most by which an item is longer than `Bundle.size`: its kind and the headers of two arrays and 17 signatures."""
+GAS_PER_WORK_FEE = 250
+"""The gas whose surcharge is based on `fee_per_work`. By default, a fee unit then buys as much gas as a gwei."""
+VERIFICATION_BYTES = 128 << 10
+"""What a complete upload counts in addition to its size, because a block verifies only one (W8)."""
+
+
+class Usage(NamedTuple):
+    """An amount of a resource for which a bundle pays."""
+
+    namespace: RollupId
+    resource: Resource
+    amount: int
+    is_counted_later: bool = False
+    """Whether the meter counts what really happens instead of this amount."""
+
+
+def list_usage(bundle: Bundle, secured: Mapping[RollupId, Kind]) -> list[Usage]:
+    """Return what a bundle reserves at admission. An ordinary transfer reserves nothing."""
+    usage = [] if bundle.sequence else [Usage(SYSTEM_NAMESPACE, Resource.STATE, NONCE_KEY_BYTES)]
+    if not (secured or bundle.legs[0].entries or bundle.declared_gas or bundle.sends):
+        return usage
+    usage += [Usage(budget, Resource.GAS, gas) for budget, gas in compute_budgeted_gas(bundle, secured).items()]
+    for (source, destination), count in bundle.sends.items():
+        if destination != SYSTEM_NAMESPACE:
+            # A secured rollup's transfers arrive so much later that they would all be paid before the price rose.
+            usage.append(Usage(destination, Resource.STATE, DELIVERY_BYTES * count, source not in secured))
+            usage.append(Usage(destination, Resource.SLOTS, count, True))
+    if bundle.is_encrypted:
+        usage.append(Usage(SYSTEM_NAMESPACE, Resource.DECRYPTIONS, 1, True))
+    elif bundle.is_upload:
+        size, offset, part = read_part(bundle)
+        amount = len(part) + VERIFICATION_BYTES * (offset + len(part) == size)
+        usage.append(Usage(SYSTEM_NAMESPACE, Resource.UPLOADS, amount))
+    return usage
+
+
+def compute_surcharge(usage: Usage, price: int, parameters: Parameters) -> int:
+    """Return the fee units that a price adds to the lowest fee."""
+    fee, units = {
+        Resource.GAS: (parameters.fee_per_work, GAS_PER_WORK_FEE),
+        Resource.STATE: (parameters.fee_per_state_byte, 1),
+        Resource.UPLOADS: (parameters.fee_per_byte, 1),
+    }.get(usage.resource, (parameters.fee_base, 1))
+    return fee * usage.amount * (price - MIN_PRICE) // (units * MIN_PRICE)
 
 
 def compute_min_fee(header: BundleHeader, item_bytes: int, parameters: Parameters) -> int:
@@ -28,7 +79,7 @@ def compute_prepaid_bytes(bundle: Bundle) -> int:
 
 
 def compute_fee(bundle: Bundle, parameters: Parameters) -> int:
-    """Return the fee for ordering, executing and storing a bundle, which is due whatever its outcome."""
+    """Return the fee for ordering, executing and storing a bundle at the lowest prices, whatever its outcome."""
     return (
         parameters.fee_base
         + parameters.fee_per_byte * bundle.size

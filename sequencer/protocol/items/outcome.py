@@ -71,7 +71,7 @@ class Reason(str, enum.Enum):
     The same holds for a plaintext and its encrypted bundle (H5).
     """
     UNDERPRICED = "UNDERPRICED"
-    """An Ethereum transaction offers less than the base fee, or too little to replace a pending one (A29, O10)."""
+    """An item offers less than a price (A54), or too little to replace a pending Ethereum transaction (O10)."""
     CONDITION_FAILED = "CONDITION_FAILED"
     """An unsigned condition of an Ethereum transaction is false (A31)."""
     GAS_FULL = "GAS_FULL"

@@ -15,7 +15,7 @@ from msgspec import Meta
 
 from sequencer.protocol.codec import U64, WireStruct, encode
 from sequencer.protocol.crypto.hashing import Tag, hash_tagged
-from sequencer.protocol.items.bundle import MAX_DEPS, Bundle, Leg
+from sequencer.protocol.items.bundle import MAX_DEPS, Bundle, Leg, MaxPrice
 from sequencer.protocol.items.leaves import ExecutionEntry, LegIndex, MerklePath
 from sequencer.protocol.parameters import MAX_LEGS
 from sequencer.protocol.primitives import Address, Digest, Height, RollupId
@@ -33,19 +33,29 @@ class CommittedBundle(WireStruct, frozen=True, tag=1, tag_field="status"):
     deps: Annotated[tuple[Digest, ...], Meta(max_length=MAX_DEPS)]
     legs: Annotated[tuple[Leg | Digest, ...], Meta(max_length=MAX_LEGS)]
     no_wait: bool
+    max_price: MaxPrice
 
     @classmethod
     def from_bundle(cls, bundle: Bundle, rollup: RollupId) -> CommittedBundle:
         """Return the part of a bundle that concerns `rollup`."""
         legs = tuple([leg if leg.rollup == rollup else leg.digest for leg in bundle.legs])
         window = (bundle.valid_from, bundle.valid_until, bundle.decide_within)
-        return cls(bundle.payer, bundle.nonce_key, bundle.sequence, *window, bundle.deps, legs, bundle.no_wait)
+        return cls(
+            bundle.payer,
+            bundle.nonce_key,
+            bundle.sequence,
+            *window,
+            bundle.deps,
+            legs,
+            bundle.no_wait,
+            bundle.max_price,
+        )
 
     def compute_id(self, network_id: Digest) -> Digest:
         """Return the id of the whole bundle (A1)."""
         digests = [leg.digest if isinstance(leg, Leg) else leg for leg in self.legs]
         terms = (self.payer, self.nonce_key, self.sequence, self.valid_from, self.valid_until, self.decide_within)
-        return hash_tagged(Tag.BUNDLE, network_id, encode((*terms, self.deps, digests, self.no_wait)))
+        return hash_tagged(Tag.BUNDLE, network_id, encode((*terms, self.deps, digests, self.no_wait, self.max_price)))
 
 
 class AbortedBundle(WireStruct, frozen=True, tag=2, tag_field="status"):

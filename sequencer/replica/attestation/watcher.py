@@ -14,7 +14,7 @@ from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.crypto.signatures import Signer
 from sequencer.protocol.host.effects import PublishItems
 from sequencer.protocol.items.attestation import Assertion
-from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.bundle import ANY_PRICE, Bundle
 from sequencer.protocol.items.fees import NONCE_KEY_BYTES
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.secured_bundle import MAX_PART_BYTES, MAX_UPLOAD_BYTES
@@ -124,7 +124,8 @@ class Watcher:
         account, network_id = self._account, engine.genesis.network_id
         legs = enumerate(make_upload_legs(content, account), engine.get_sequence(account, NONCE_KEY))
         bundles = [
-            Bundle(network_id, account, NONCE_KEY, sequence, 0, U64_MAX, 0, (), (leg,)) for sequence, leg in legs
+            Bundle(network_id, account, NONCE_KEY, sequence, 0, U64_MAX, 0, (), (leg,), max_price=ANY_PRICE)
+            for sequence, leg in legs
         ]
         self._parts = [SignedBundle(bundle, (self._signer.sign(bundle.signing_bytes),)) for bundle in bundles]
         self._next_publication = 0

@@ -26,7 +26,7 @@ from sequencer.sdk.bridge.contract import InboxRecord, SettlementContract
 from sequencer.sdk.bridge.journal import PaymentJournal, Signed
 from sequencer.sdk.bridge.l1 import L1Client, L1Error, Poller
 from sequencer.sdk.bridge.transactions import UnconfirmedError
-from sequencer.sdk.builder import Account, BundleBuilder, make_unique, sign_bundle
+from sequencer.sdk.builder import Account, BundleBuilder, make_unique, sign_bundle, with_suggested_price
 from sequencer.sdk.client import Client
 from sequencer.sdk.epoch_sync import get_time_ms
 from sequencer.sdk.errors import ClientError, DroppedError, RejectedError, ResponseError, UnreachableError
@@ -214,6 +214,7 @@ class Bridge:
             builder = BundleBuilder(self.client.genesis).add_withdrawal(rollup, owner, payee, gwei)
             within = 0 if escape else None
             bundle = builder.build(owner, account.pending_sequences[0], account.height, decide_within=within)
+            bundle = with_suggested_price(bundle, self.client.genesis, account.prices)
             signed = sign_bundle(make_unique(bundle), [owner])
             journal.add(step, Signed(signed.id, signed.item_bytes))
             return signed

@@ -45,7 +45,14 @@ from sequencer.protocol.native import explain_missing_rollups
 from sequencer.protocol.results.claims import WITHDRAWALS_ADDRESS
 from sequencer.sdk.abi import decode_result, encode_call
 from sequencer.sdk.blocking import BlockingProxy
-from sequencer.sdk.builder import Account, BundleBuilder, get_valid_heights, sign_bundle
+from sequencer.sdk.builder import (
+    Account,
+    BundleBuilder,
+    get_valid_heights,
+    sign_bundle,
+    suggest_max_price,
+    with_suggested_price,
+)
 from sequencer.sdk.client import DEFAULT_WAIT_SECONDS, Client
 from sequencer.sdk.encryption import EncryptedItem, check_payer_option, encrypt_item, make_unfunded_error
 from sequencer.sdk.errors import (
@@ -466,7 +473,15 @@ class EvmClient(AsyncResource):
                 item = bind_and_sign(network_id, marked, keys, valid_until, conditions)
             else:
                 item = SignedItem((sign_transaction(marked[0], keys[0]),))
-            encrypted = encrypt_item(item.item_bytes, header, payer, self.client.genesis, verified, sum(limits))
+            encrypted = encrypt_item(
+                item.item_bytes,
+                header,
+                payer,
+                self.client.genesis,
+                verified,
+                sum(limits),
+                suggest_max_price(account.prices),
+            )
             assert isinstance(encrypted.plaintext, EvmBundle)
             self._check_balances(encrypted.plaintext, senders)
             sent.append((item, encrypted))
@@ -669,4 +684,5 @@ def _choose_limits(calls: Sequence[Call], simulation: BundleReport) -> list[int]
 
 
 def _sign_draft(draft: WrapperDraft, payer: AccountResponse, signers: Sequence[Account]) -> SignedItem:
-    return replace(draft.item, wrapper=sign_bundle(draft.build(payer.pending_sequences[0], payer.height), signers))
+    wrapper = with_suggested_price(draft.build(payer.pending_sequences[0], payer.height), draft.genesis, payer.prices)
+    return replace(draft.item, wrapper=sign_bundle(wrapper, signers))

@@ -17,8 +17,9 @@ DEVELOPMENT_PARAMETERS: dict[str, Any] = {
     "evm_gas_per_second": 10**9,
     "evm_gas_burst": 10**9,
     "evm_max_item_gas": 100_000_000,
+    "max_price_exponent": 0,
 }
-"""The base fee rises only above half of this rate. The cap on an item still ends an infinite loop within seconds."""
+"""No price ever rises. The cap on an item still ends an infinite loop within seconds."""
 DEVELOPMENT_LIMITS = RpcLimits(
     cpu_share=1.0,
     max_connections=4_096,

@@ -231,7 +231,7 @@ class Upgrades(Observer):
                 new = replace(new, name=previous.name, account=previous.account)
             validators.append(new)
             keys.append(PrivateKeys(signer, l1_key, secret))
-        doubled = self.rng.sample(("fee_base", "fee_per_key_height", "fee_per_state_byte", "evm_gas_burst"), 2)
+        doubled = self.rng.sample(("fee_base", "fee_per_work", "fee_per_state_byte", "evm_gas_burst"), 2)
         parameters = replace(old.parameters, **{name: 2 * getattr(old.parameters, name) for name in doubled})
         rollups = tuple(replace(each, state_quota=each.state_quota + 1) for each in old.rollups)
         draft = replace(

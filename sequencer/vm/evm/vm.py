@@ -9,7 +9,7 @@ from typing import TypeAlias
 from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.ethereum import rlp
 from sequencer.protocol.ethereum import state as layout
-from sequencer.protocol.ethereum.base_fee import encode_excess
+from sequencer.protocol.ethereum.base_fee import compute_excess, encode_excess
 from sequencer.protocol.ethereum.block import (
     BLOOM_BYTES,
     EvmBlock,
@@ -88,6 +88,8 @@ class EvmVM(JournalVM):
         """The blocks that this VM has sealed. Only a test control seals more than one."""
         self.inputs = BlockInputs()
         """What a replay of the open block will need."""
+        self.get_excess: Callable[[], int] | None = None
+        """Returns the excess that an embedded rollup's next header records (A42)."""
         self._parameters = parameters
         self._engine = engine
         self._transactions: list[IncludedTransaction] = []
@@ -145,7 +147,7 @@ class EvmVM(JournalVM):
 
         The transaction can call and change those results of `find_chain` that are in this rollup's call group (A45).
         """
-        if transaction.max_fee_per_gas < environment.base_fee:  # A forced transaction, or a call without fees (B8).
+        if transaction.max_fee_per_gas < environment.base_fee:  # It is forced or decrypted, or a call (B8, H8).
             environment = environment._replace(base_fee=transaction.max_fee_per_gas)
         if self._has_controls:
             environment = environment._replace(max_code_bytes=self.settings.max_code_bytes)
@@ -211,6 +213,10 @@ class EvmVM(JournalVM):
         """Flush the journal, and return the block that `seal` would produce."""
         parent, timestamp = layout.read_head(self.state), self.get_environment(block).timestamp
         self.journal.flush()
+        if self.get_excess is None:
+            excess = compute_excess(parent, self._gas_used, timestamp, self._parameters)
+        else:
+            excess = self.get_excess()
         header = Header(
             parent_hash=parent.hash,
             coinbase=self.settings.coinbase,
@@ -222,7 +228,7 @@ class EvmVM(JournalVM):
             gas_limit=self.gas_limit,
             gas_used=self._gas_used,
             timestamp=timestamp,
-            extra_data=encode_excess(parent, self._gas_used, timestamp, self._parameters),
+            extra_data=encode_excess(excess),
             prev_randao=self._open_block.prev_randao,
             base_fee_per_gas=self.base_fee,
         )

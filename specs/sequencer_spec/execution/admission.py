@@ -3,18 +3,27 @@
 from __future__ import annotations
 
 from sequencer_spec.encoding import U64_MAX
+from sequencer_spec.execution.charges import (
+    compute_surcharge,
+    count_gas,
+    is_underpriced,
+    lacks_gas,
+    list_counted_uses,
+    list_paid_uses,
+)
 from sequencer_spec.execution.commit_rule import reevaluate
 from sequencer_spec.execution.decisions import decide, get_result
 from sequencer_spec.execution.dependencies import link_deps, link_parents
 from sequencer_spec.execution.entry import LogEntry
 from sequencer_spec.execution.evm import geth
-from sequencer_spec.execution.evm.budgets import count_gas, get_available_gas, spend_gas
-from sequencer_spec.execution.growth import check_prepaid_room
+from sequencer_spec.execution.growth import check_prepaid_room, compute_state_fee
 from sequencer_spec.execution.limits import check_pending_limits
+from sequencer_spec.execution.meters import count_use
+from sequencer_spec.execution.plugins import compute_max_growth
 from sequencer_spec.execution.quotas import SYSTEM
 from sequencer_spec.execution.state import ChainState
 from sequencer_spec.execution.transfers import count_sends
-from sequencer_spec.execution.waiting import bound_blocking, compute_key_fee
+from sequencer_spec.execution.waiting import bound_blocking, compute_key_fee, list_key_uses, list_slot_uses
 from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.outcome import ItemResult, Status
 
@@ -48,21 +57,32 @@ def apply_bundle(state: ChainState, entry: LogEntry, bundle: Bundle) -> ItemResu
 
 def compute_fee(state: ChainState, entry: LogEntry, bundle: Bundle) -> int:
     """Return the fee, which is 0 for a forced item (A17, B8)."""
-    return 0 if entry.is_forced else state.accounts.compute_fee(bundle)
+    return 0 if entry.is_forced else compute_admission_fee(state, bundle)
+
+
+def compute_admission_fee(state: ChainState, bundle: Bundle) -> int:
+    """Return the lowest fee plus the surcharges (A17, A54)."""
+    return state.accounts.compute_fee(bundle) + compute_surcharge(state, bundle, list_paid_uses(state, bundle))
+
+
+def check_payer(state: ChainState, bundle: Bundle, is_decrypted: bool = False) -> str:
+    """Check the sequence number, window, prices, fee and prepaid bytes of a bundle that is not forced (A3)."""
+    if rejection := state.accounts.check_admission(bundle, state.height, is_decrypted):
+        return rejection
+    if is_underpriced(state, bundle, list_paid_uses(state, bundle)):
+        return "UNDERPRICED"
+    if state.fee_balances.get(bundle.payer, 0) < compute_admission_fee(state, bundle):
+        return "UNFUNDED"
+    return check_prepaid_room(state, bundle)
 
 
 def check_admission(state: ChainState, entry: LogEntry, bundle: Bundle) -> str:
     """Apply the stateful checks that precede the pending limits (A3, A36, W6, B8)."""
-    height = state.height
-    if entry.is_forced and bundle.valid_from == U64_MAX:
-        height = U64_MAX  # Such a bundle is valid only if it is forced.
-    if rejection := state.accounts.check_admission(bundle, height, entry.fee, entry.is_decrypted):
+    if entry.is_forced:  # A bundle that is valid only at the last height can only be forced.
+        return state.accounts.check_admission(bundle, U64_MAX if bundle.valid_from == U64_MAX else state.height)
+    if rejection := check_payer(state, bundle, entry.is_decrypted):
         return rejection
-    if entry.is_forced:
-        return ""
-    if rejection := check_prepaid_room(state, bundle):
-        return rejection
-    if any(get_available_gas(state, rollup) <= 0 for rollup in count_gas(state, bundle)):
+    if lacks_gas(state, bundle):
         return "GAS_FULL"
     is_escape = bundle.decide_within == 0
     if any(state.secured[rollup].refuses(is_escape) for rollup in bundle.rollups if rollup in state.secured):
@@ -71,12 +91,12 @@ def check_admission(state: ChainState, entry: LogEntry, bundle: Bundle) -> str:
 
 
 def admit(state: ChainState, entry: LogEntry, bundle: Bundle) -> None:
-    """Consume the sequence number, charge the payer, count the sends and take gas (A6, A17, A19, A36)."""
+    """Consume the sequence number, charge the payer, count the sends and the uses (A6, A17, A19, A54)."""
     state.quotas.sizes[SYSTEM] += state.accounts.admit(bundle, entry.fee, entry.is_decrypted)
     state.accounts.withhold(bundle.payer, entry.deposit)
     state.transfers.in_flight += count_sends(bundle)
-    for rollup, gas in count_gas(state, bundle).items():
-        spend_gas(state, rollup, gas)
+    for namespace, resource, amount in list_counted_uses(state, bundle):
+        count_use(state, namespace, resource, amount, entry.is_forced)
 
 
 def append_to_log(state: ChainState, entry: LogEntry) -> None:
@@ -85,6 +105,10 @@ def append_to_log(state: ChainState, entry: LogEntry) -> None:
     reevaluate(state)
     if entry.is_undecided:
         entry.is_deferred = True
+        if entry.bundle is not None and not entry.is_forced:
+            surcharge = compute_surcharge(state, entry.bundle, list_slot_uses(state, entry, entry.bundle))
+            state.accounts.settle(entry.bundle.payer, 0, surcharge)
+            entry.fee += surcharge
         entry.set_deadline(state.rollups.external, state.height + state.genesis.blocking_heights)
         bound_blocking(state, entry)
     elif entry.status is Status.ABORT and entry in state.entries:
@@ -112,7 +136,10 @@ def compute_deposit(state: ChainState, entry: LogEntry, bundle: Bundle) -> int:
         return 0
     embedded = [leg for leg in bundle.legs if leg.rollup not in state.rollups.external]
     key_deposit = compute_key_fee(state, entry, state.genesis.blocking_heights)
-    return key_deposit + state.accounts.compute_state_deposit(embedded, state.rollups.plugins)
+    growth = dict.fromkeys(bundle.rollups, 0)
+    for leg in embedded:
+        growth[leg.rollup] += compute_max_growth(leg, leg.rollup in state.rollups.plugins)
+    return key_deposit + compute_state_fee(state, bundle, growth)
 
 
 def check_may_wait(state: ChainState, entry: LogEntry, bundle: Bundle, deposit: int) -> str:
@@ -120,6 +147,11 @@ def check_may_wait(state: ChainState, entry: LogEntry, bundle: Bundle, deposit: 
     has_unknown_keys = any(keys is None for each, keys in entry.access.items() if each not in state.rollups.external)
     if (bundle.no_wait and entry.is_contended) or (has_unknown_keys and entry.would_wait):
         return "CONTENDED"
-    if state.fee_balances.get(bundle.payer, 0) < entry.fee + deposit:
+    if entry.is_forced or not entry.would_wait:
+        return ""
+    slots, keys = list_slot_uses(state, entry, bundle), list_key_uses(state, entry, state.genesis.blocking_heights)
+    if is_underpriced(state, bundle, slots + keys):
+        return "UNDERPRICED"
+    if state.fee_balances.get(bundle.payer, 0) < entry.fee + compute_surcharge(state, bundle, slots) + deposit:
         return "DEPOSIT_UNFUNDED"
     return ""

@@ -7,6 +7,7 @@ from sequencer_spec.execution.entry import LogEntry
 from sequencer_spec.execution.evm.items import copy_states, has_room, include_leg, record_growth, restore_states
 from sequencer_spec.execution.evm.wrappers import run_wrapper
 from sequencer_spec.execution.growth import account_for_bundle, account_for_delivery
+from sequencer_spec.execution.meters import count_use
 from sequencer_spec.execution.security.execution import execute_step
 from sequencer_spec.execution.state import ChainState
 from sequencer_spec.execution.transfers import compute_credit
@@ -83,7 +84,8 @@ def decide_mixed_bundle(state: ChainState, entry: LogEntry, bundle: Bundle) -> N
     if reason:
         restore_states(state, before)
         return
-    record_growth(state, before)
+    for rollup, size in record_growth(state, before).items():
+        count_use(state, rollup, "state", size)
     for leg, execution in executions:
         include_leg(state.evms[leg.rollup], leg.transaction, execution)
 

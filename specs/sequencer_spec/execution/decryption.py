@@ -7,7 +7,11 @@ from dataclasses import dataclass
 
 from sequencer_spec import pvss
 from sequencer_spec.encoding import InvalidError, require
-from sequencer_spec.execution.fees import FeeAccounts, count_prepaid_bytes
+from sequencer_spec.execution.admission import check_payer, compute_admission_fee
+from sequencer_spec.execution.charges import lacks_gas, list_counted_uses
+from sequencer_spec.execution.meters import count_use
+from sequencer_spec.execution.quotas import SYSTEM
+from sequencer_spec.execution.state import ChainState
 from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.committee import Committee
 from sequencer_spec.types.encryption import (
@@ -15,12 +19,10 @@ from sequencer_spec.types.encryption import (
     ValidatorShares,
     allocate_shares,
     compute_label,
-    get_declared_gas,
     unpad,
 )
 from sequencer_spec.types.item import CheckedItem, SignedBundle
 from sequencer_spec.types.outcome import Rejection, Status
-from sequencer_spec.types.primitives import Height
 
 MAX_ENCRYPTED_PER_BLOCK = 64
 MAX_SHARES_PER_BLOCK = 256
@@ -66,26 +68,23 @@ class Decryption:
         """The ciphertexts for which validators release shares (H7)."""
         return [each.ciphertext for each in self.bundles if each.ciphertext]
 
-    def admit(self, accounts: FeeAccounts, height: Height, gas: int, room: int) -> int:
-        """Admit and charge the bundles, given the available gas and state bytes. Return the state's growth (H6)."""
-        capacity, growth = get_capacity(self.allocation), 0
+    def admit(self, state: ChainState) -> None:
+        """Admit and charge the bundles (H6)."""
+        capacity = room = get_capacity(self.allocation)
         for encrypted in self.bundles:
             bundle = encrypted.bundle
-            fee, declared_gas = accounts.compute_fee(bundle), get_declared_gas(bundle)
-            if rejection := accounts.check_admission(bundle, height, fee):
+            if rejection := check_payer(state, bundle):
                 encrypted.reason = rejection
-            elif capacity == 0:
+            elif room == 0:
                 encrypted.reason = "DECRYPTION_FULL"
-            elif declared_gas > 0 and gas <= 0:
+            elif lacks_gas(state, bundle):
                 encrypted.reason = "GAS_FULL"
-            elif count_prepaid_bytes(bundle) > max(room - growth, 0):
-                encrypted.reason = "STATE_FULL"
             else:
-                growth += accounts.admit(bundle, fee)
-                encrypted.fee = fee
-                capacity, gas = capacity - 1, gas - declared_gas
+                encrypted.fee, room = compute_admission_fee(state, bundle), room - 1
+                state.quotas.sizes[SYSTEM] += state.accounts.admit(bundle, encrypted.fee)
+                for use in [*list_counted_uses(state, bundle), (SYSTEM, "decryptions", 64 // capacity)]:
+                    count_use(state, *use)
                 self._verify(encrypted)
-        return growth
 
     def _verify(self, encrypted: EncryptedBundle) -> None:
         encrypted.status, encrypted.reason = Status.ABORT, "WRONG_RECIPIENTS"

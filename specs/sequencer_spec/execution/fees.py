@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Sequence, Sized
+from collections.abc import Sized
 
 from sequencer_spec.encoding import encode
-from sequencer_spec.execution.plugins import compute_max_growth
 from sequencer_spec.execution.transfers import count_sends
 from sequencer_spec.execution.vm import State, measure
-from sequencer_spec.types.bundle import Bundle, Leg, OutputReference
+from sequencer_spec.types.bundle import Bundle, OutputReference
 from sequencer_spec.types.genesis import Genesis
-from sequencer_spec.types.primitives import Address, Height, RollupId
+from sequencer_spec.types.primitives import Address, Height
 
 NONCE_KEY_BYTES = 108
 DELIVERY_BYTES = 121
@@ -35,25 +34,21 @@ class FeeAccounts:
         return entries | {"held": self.held, "burned": self.burned}
 
     def compute_fee(self, bundle: Bundle) -> int:
-        """Return the fee that is due at admission."""
+        """Return the fee that is due at admission at the lowest prices."""
         prices = self.prices
         fee = (
             prices.fee_base + prices.fee_per_byte * count_bytes(bundle) + prices.fee_per_work * (count_work(bundle) - 1)
         )
         return fee + prices.fee_per_state_byte * count_prepaid_bytes(bundle)
 
-    def compute_state_deposit(self, legs: Sequence[Leg], plugins: Container[RollupId]) -> int:
-        """Return the amount that is withheld for the state growth of a waiting bundle's embedded legs (A28)."""
-        return self.prices.fee_per_state_byte * sum(compute_max_growth(leg, leg.rollup in plugins) for leg in legs)
-
-    def check_admission(self, bundle: Bundle, height: Height, fee: int, is_decrypted: bool = False) -> str:
-        """Return the reason why the bundle is inadmissible, or an empty string (A3, H8)."""
+    def check_admission(self, bundle: Bundle, height: Height, is_decrypted: bool = False) -> str:
+        """Return what is wrong with the sequence number or the window, or an empty string (A3, H8)."""
         expected = self.sequences.get((bundle.payer, bundle.nonce_key), 0)
         if bundle.sequence != expected and not is_decrypted:
             return "SEQUENCE_USED" if bundle.sequence < expected else "SEQUENCE_GAP"
         if not bundle.valid_from <= height <= bundle.valid_until:
             return "NOT_YET_VALID" if height < bundle.valid_from else "EXPIRED"
-        return "" if self.fee_balances.get(bundle.payer, 0) >= fee else "UNFUNDED"
+        return ""
 
     def admit(self, bundle: Bundle, fee: int, is_decrypted: bool = False) -> int:
         """Burn the fee, consume the sequence number and return the growth of the state (A6, H8)."""

@@ -65,11 +65,12 @@ class Decision(NamedTuple):
     fee: int
 
 
-class GasDebt(NamedTuple):
-    """What a gas budget lacked at the time of its last use (A34)."""
+class Meter(NamedTuple):
+    """The excess of a resource and the debt of a gas budget, at one time (A34, A54)."""
 
-    debt: int = 0
     time_ms: int = 0
+    excess: int = 0
+    debt: int = 0
 
 
 class ExecutedStep(NamedTuple):
@@ -112,8 +113,8 @@ class ChainState:
     inbox: Inbox
     directory: Directory
     uploads: Uploads
-    gas: dict[int, GasDebt] = field(default_factory=dict)
-    """The gas budgets that have been used (A34)."""
+    meters: dict[tuple[RollupId, str], Meter] = field(default_factory=dict)
+    """The meters that have been used, by namespace and resource (A54)."""
     bridge: State = field(default_factory=dict)
     """The exit addresses and the roots of the latest ether tree and baseline, by system key (S5, S7, S12)."""
     suspended: dict[RollupId, Height] = field(default_factory=dict)
@@ -206,8 +207,8 @@ class ChainState:
         state |= {f"changed/{rollup}": height for rollup, height in self.changed.items()}
         state |= {f"certified/{rollup}": roots.height for rollup, roots in self.roots.items()}
         state |= {f"signers/{digest.hex()}": seats for digest, seats in self.signers.items()}
-        for budget, (debt, time_ms) in self.gas.items():
-            state |= {f"gas/{budget}/debt": debt, f"gas/{budget}/time": time_ms}
+        for (namespace, resource), meter in self.meters.items():
+            state[f"meter/{namespace}/{resource}"] = b"".join(number.to_bytes(8) for number in meter)
         for secured in self.secured.values():
             state |= secured.entries
         return {key: value for key, value in state.items() if value}

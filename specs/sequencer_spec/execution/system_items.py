@@ -6,11 +6,14 @@ from dataclasses import dataclass, replace
 
 from sequencer_spec.execution import directory, staking
 from sequencer_spec.execution.admission import admit, check_admission, compute_fee
+from sequencer_spec.execution.charges import is_underpriced
 from sequencer_spec.execution.decisions import decide, get_result
 from sequencer_spec.execution.entry import LogEntry
 from sequencer_spec.execution.evm.development import admit_control
 from sequencer_spec.execution.fees import FEE_BALANCE_BYTES, measure_growth
+from sequencer_spec.execution.growth import compute_state_fee, list_state_uses
 from sequencer_spec.execution.legs import run_legs
+from sequencer_spec.execution.meters import count_use
 from sequencer_spec.execution.quotas import EXIT_OPERATIONS, SYSTEM
 from sequencer_spec.execution.rollup_table import RollupTable
 from sequencer_spec.execution.security.challenges import apply_part
@@ -97,9 +100,12 @@ def pay_for_draft(state: ChainState, draft: Draft, entry: LogEntry, bundle: Bund
     if not entry.is_forced:
         if growth > state.quotas.get_room(SYSTEM) and not is_exit(state, bundle):
             return "STATE_FULL"
-        if draft.fee_balances[bundle.payer] < state.parameters.fee_per_state_byte * growth:
+        if is_underpriced(state, bundle, list_state_uses({SYSTEM: growth})):
+            return "UNDERPRICED"
+        if draft.fee_balances[bundle.payer] < compute_state_fee(state, bundle, {SYSTEM: growth}):
             return "STATE_UNFUNDED"
-        entry.state_fee = state.parameters.fee_per_state_byte * growth
+        entry.state_fee = compute_state_fee(state, bundle, {SYSTEM: growth})
+        count_use(state, SYSTEM, "state", growth)
     keep_draft(state, draft, growth)
     return ""
 

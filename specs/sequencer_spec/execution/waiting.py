@@ -2,10 +2,23 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
+from sequencer_spec.execution.charges import Use, compute_surcharge
 from sequencer_spec.execution.entry import LogEntry
-from sequencer_spec.execution.limits import list_backlog, list_partners, list_reached_limits
+from sequencer_spec.execution.fees import count_excess_bytes, count_work
+from sequencer_spec.execution.limits import (
+    EDGES_PER_ITEM,
+    EXCESS_BYTES_PER_ITEM,
+    WORK_PER_ITEM,
+    list_backlog,
+    list_partners,
+    list_reached_limits,
+)
+from sequencer_spec.execution.meters import count_duration
 from sequencer_spec.execution.state import ChainState
 from sequencer_spec.execution.transfers import MAX_IN_FLIGHT, count_sends
+from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.primitives import RollupId
 
 FREE_HEIGHTS = 3
@@ -57,10 +70,55 @@ def compute_due_key_fee(state: ChainState, entry: LogEntry) -> int:
 def compute_key_fee(state: ChainState, entry: LogEntry, heights: int) -> int:
     """Return the fee for holding a bundle's keys for this many heights beyond the free ones (A25)."""
     assert entry.bundle is not None
+    uses = list_key_uses(state, entry, heights)
+    lowest = state.parameters.fee_base * uses[0][2] if uses else 0
+    return lowest + compute_surcharge(state, entry.bundle, uses)
+
+
+def list_key_uses(state: ChainState, entry: LogEntry, heights: int) -> list[Use]:
+    """Return the same product of keys and heights for each rollup on which the bundle waits elsewhere (A25)."""
+    assert entry.bundle is not None
     blocking_limit = state.genesis.blocking_heights
     held = {rollup: access for rollup, access in entry.access.items() if waits_elsewhere(state, entry, rollup)}
     k = sum(KEYS_PER_ROLLUP if access is None else len(access) for access in held.values())
     t = min(max(heights, 0), blocking_limit)
     t1 = t if entry.needs_executors or entry.bundle.deps else 0
     t2 = t if all(entry.has_resolved_parents(rollup) for rollup in held) else blocking_limit
-    return state.parameters.fee_per_key_height * (min(k, FREE_KEYS) * t1 + max(k - FREE_KEYS, 0) * t2)
+    return [(rollup, "keys", min(k, FREE_KEYS) * t1 + max(k - FREE_KEYS, 0) * t2) for rollup in held]
+
+
+def count_held_keys(state: ChainState, entry: LogEntry) -> None:
+    """Count the time for which a bundle pays a key fee, on the rollups where it has blocked an item (A54)."""
+    age = state.height - entry.block.height
+    heights = min(max(age - FREE_HEIGHTS, 0), state.genesis.blocking_heights)
+    for rollup in entry.rollups if heights else ():
+        is_blocking = any(each.is_deferred and entry in each.parents.get(rollup, ()) for each in state.entries)
+        if is_blocking and waits_elsewhere(state, entry, rollup):
+            count_duration(state, rollup, "keys", 1, (state.block.time_ms - entry.block.time_ms) * heights // age)
+
+
+def count_slots(state: ChainState, entries: Sequence[LogEntry]) -> int:
+    """Return the slots that some items take, apart from their dependency edges (A54)."""
+    slots, joint_slots = state.parameters.max_pending_items_per_rollup, state.parameters.max_joint_bundles_per_rollup
+    return max(
+        len(entries),
+        sum(each.is_joint for each in entries) * slots // joint_slots,
+        sum(count_work(each.bundle) for each in entries) // WORK_PER_ITEM,
+        sum(count_excess_bytes(each.bundle) for each in entries) // EXCESS_BYTES_PER_ITEM,
+    )
+
+
+def list_slot_uses(state: ChainState, entry: LogEntry, bundle: Bundle) -> list[Use]:
+    """Return what a bundle pays for when it becomes pending (A54)."""
+    periods = max(1, bundle.decide_within // state.genesis.blocking_heights)
+    return [(rollup, "slots", count_slots(state, [entry]) * periods) for rollup in bundle.rollups]
+
+
+def count_occupied_slots(state: ChainState) -> None:
+    """At the start of a block, count the backlog of each rollup that is at least a quarter full (A54)."""
+    capacity = state.parameters.max_pending_items_per_rollup
+    for rollup in {rollup for entry in state.entries for rollup in entry.rollups}:
+        backlog = [each for each in state.entries if rollup in each.access and not each.is_resolved(rollup)]
+        slots = max(count_slots(state, backlog), sum(len(each.parents[rollup]) for each in backlog) // EDGES_PER_ITEM)
+        if 4 * slots >= capacity:
+            count_duration(state, rollup, "slots", min(slots, capacity), 1_000)

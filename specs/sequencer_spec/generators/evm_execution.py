@@ -18,7 +18,6 @@ from sequencer_spec.ethereum import (
 )
 from sequencer_spec.evm_blocks import SealedBlock
 from sequencer_spec.evm_calls import CALLS_ADDRESS, compute_alias
-from sequencer_spec.execution.evm.budgets import ENCRYPTED_BUDGET
 from sequencer_spec.execution.evm.rollup import EMPTY_CODE_HASH, Account, EvmRollup
 from sequencer_spec.execution.evm.transactions import CodeResult, RunCode
 from sequencer_spec.execution.vm import measure
@@ -47,14 +46,15 @@ ACCOUNT_BYTES = 146
 def _run(given: Json, get_source: Callable[[Json], ShareSource] = read_shares, run_code: RunCode | None = None) -> Json:
     chain, reports = Chain(samples.read_genesis(given), run_code=run_code or read_results(given)), []
     state = chain.state
-    keys = [f"gas/{budget}/{name}" for budget in (ENCRYPTED_BUDGET, *state.evms) for name in ("debt", "time")]
+    keys = [f"meter/{namespace}/{resource}" for namespace in (0, *state.evms) for resource in ("gas", "state")]
     for block in given["blocks"]:
         items, interval_ms = [from_hex(item) for item in block["items"]], int(block["time_ms"]) - chain.header.time_ms
         results, system = chain.execute(items, get_source(block), interval_ms=interval_ms), state.system_state
         reports.append(
             {
                 "results": [{"status": each.status.name, "reason": each.reason} for each in results],
-                "system": {key: str(system.get(key, 0)) for key in (*keys, *state.quotas.entries)},
+                "system": {key: str(system.get(key, 0)) for key in state.quotas.entries},
+                "meters": {key: to_hex(value) for key in keys if isinstance(value := system.get(key), bytes)},
                 "sealed": [_describe_block(key, state.evms[key], each) for key, each in state.sealed.items()],
                 "commitment": to_hex(chain.commitment.digest),
             }
@@ -164,7 +164,7 @@ def _make_inbox_case() -> Case:
 
 
 def _list_encrypted_cases() -> list[Case]:
-    genesis = _make_genesis(evm_gas_burst=100_000, evm_gas_per_second=1_000)
+    genesis = _make_genesis(evm_gas_burst=200_000, evm_gas_per_second=1_000)
     genesis = encrypted_bundles.add_encryption_keys(replace(genesis, fee_balances=((samples.ALICE, 10**9),)))
     recipients = encrypted_bundles.get_recipients(genesis.committee)
 
@@ -227,23 +227,23 @@ def _list_encrypted_cases() -> list[Case]:
             ),
         ),
         make(
-            "Declared gas is set aside from what earlier plaintexts left, but only spent gas counts afterwards",
+            "Declared gas is spent in full",
             "H6.1 H9.1 A34.1",
             ([encrypt(send(mark(0)), 0)], "COMMIT COMMIT"),
-            ([encrypt(send(mark(1, nonce=1)), 1, 74_701), third, send(mark(9))], "COMMIT COMMIT GAS_FULL BAD_BINDING"),
-            ([third, send(make_transaction(nonce=3))], "COMMIT COMMIT COMMIT"),
+            ([encrypt(send(mark(1, nonce=1)), 1, 100_000), third, send(mark(9))], "COMMIT COMMIT GAS_FULL BAD_BINDING"),
+            ([third, send(make_transaction(nonce=2))], "GAS_FULL COMMIT"),
         ),
         make(
             "A plaintext runs although its rollup has spent its own budget",
             "A31.1 A34.1",
-            ([send(make_transaction(data=bytes(7_910), gas=100_100))], "COMMIT"),
+            ([send(make_transaction(data=b"\1" * 4_480, gas=200_200))], "COMMIT"),
             ([send(make_transaction(nonce=2)), encrypt(send(mark(0, nonce=1)), 0)], "COMMIT GAS_FULL COMMIT"),
         ),
         make(
-            "A plaintext must offer the base fee",
+            "A plaintext runs although it offers less than the base fee",
             "A31.1 H9.2",
-            ([send(make_transaction(data=b"\1" * 2_100, gas=105_000))], "COMMIT"),
-            ([encrypt(send(mark(0, nonce=1)), 0)], "UNDERPRICED BAD_PLAINTEXT:UNDERPRICED"),
+            ([send(make_transaction(data=b"\1" * 4_600, gas=205_000))], "COMMIT"),
+            ([encrypt(send(mark(0, nonce=1)), 0)], "COMMIT COMMIT"),
         ),
     ]
 
@@ -560,11 +560,11 @@ HANDLERS = [
         Each item is of kind 7 or is an admissible INBOX item, whose entries follow it in results (B4).
         It may also be an encrypted bundle of Ethereum transactions. Its block then has enough shares (encoded, H7), and
         results begins with the plaintexts (H8).
-        Output: {blocks: [{results, system, sealed, commitment (its digest)}]}. Each header is its parent's with the
-        next height and view, the parent's view and digest, and the block's time.
+        Output: {blocks: [{results, system, meters, sealed, commitment (its digest)}]}. Each header is its parent's
+        with the next height and view, the parent's view and digest, and the block's time.
         results has one {status (COMMIT, ABORT or INADMISSIBLE), reason} per item.
-        system has the decimal values of the system keys gas/<budget>/debt and gas/<budget>/time for every budget and
-        state_bytes/<namespace> for every namespace, with 0 for an absent key.
+        system has the decimal value of state_bytes/<namespace> for every namespace, with 0 for an absent key.
+        meters has those of the system keys meter/<namespace>/gas and meter/<namespace>/state that exist.
         sealed has one element for each rollup that sealed a block, in ascending order: {rollup, number,
         base_fee (decimal), excess (decimal), prev_randao,
         receipts: [{status (0 or 1), gas_used}], accounts (the decimal [nonce, balance] of every non-empty address),

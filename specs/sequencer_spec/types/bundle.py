@@ -167,12 +167,13 @@ class Bundle:
     deps: Deps
     legs: Annotated[tuple[Leg, ...], Range(1, MAX_LEGS)]
     no_wait: bool = False
+    max_price: Annotated[int, Range(1, 2**32 - 1)] = 100
 
     @cached_property
     def id(self) -> Digest:
         terms = (self.payer, self.nonce_key, self.sequence, self.valid_from, self.valid_until, self.decide_within)
         legs = [leg.digest for leg in self.legs]
-        return hash_tagged(Tag.BUNDLE, self.network_id, encode((*terms, self.deps, legs, self.no_wait)))
+        return hash_tagged(Tag.BUNDLE, self.network_id, encode((*terms, self.deps, legs, self.no_wait, self.max_price)))
 
     @property
     def signing_bytes(self) -> bytes:

@@ -42,7 +42,7 @@ class Parameters:
     max_joint_bundles_per_rollup: Annotated[int, Range(1, 65_535)] = 256
     max_pending_items_per_rollup: Annotated[int, Range(1, 65_535)] = 4_096
     max_blocking_heights: Annotated[int, Range(1, 256)] = 10
-    fee_per_key_height: U64 = 1_000
+    max_price_exponent: Annotated[int, Range(0, 22)] = 22
     evm_gas_per_second: Annotated[int, Range(1, 10**9)] = 10_000_000
     evm_gas_burst: Annotated[int, Range(1, 10**9)] = 2**24
     evm_max_item_gas: Annotated[int, Range(2**24, 10**9)] = 2**24

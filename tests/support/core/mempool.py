@@ -9,7 +9,7 @@ from sequencer.ordering.mempool.mempool import Mempool
 from sequencer.ordering.mempool.screening import ScreenedItems
 from sequencer.protocol.host.effects import RespondToSubmission, SubmissionResult
 from sequencer.protocol.items.bundle import Bundle, BundleHeader, Leg, Operation
-from sequencer.protocol.items.evm_bundle import EvmBundle
+from sequencer.protocol.items.evm_bundle import EvmBundle, GasDemand
 from sequencer.protocol.items.item import CheckedItem, SignedBundle
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.parameters import Parameters
@@ -49,7 +49,13 @@ class FakeAccounts:
     """Ids of bundles to reject as unfunded regardless of the balance."""
     time_ms: int = 0
 
-    def get_available_gas(self, budget: int) -> int:
+    def get_spare_gas(self, demand: GasDemand) -> int:
+        return 0
+
+    def is_gas_scarce(self, budget: int) -> bool:
+        return True
+
+    def get_gas_price(self, budget: int) -> int:
         return 0
 
     def get_base_fee(self, budget: int) -> int:

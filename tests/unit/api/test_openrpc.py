@@ -84,7 +84,14 @@ def test_scalar_schema_accepts_the_same_values_as_the_node(name: str) -> None:
     assert list(filter(Draft7Validator(SCHEMAS[name]).is_valid, SAMPLES)) == accepted
 
 
-ACCOUNT = {"address": DIGEST, "height": 1, "fee_balance": "5", "sequences": [0] * 16, "pending_sequences": [0] * 16}
+ACCOUNT = {
+    "address": DIGEST,
+    "height": 1,
+    "fee_balance": "5",
+    "sequences": [0] * 16,
+    "pending_sequences": [0] * 16,
+    "prices": {},
+}
 STATE = {"height": 1, "resolved_height": 1, "is_resolved": True, "value": "0x01"}
 NOT_FOUND = {"code": -32001, "message": "", "data": {"reason": "pruned"}}
 

@@ -33,9 +33,9 @@ POOL = ("pool/ETH-USD/ETH", "pool/ETH-USD/USD")
 
 
 def make_chain(**parameters: int) -> ExternalHarness:
-    """Return a chain that charges nothing but the key fee."""
+    """Return a chain that charges nothing but the base fee and the key fee."""
     free = {name: 0 for name in EXTERNAL_GENESIS.parameters.__struct_fields__ if name.startswith("fee_")}
-    changes: dict[str, Any] = {**free, "fee_per_key_height": KEY_FEE, **parameters}
+    changes: dict[str, Any] = {**free, "fee_base": KEY_FEE, "max_price_exponent": 0, **parameters}
     return ExternalHarness(replace(EXTERNAL_GENESIS, parameters=replace(EXTERNAL_GENESIS.parameters, **changes)))
 
 
@@ -45,11 +45,11 @@ def hold(chain: ExternalHarness, *keys: str, rollup: int = ALPHA) -> Bundle:
 
 
 def decide(chain: ExternalHarness, bundle: Bundle) -> tuple[int, str, int]:
-    """Run empty blocks until the bundle is decided, and return the height, reason and fee."""
+    """Run empty blocks until the bundle is decided, and return the height, reason and key fee."""
     while chain.engine.get_deadline(bundle.id) is not None and chain.engine.height < 300:
         chain.run()
     return next(
-        (height, decision.reason or "COMMIT", decision.fee)
+        (height, decision.reason or "COMMIT", decision.fee - KEY_FEE)
         for height, block in enumerate(chain.blocks, 1)
         for decision in block.decisions
         if decision.item_id == bundle.id
@@ -143,7 +143,7 @@ def test_A25_dead_rollup_cannot_keep_the_joint_slots_of_live_rollups(uses_dep: b
 
 
 def test_A26_bundle_whose_payer_cannot_cover_the_key_deposit_aborts() -> None:
-    chain = make_chain(fee_per_key_height=FEE_BALANCE)
+    chain = make_chain(fee_base=FEE_BALANCE)
     holder = hold(chain, "kv/hot")
     assert chain.engine.dry_run(holder).reason == chain.run(holder).results[0].reason == "DEPOSIT_UNFUNDED"
 

@@ -99,7 +99,7 @@ def test_U4_waiting_bundle_pays_at_most_its_deposit_after_a_price_has_risen() ->
     chain = make_chain()
     chain.run(chain.bundle(write_leg(ALPHA, "a"), write_leg(DELTA, "a")))
     balance = chain.engine.get_fee_balance(ALICE)
-    upgrade(chain, fee_per_key_height=10**6)
+    upgrade(chain, fee_base=10**6)
     assert chain.engine.pending[0].deposit
     chain.run_until(2 + DECIDE_WITHIN)
     assert (len(chain.engine.pending), chain.engine.get_fee_balance(ALICE)) == (0, balance)

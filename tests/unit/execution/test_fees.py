@@ -100,10 +100,10 @@ def test_A28_legs_on_an_external_rollup_need_no_state_deposit() -> None:
     ],
 )
 def test_A28_deposit_covers_the_state_fee(leg: Leg) -> None:
-    chain = ComparedHarness(replace(GENESIS, parameters=replace(PRICES, fee_per_key_height=0)))
+    chain = ComparedHarness(replace(GENESIS, parameters=(prices := replace(PRICES, fee_base=0))))
     bundle = chain.bundle(write_leg(DELTA), leg)
     block = chain.run(bundle, yes_verdict(bundle))
-    assert compute_fee(bundle, PRICES) < block.decisions[0].fee <= block.results[0].fee
+    assert compute_fee(bundle, prices) < block.decisions[0].fee <= block.results[0].fee
 
 
 def test_A28_full_state_refuses_growth_but_allows_transfers_and_deletions() -> None:

@@ -44,5 +44,5 @@ def test_revert_codes_match_the_code() -> None:
 def test_admission_reasons_are_listed_in_the_order_of_the_checks() -> None:
     documented = [row[1] for row in read_rows("Stateful checks", 0)]
     assert documented == [Reason(reason).value for reason in documented]
-    sequence = ["SEQUENCE_USED", "SEQUENCE_GAP", "NOT_YET_VALID", "EXPIRED", "UNFUNDED"]
+    sequence = ["SEQUENCE_USED", "SEQUENCE_GAP", "NOT_YET_VALID", "EXPIRED", "UNDERPRICED", "UNFUNDED"]
     assert documented == [*sequence, "STATE_FULL", "GAS_FULL", "PENDING_FULL", "TRANSFERS_FULL"]

@@ -43,6 +43,22 @@ export interface BundleRequest {
   decideWithin?: number;
   deps?: Hex[];
   noWait?: boolean;
+  /** The highest multiple of the lowest fees to pay. A client defaults to `suggestMaxPrice` (A54). */
+  maxPrice?: number;
+}
+
+export const DEFAULT_MAX_PRICE = 100;
+
+/** The raised prices by namespace and resource, as in the result of `seq_getAccount`. */
+export type Prices = Record<string, Record<string, number>>;
+
+/** Returns a `maxPrice` that the prices of the system and of the rollups that some legs use are unlikely to reach soon. */
+export function suggestMaxPrice(genesis: Genesis, prices: Prices, legs: Bundle["legs"] = []): number {
+  const sends = legs.flatMap((leg) => leg.operations).filter(({ name }) => name === "send");
+  const used = [...legs.map((leg) => leg.rollup), ...sends.map((send) => Number(send.arguments[0]))];
+  const names = ["system", ...genesis.rollups.filter(({ id }) => used.includes(id)).map(({ name }) => name)];
+  const raised = names.flatMap((name) => Object.values(prices[name] ?? {}));
+  return Math.min(Math.max(DEFAULT_MAX_PRICE, 4 * Math.max(1, ...raised)), 0xffff_ffff);
 }
 
 /** Returns an operation, such as `operation("transfer", "gold", bob.address, 7n)`. specs/rpc.md lists the built-in ones. */
@@ -53,7 +69,7 @@ export const balanceKey = (asset: string, address: Hex) => `balance/${asset}/${a
 
 /** Builds an unsigned bundle offline. Throws a MalformedError that names the first invalid field. */
 export function buildBundle(genesis: Genesis, request: BundleRequest): Bundle {
-  const { payer, sequence, validFrom, nonceKey = 0, deps = [], noWait = false } = request;
+  const { payer, sequence, validFrom, nonceKey = 0, deps = [], noWait = false, maxPrice = DEFAULT_MAX_PRICE } = request;
   const rollups = request.legs.map((leg) => genesis.rollups.find(({ name }) => name === leg.rollup));
   const touchesExternal = rollups.some((rollup) => rollup?.kind === "external");
   const legs = request.legs.map((leg, i) => {
@@ -80,6 +96,7 @@ export function buildBundle(genesis: Genesis, request: BundleRequest): Bundle {
     deps,
     legs,
     noWait,
+    maxPrice,
   };
   return bundleCodec.read(bundleCodec.write(bundle, "bundle"), "bundle");
 }

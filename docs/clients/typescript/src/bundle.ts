@@ -76,8 +76,9 @@ export const bundleHeader = {
   decideWithin: c.uint(256),
   deps: c.list(c.digest, 16),
 };
-export const bundleCodec = c.struct({ networkId: c.digest, ...bundleHeader, legs: c.list(leg, 16, 1), noWait: c.bool });
-const idPreimage = c.struct({ ...bundleHeader, legs: c.list(c.digest), noWait: c.bool });
+export const bundleOptions = { noWait: c.bool, maxPrice: c.uint(0xffff_ffff, 1) };
+export const bundleCodec = c.struct({ networkId: c.digest, ...bundleHeader, legs: c.list(leg, 16, 1), ...bundleOptions });
+const idPreimage = c.struct({ ...bundleHeader, legs: c.list(c.digest), ...bundleOptions });
 export type Bundle = c.Decoded<typeof bundleCodec>;
 
 export const legDigest = (fields: Leg): Hex => hash("LEG", c.serialize(leg, fields, "leg"));

@@ -1,6 +1,6 @@
 /** Talks to a node over JSON-RPC (specs/rpc.md) and verifies the outcomes that it reports. */
 import { toHex, type Hex } from "viem";
-import { buildBundle, type BundleRequest, type LegRequest } from "./builder.js";
+import { buildBundle, type BundleRequest, type LegRequest, type Prices, suggestMaxPrice } from "./builder.js";
 import type { Bundle } from "./bundle.js";
 import { anyBytes } from "./codec.js";
 import type { Account } from "./crypto.js";
@@ -153,12 +153,13 @@ export class Client {
   /** Builds a bundle with the payer's next sequence number and the current height, unless they are given. */
   async prepareBundle(request: Optional<BundleRequest, "sequence" | "validFrom">): Promise<Bundle> {
     // Building first reports an invalid field by its own path.
-    const { payer, nonceKey } = buildBundle(this.genesis, { ...request, sequence: 0n, validFrom: 0n });
-    const account = await this.request<{ height: number; pending_sequences: number[] }>("seq_getAccount", {
+    const { payer, nonceKey, legs } = buildBundle(this.genesis, { ...request, sequence: 0n, validFrom: 0n });
+    const account = await this.request<{ height: number; pending_sequences: number[]; prices: Prices }>("seq_getAccount", {
       address: payer,
     });
     const { sequence = BigInt(account.pending_sequences[nonceKey]!), validFrom = BigInt(account.height) } = request;
-    return buildBundle(this.genesis, { ...request, sequence, validFrom });
+    const { maxPrice = suggestMaxPrice(this.genesis, account.prices, legs) } = request;
+    return buildBundle(this.genesis, { ...request, sequence, validFrom, maxPrice });
   }
 
   /**

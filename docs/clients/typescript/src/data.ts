@@ -1,6 +1,6 @@
 /** Verifies the entries that a data rollup published at one height (A23; specs/objects.md, "Data proofs"). */
 import type { Hex } from "viem";
-import { bundleHeader, idFromDigests, leg, legDigest, type Leg } from "./bundle.js";
+import { bundleHeader, bundleOptions, idFromDigests, leg, legDigest, type Leg } from "./bundle.js";
 import type { Commitment } from "./commitment.js";
 import { execRootOf, executionEntry } from "./chain.js";
 import * as c from "./codec.js";
@@ -12,7 +12,7 @@ const legOrDigest: c.Codec<Leg | Hex> = {
   read: (value, path) => (Array.isArray(value) ? leg : c.digest).read(value, path),
 };
 const decidedBundle = c.union({
-  committed: [1n, c.struct({ ...bundleHeader, legs: c.list(legOrDigest, 16), noWait: c.bool })],
+  committed: [1n, c.struct({ ...bundleHeader, legs: c.list(legOrDigest, 16), ...bundleOptions })],
   aborted: [2n, c.struct({ id: c.digest, indices: c.list(c.legIndex, 16, 1) })],
 });
 export const dataProof = c.struct({

@@ -1,5 +1,6 @@
 /** Encrypts a signed item so that the validators can read it only after its position is final (H4, H5, H11). */
 import { bytesToHex, hexToBytes, type Hex } from "viem";
+import { DEFAULT_MAX_PRICE } from "./builder.js";
 import { signBundle, type Bundle } from "./bundle.js";
 import { isClosing } from "./commitment.js";
 import { chain, verifyChain } from "./chain.js";
@@ -21,7 +22,9 @@ const markerPreimage = c.struct(slotFields);
 const labelPreimage = c.struct({ ...slotFields, validFrom: c.u64, validUntil: c.u64, gas: c.u64 });
 
 /** The public fields of an encrypted bundle. */
-export type PublicFields = Pick<Bundle, "payer" | "nonceKey" | "sequence" | "validFrom" | "validUntil">;
+export type PublicFields = Pick<Bundle, "payer" | "nonceKey" | "sequence" | "validFrom" | "validUntil"> & {
+  maxPrice?: number;
+};
 
 /** An encrypted bundle, as plain JSON. Keep `plaintext` secret until `signed` is final, because its id can confirm a guess. */
 export interface EncryptedBundle {
@@ -92,6 +95,7 @@ async function seal(
     deps: [],
     legs,
     noWait: false,
+    maxPrice: fields.maxPrice ?? DEFAULT_MAX_PRICE,
   };
   return { signed: await signBundle(bundle, accounts), plaintext };
 }

@@ -35,7 +35,7 @@ export const parameters = c.refine(
     maxJointBundlesPerRollup: range(1, 65_535),
     maxPendingItemsPerRollup: range(1, 65_535),
     maxBlockingHeights: range(1, 256),
-    feePerKeyHeight: c.u64,
+    maxPriceExponent: range(0, 22),
     evmGasPerSecond: range(1, 1_000_000_000),
     evmGasBurst: range(1, 1_000_000_000),
     evmMaxItemGas: range(2 ** 24, 1_000_000_000),

@@ -24,7 +24,7 @@ def _run_blocks(given: Json) -> Json:
     genesis = Genesis.from_bytes(from_hex(given["genesis"]))
     engine, reports = ExecutionEngine(genesis), []
     budgets = (ENCRYPTED_BUDGET, *genesis.item_rules.evm_rollups.values())
-    gas_keys = [f"gas/{budget}/{name}" for budget in budgets for name in ("debt", "time")]
+    meter_keys = [f"meter/{budget}/{resource}" for budget in budgets for resource in ("gas", "state")]
     for height, block in enumerate(given["blocks"], 1):
         parent = engine.header
         header = replace(
@@ -41,9 +41,8 @@ def _run_blocks(given: Json) -> Json:
         reports.append(
             {
                 "results": [{"status": result.status.name, "reason": result.reason} for result in executed.results],
-                "system": {
-                    key: str(system.get(key) or 0) for key in (*gas_keys, *map(make_size_key, genesis.state_quotas))
-                },
+                "system": {key: str(system.get(key) or 0) for key in map(make_size_key, genesis.state_quotas)},
+                "meters": {key: to_hex(value) for key in meter_keys if isinstance(value := system.get(key), bytes)},
                 "sealed": [_describe_block(engine, sealed) for sealed in executed.evm_blocks],
                 "commitment": to_hex(engine.commitment.digest),
             }

@@ -203,6 +203,7 @@ _SUBJECTS = (
     "external",
     "failure_order",
     "fees",
+    "prices",
     "inbox",
     "limits",
     "transfers",

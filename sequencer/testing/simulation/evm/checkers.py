@@ -49,10 +49,11 @@ class EvmChecker(Observer):
         self._height += 1
         items: dict[Digest, _Legs] = {}
         for sealed in block.evm_blocks:
-            self._burned[sealed.rollup] += sealed.header.gas_used * sealed.header.base_fee_per_gas
             self.counts["blocks_above_minimum_fee"] += sealed.header.base_fee_per_gas > MIN_BASE_FEE
             for included in sealed.transactions:
                 if (system := SystemTransaction.parse(included.raw)) is None:
+                    max_fee = decode_transaction(included.raw, included.sender).max_fee_per_gas  # B8, H8
+                    self._burned[sealed.rollup] += included.gas_used * min(max_fee, sealed.header.base_fee_per_gas)
                     items.setdefault(included.item_id, []).append((sealed.rollup, included))
                 else:
                     self._unexplained.add(system)

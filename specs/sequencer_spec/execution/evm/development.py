@@ -13,6 +13,7 @@ from sequencer_spec.execution.evm.parts import remove_parts, store_part
 from sequencer_spec.execution.evm.rollup import Account, make_evm_rollup, seal_block
 from sequencer_spec.execution.evm.snapshots import Clock
 from sequencer_spec.execution.legs import find_writes
+from sequencer_spec.execution.meters import compute_gas_excess
 from sequencer_spec.execution.quotas import measure_change
 from sequencer_spec.execution.state import ChainState
 from sequencer_spec.execution.vm import State, write_all
@@ -134,7 +135,9 @@ def mine(state: ChainState, settings: Settings, rollups: Sequence[RollupId], int
     time_ms = get_block_time(state, settings, interval)
     for rollup in rollups:
         evm = state.evms[rollup]
-        state.sealed[rollup] = seal_block(evm, max(evm.head.timestamp, time_ms // 1_000))
+        state.sealed[rollup] = seal_block(
+            evm, max(evm.head.timestamp, time_ms // 1_000), compute_gas_excess(state, rollup)
+        )
     if settings.clock.is_stopped or time_ms != read_clock(state, settings):
         return settings._replace(clock=Clock(time_ms, state.block.time_ms, False))
     return settings

@@ -11,12 +11,12 @@ from sequencer_spec.evm_mailbox import find_live_failure
 from sequencer_spec.execution.claims import GWEI
 from sequencer_spec.execution.decisions import decide, get_result
 from sequencer_spec.execution.entry import LogEntry
-from sequencer_spec.execution.evm.budgets import ENCRYPTED_BUDGET, get_available_gas, spend_gas
 from sequencer_spec.execution.evm.development import get_block_time, get_settings
 from sequencer_spec.execution.evm.rollup import EvmRollup, add_balance, seal_block
 from sequencer_spec.execution.evm.transactions import Execution, can_send, charge_aborted_leg, run_transaction
 from sequencer_spec.execution.legs import find_writes
-from sequencer_spec.execution.quotas import measure_change
+from sequencer_spec.execution.meters import compute_gas_excess, count_use, get_available_gas
+from sequencer_spec.execution.quotas import SYSTEM, measure_change
 from sequencer_spec.execution.state import ChainState
 from sequencer_spec.execution.vm import State
 from sequencer_spec.types.inbox import FORCED_ONLY_ADDRESS
@@ -50,9 +50,14 @@ def apply_evm_item(state: ChainState, entry: LogEntry, item: EvmBundle) -> ItemR
             charge_aborted_leg(evm, leg, gas)
             evm.included.append(Receipt(leg.raw, False, gas))
         decide(state, entry, Status.ABORT, failure or "STATE_FULL")
-    record_growth(state, before)
-    for rollup, gas in zip(item.rollups, spent, strict=True):
-        spend_gas(state, ENCRYPTED_BUDGET if entry.is_decrypted else rollup, gas)
+    growth = record_growth(state, before)
+    if entry.is_decrypted:
+        count_use(state, SYSTEM, "state", sum(growth.values()))
+    else:
+        for rollup, size in growth.items():
+            count_use(state, rollup, "state", size, entry.is_forced)
+        for rollup, gas in zip(item.rollups, spent, strict=True):
+            count_use(state, rollup, "gas", gas, entry.is_forced)
     return get_result(state, entry)
 
 
@@ -79,12 +84,10 @@ def check_evm_admission(state: ChainState, entry: LogEntry, item: EvmBundle) -> 
             return rejection
     if item.is_plain and check_conditions(state, item):
         return "CONDITION_FAILED"
-    if entry.is_forced:
+    if entry.is_forced or entry.is_decrypted:
         return ""
     if any(leg.max_fee < evm.base_fee for evm, leg in legs):
         return "UNDERPRICED"
-    if entry.is_decrypted:
-        return ""
     if state.excludes_transactions or any(get_available_gas(state, rollup) <= 0 for rollup in item.rollups):
         return "GAS_FULL"
     if any(gas + sum(each.gas_used for each in evm.included) > evm.gas_limit for evm, gas in limited.items()):
@@ -178,7 +181,7 @@ def seal_blocks(state: ChainState) -> None:
     for rollup, evm in state.evms.items():
         timestamp = get_timestamp(state, evm)
         if evm.included or evm.has_deposits or timestamp >= evm.head.timestamp + IDLE_SECONDS:
-            state.sealed[rollup] = seal_block(evm, timestamp)
+            state.sealed[rollup] = seal_block(evm, timestamp, compute_gas_excess(state, rollup))
 
 
 def copy_states(state: ChainState) -> dict[RollupId, State]:
@@ -198,7 +201,9 @@ def has_room(state: ChainState, before: Mapping[RollupId, State]) -> bool:
     return all(state.quotas.has_room(key, old, find_writes(old, state.evms[key].state)) for key, old in before.items())
 
 
-def record_growth(state: ChainState, before: Mapping[RollupId, State]) -> None:
-    """Add each rollup's growth since `copy_states` to its size (A28)."""
-    for rollup, old in before.items():
-        state.quotas.sizes[rollup] += measure_change(old, find_writes(old, state.evms[rollup].state))
+def record_growth(state: ChainState, before: Mapping[RollupId, State]) -> dict[RollupId, int]:
+    """Add each rollup's growth since `copy_states` to its size, and return it (A28)."""
+    growth = {key: measure_change(old, find_writes(old, state.evms[key].state)) for key, old in before.items()}
+    for rollup, size in growth.items():
+        state.quotas.sizes[rollup] += size
+    return growth

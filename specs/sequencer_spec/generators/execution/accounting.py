@@ -20,7 +20,7 @@ from sequencer_spec.types.transfer import Transfer
 
 FEES, TRANSFERS = Suite(), Suite(has_executors=True)
 PRIMES = {"fee_base": 1009, "fee_per_byte": 3, "fee_per_work": 251, "fee_per_state_byte": 11}
-STATE_FEES = FLAT_FEES | {"fee_per_state_byte": 1, "fee_per_key_height": 0}
+STATE_FEES = FLAT_FEES | {"fee_per_state_byte": 1}
 """Prices at which a payer's first bundle costs 1,108, and the entry `kv/a` costs 36 more."""
 
 
@@ -123,7 +123,7 @@ def _(s: Scenario) -> None:
     "the deposit covers the growth of a payer who spends everything else",
     "A28.3",
     has_executors=True,
-    fee_balances={ALICE: 2429, BOB: 1},
+    fee_balances={ALICE: 12_429, BOB: 1},
     **STATE_FEES,
 )
 def _(s: Scenario) -> None:

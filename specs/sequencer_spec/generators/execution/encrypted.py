@@ -285,14 +285,14 @@ def _make_genesis_with_room(room: int) -> Genesis:
     return _make_genesis(system_state_quota=limit, evm_gas_burst=1)
 
 
-@_case("a new nonce key needs room in the state, after gas", "H6.1", _make_genesis_with_room, room=215)
+@_case("a new nonce key needs room in the state, before gas", "H6.1", _make_genesis_with_room, room=215)
 def _(b: Blocks) -> None:
     b.add(
         ("the first nonce key takes all gas", b.outer(gas=1)),
         ("a second nonce key with gas", b.outer(nonce_key=1, gas=1)),
         ("a second nonce key", b.outer(nonce_key=1)),
         ("the first nonce key again", b.outer(sequence=1)),
-        expect="WRONG_RECIPIENTS GAS_FULL STATE_FULL WRONG_RECIPIENTS",
+        expect="WRONG_RECIPIENTS STATE_FULL STATE_FULL WRONG_RECIPIENTS",
     )
 
 

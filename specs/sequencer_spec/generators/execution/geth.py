@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from sequencer_spec.generators.execution.network import ALPHA, BOB, DELTA, EPSILON
 from sequencer_spec.generators.execution.scenario import Scenario, Suite, fail, leg, op, put
-from sequencer_spec.generators.execution.wrappers import GETH, make_ethereum_genesis, make_plain_leg, pay, wrap
+from sequencer_spec.generators.execution.wrappers import GETH, REMOTE, make_ethereum_genesis, make_plain_leg, pay, wrap
 from sequencer_spec.generators.samples import fill
 
 GETH_BLOCKS = Suite(make_ethereum_genesis, executes=GETH)
@@ -36,11 +36,12 @@ def _(s: Scenario) -> None:
 
 @GETH_BLOCKS.case("a block stops at the first item that exceeds its gas limit", "A38.1")
 def _(s: Scenario) -> None:
-    for nonce, gas in enumerate((4_000_000, 4_388_609)):
+    waiting = wrap(s, pay(GETH), pay(REMOTE, 5), expect="NO:*")
+    for nonce, gas in enumerate((4_000_000, 4_388_609, 3_999_999, 21_000)):
+        s.advance()
         _publish(s, nonce, gas)
+    s.no(waiting, REMOTE, "NONCE@legs[1]")
     s.advance()
-    _publish(s, 2, 3_999_999)
-    _publish(s, 3)
     s.advance()
     s.advance()
 

@@ -267,6 +267,7 @@ class Scenario:
         within: int | None = None,
         deps: Sequence[Digest] = (),
         no_wait: bool = False,
+        max_price: int = 100,
         undeclared: Collection[RollupId] = (),
         signers: Sequence[bytes] = (),
         changes: Mapping[str, Any] | None = None,
@@ -284,7 +285,7 @@ class Scenario:
             sequence = self.state.sequences.get((payer, nonce_key), 0)
         within = 20 * is_external if within is None else within
         bundle = Bundle(
-            self.genesis.network_id, payer, nonce_key, sequence, *window, within, tuple(deps), legs, no_wait
+            self.genesis.network_id, payer, nonce_key, sequence, *window, within, tuple(deps), legs, no_wait, max_price
         )
         if is_external:
             legs = tuple(each if each.rollup in undeclared else self._declare(bundle, each) for each in legs)

@@ -208,11 +208,23 @@ def _(s: Scenario) -> None:
     s.expected_credits = {15: [5]}
 
 
-@SECURITY.case("each bundle takes gas for its work and its size until the budget is spent", "W4.1 W4.2", has_l1=True)
+@SECURITY.case("complete uploads raise the price of uploads", "A54.3 A54.4", upload_deposit=1)
+def _(s: Scenario) -> None:
+    for _ in range(34):
+        _send_part(s, 1, 0, b"\xc1", ALICE, expect="UPLOAD_MALFORMED")
+
+
+@SECURITY.case(
+    "each bundle takes gas for its work and its size, and only small escapes use the reserve", "W4.1 W4.2", has_l1=True
+)
 def _(s: Scenario) -> None:
     _escape(s, put(DELTA, value=bytes(1_024)))
-    s.bundle(*[leg(DELTA, *[op("a")] * 64)] * 16, expect="PENDING")
+    s.bundle(*[leg(DELTA, *[op("a")] * 64)] * 13, leg(DELTA, *[op("a")] * 15), expect="PENDING")
     s.bundle(PAY, expect="GAS_FULL")
+    s.bundle(leg(ALPHA, op("send", DELTA, "usd", BOB, 1)), expect="GAS_FULL")
+    _escape(s, *[leg(DELTA, *[op("a")] * 64)] * 2, expect="GAS_FULL")
+    for _ in range(4):
+        _escape(s, leg(DELTA, *[op("a")] * 64), expect="PENDING")
     _escape(s, PAY, expect="GAS_FULL")
     _escape(s, put(ZETA))
     with s.inbox_range():

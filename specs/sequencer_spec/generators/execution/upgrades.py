@@ -104,7 +104,7 @@ def _(s: Scenario) -> None:
     funded, unfunded = s.hold(), s.hold("kv/b", payer=BOB, expect="STATE_UNFUNDED")
     s.hold("kv/c", within=6, expect="TIMEOUT:delta", at=7)
     s.advance(4)
-    _upgrade(s, fee_per_key_height=10**9, fee_per_state_byte=10**5)
+    _upgrade(s, fee_base=10**9, fee_per_state_byte=10**5)
     s.yes(funded)
     s.yes(unfunded)
     s.advance()

@@ -223,11 +223,18 @@ def _(s: Scenario) -> None:
     _expect(s, _prove(s), 1)
 
 
-@VALIDITY.case("each payment takes a million gas", "Z8.1")
+@VALIDITY.case("each payment takes a million gas, whose price rises", "Z8.1 A54.4")
 def _(s: Scenario) -> None:
-    for _ in range(8):
+    for _ in range(9):
         s.bundle(PAY, within=0)
     s.bundle(PAY, within=0, expect="GAS_FULL")
+    s.advance()
+    for _ in range(4):
+        s.bundle(PAY, within=0, max_price=1)
+    s.advance()
+    for expect in ("COMMIT", "COMMIT", "UNDERPRICED"):
+        s.bundle(PAY, within=0, max_price=1, expect=expect)
+    s.bundle(PAY, within=0)
 
 
 @VALIDITY.case("1,024 steps that are not final admit only escapes", "Z8.2", has_l1=True, executes=None)

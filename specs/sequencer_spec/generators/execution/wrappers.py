@@ -201,8 +201,9 @@ def _(s: Scenario) -> None:
 
 @WRAPPERS.case("declared gas is paid for and limited, even if the wrapper aborts", "A36.3 A36.4 A36.5")
 def _(s: Scenario) -> None:
-    wrap(s, pay(REMOTE, gas=8_000_000), deps=[fill(1)], expect="DEP:*")
-    publish(s, pay(REMOTE, gas=388_608))
+    wrap(s, pay(REMOTE, gas=7_000_000), deps=[fill(1)], expect="DEP:*")
+    publish(s, pay(REMOTE, gas=340_033), expect="GAS_FULL")
+    publish(s, pay(REMOTE, gas=340_032))
     publish(s, pay(REMOTE, 1), expect="GAS_FULL")
     wrap(s, pay(GETH), pay(REMOTE, 1), expect="GAS_FULL")
     s.advance()
@@ -329,6 +330,7 @@ def _(s: Scenario) -> None:
 @WRAPPERS.case("the gas of waiting mixed bundles is limited", "A48", evm_gas_burst=104_000)
 def _(s: Scenario) -> None:
     wrap(s, pay(ONE), pay(REMOTE), expect="PENDING")
+    s.advance()
     wrap(s, pay(ONE), put(ALPHA), expect="PENDING_FULL")
     wrap(s, pay(TWO), put(ALPHA))
 

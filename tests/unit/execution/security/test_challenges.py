@@ -246,7 +246,7 @@ def count_mutations_without_effect(seed: int, count: int) -> int:
         part = replace(make_part(len(mutated), 0, 1), entries=(bytes(mutated),))
         replayed += not log.run(log.bundle(part), step_ms=0)[0].reason
         changed = [key for key, _ in iterate_changes(before, log.validator.get_state(SYSTEM_NAMESPACE))]
-        assert all(key.startswith(allowed) for key in changed), changed
+        assert all(key.startswith((*allowed, "meter/")) for key in changed), changed
     return replayed
 
 

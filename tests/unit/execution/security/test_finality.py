@@ -183,9 +183,8 @@ def test_W3_nothing_leaves_with_a_verdict(legs: tuple[Leg, ...], within: int, re
 
 def test_W4_steps_beyond_the_gas_budget_are_refused_and_a_full_segment_closes_at_once() -> None:
     log = SecuredLog()
-    results = log.run(*[log.bundle(send(USER, 1)) for _ in range(251)])
-    assert [each.reason for each in results] == [""] * 250 + ["GAS_FULL"]
-    log.run(*[log.bundle(send(USER, 1)) for _ in range(10)], step_ms=500)
+    results = log.run(*[log.bundle(send(USER, 1)) for _ in range(283)])
+    assert [each.reason for each in results] == [""] * 282 + ["GAS_FULL"]
     assert (log.progress.closed, log.progress.closed_steps) == (1, 256)
 
 

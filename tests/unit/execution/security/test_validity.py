@@ -369,7 +369,7 @@ def test_Z6_mutated_uploads_change_nothing_but_the_senders_deposit_and_fee(
 
     def read_other_keys() -> dict[str, object]:
         entries = harness.engine.get_state(0).get_entries()
-        own = ("burned", "state_bytes/0", "started/", "completed/", "service/")
+        own = ("burned", "state_bytes/0", "started/", "completed/", "service/", "meter/")
         return {key: value for key, value in entries if sender.hex() not in key and not key.startswith(own)}
 
     before = read_other_keys()
@@ -401,9 +401,9 @@ def test_Z8_rollup_with_too_many_unproven_steps_admits_only_escapes_and_deliveri
     assert log.run(escape, ordinary) == ["COMMIT", "PENDING"]
 
 
-def test_Z8_lowest_gas_rate_admits_eight_steps_at_once() -> None:
+def test_Z8_lowest_gas_rate_admits_nine_escapes_at_once() -> None:
     rollups = (
         replace(each, gas_per_second=MIN_GAS_PER_SECOND * each.supports.steps) for each in VALIDITY_GENESIS.rollups
     )
     log = ValidityLog(replace(VALIDITY_GENESIS, rollups=tuple(rollups)))
-    assert log.run(*[log.bundle(TRANSFER) for _ in range(9)]) == ["COMMIT"] * 8 + ["GAS_FULL"]
+    assert log.run(*[log.bundle(TRANSFER) for _ in range(10)]) == ["COMMIT"] * 9 + ["GAS_FULL"]

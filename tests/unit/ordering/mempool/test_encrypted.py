@@ -74,7 +74,7 @@ class Node(DecryptingHarness):
 
 def test_O11_declared_gas_counts_in_full_towards_the_share_of_the_budget() -> None:
     node = Node()
-    gas = node.engine.get_available_gas(0) // 8 + 1
+    gas = node.engine.meters.get_available_gas(0) // 8 + 1
     node.add(*(node.encrypt_transfer(sequence, gas)[0] for sequence in range(5)))
     assert (node.mempool.size, len(node.lane)) == (5, 2)
 
@@ -95,26 +95,25 @@ def test_O11_decrypted_transaction_replaces_a_pending_one_with_its_nonce() -> No
     assert (dropped.reason, dropped.replaced_by, node.mempool.size) == (DropReason.REPLACED, inner.id, 0)
 
 
-def test_O11_declared_gas_that_nobody_pays_for_does_not_hold_up_plain_transactions() -> None:
+def test_O11_declared_gas_of_encrypted_bundles_does_not_hold_up_plain_transactions() -> None:
     node = Node()
     node.add(*(node.encrypt_junk(nonce_key, MAX_ITEM_GAS) for nonce_key in range(20)))
-    plain = [node.make_plain(gas=node.engine.get_available_gas(0) // 4) for _ in range(3)]
+    plain = [node.make_plain(gas=node.engine.meters.get_available_gas(0) // 4) for _ in range(3)]
     node.add(*plain)
-    for each in plain:
-        assert each.id in node.execute_lane()
+    assert {each.id for each in plain} <= set(node.execute_lane())
 
 
 def test_O11_plain_transactions_do_not_hold_up_encrypted_ones() -> None:
     node = Node()
     node.add(*(node.make_plain(gas=MAX_ITEM_GAS) for _ in range(3)))
-    node.add(*(node.encrypt_junk(nonce_key, node.engine.get_available_gas(0) // 8) for nonce_key in range(3)))
-    assert [len(node.execute_lane()) for _ in range(3)] == [3, 2, 1]
+    node.add(*(node.encrypt_junk(nonce_key, node.engine.meters.get_available_gas(0) // 8) for nonce_key in range(3)))
+    assert [len(node.execute_lane()) for _ in range(3)] == [5, 1, 0]
 
 
 def test_O11_block_does_not_revisit_every_waiting_nonce_key(monkeypatch: pytest.MonkeyPatch) -> None:
     """Bundles that wait for both gas and a place in the backlog must not change lists after every block."""
     node, visits, unpark = Node(), [], TransactionQueues.unpark
-    node.add(*(node.encrypt_junk(nonce_key, MAX_ITEM_GAS) for nonce_key in range(32)))
+    node.add(*(node.encrypt_junk(nonce_key, 4_000_000) for nonce_key in range(32)))
     node.add(*(node.encrypt_junk(nonce_key, 0) for nonce_key in range(32, 47)))
 
     def count(*arguments: Any) -> Any:

@@ -18,7 +18,7 @@ from sequencer.protocol.items.evm_bundle import EvmBundle, make_evm_account
 from sequencer.protocol.items.outcome import Reason, Status
 from sequencer.protocol.primitives import Digest, Instant
 from sequencer.protocol.results.executed import ExecutedBlock
-from sequencer.replica.pipeline import map_consumed_sequences, map_gas_used
+from sequencer.replica.pipeline import map_consumed_sequences
 from tests.support.core.committee import at
 from tests.support.core.evm import (
     ALICE,
@@ -70,7 +70,7 @@ class Node(EvmHarness):
         touched += [key for item in items for key in item.authorities]
         own_ids = [item.id for item in items[len(foreign) :]]
         consumers = map_consumed_sequences(items, block)
-        self.mempool.on_executed(touched, own_ids, self.engine.height, now, consumers, (), map_gas_used(block))
+        self.mempool.on_executed(touched, own_ids, self.engine.height, now, consumers, ())
         self.mempool.on_certified(self.engine.height, now)
         return block
 

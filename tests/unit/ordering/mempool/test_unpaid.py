@@ -18,6 +18,12 @@ from tests.support.core.mempool import MempoolHarness, make_bundle
 from tests.unit.ordering.mempool.test_evm import Node
 
 
+@pytest.fixture(autouse=True)
+def _count_whole_gas_limits(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let a few transactions with high limits make others wait for gas."""
+    monkeypatch.setattr("sequencer.ordering.mempool.gas_pacing.LIKELY_GAS_FACTOR", 1_000)
+
+
 def count_gapped(node: Node) -> int:
     return node.mempool.get_bounds()["gapped_entries"][0]
 

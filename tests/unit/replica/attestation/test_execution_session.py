@@ -74,7 +74,8 @@ async def test_A38_one_second_is_one_block_and_each_revert_costs_one_simulation(
 async def test_A38_items_that_do_not_fit_wait_and_get_no_vote_before_their_parent_is_sealed() -> None:
     network = Network(gamma := Executor(client := NonceClient()))
     first, plain = network.bundle(make(BOB, gas=5_000_000)), network.plain(make(ALICE, gas=4_000_000))
-    network.tick(first, plain)
+    network.tick(first)
+    network.add(plain.item_bytes, step_ms=900)
     network.tick()
     network.tick(late := network.bundle(make(BOB, 1)))
     (vote,) = [each for each in await gamma.run() if isinstance(each, VerdictAttestation)]
@@ -85,7 +86,7 @@ async def test_A38_items_that_do_not_fit_wait_and_get_no_vote_before_their_paren
     await network.settle()
     assert network.reasons[late.id] == ""
     assert [(len(each.transactions), each.timestamp) for each in client.blocks] == [(1, second - 2), (2, second)]
-    assert client.blocks[1].extra_data == (3).to_bytes(8) + bytes(4)
+    assert client.blocks[1].extra_data == (4).to_bytes(8) + bytes(4)
 
 
 async def test_A37_failing_client_signs_nothing_and_catches_up_on_blocks_that_others_have_certified() -> None:

@@ -1,0 +1,119 @@
+"""Count the use of each shared resource, and derive its price (A54) and the gas budgets (A34).
+
+The system key `meter/<namespace>/<resource>` holds three u64: the block time of the last use in milliseconds, the
+excess then, and the gas that the budget lacked then. Both amounts fall with time, so an unused meter causes no work.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from struct import Struct
+from typing import NamedTuple
+
+from sequencer.execution.atomicity.origin import Origin
+from sequencer.execution.atomicity.state_quota import Growth
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.items.evm_bundle import GasDemand
+from sequencer.protocol.pricing import MIN_PRICE, PriceRule, Resource, make_price_rule
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId
+from sequencer.protocol.state.journal import Journal
+
+_RECORD = Struct(">QQQ")
+_SYSTEM_RESOURCES = Resource.GAS, Resource.STATE, Resource.DECRYPTIONS, Resource.UPLOADS
+_ROLLUP_RESOURCES = Resource.GAS, Resource.STATE, Resource.SLOTS, Resource.KEYS
+
+
+class MeterRules(NamedTuple):
+    """The constants of one namespace's meters."""
+
+    prices: Mapping[Resource, PriceRule]
+    gas_per_second: int
+    gas_burst: int
+    writable: tuple[RollupId, ...]
+    """The namespaces whose state this one's gas pays for, because Ethereum transactions have no other price."""
+
+
+def make_meter_rules(genesis: Genesis) -> dict[RollupId, MeterRules]:
+    """Return the rules of the system and of each rollup."""
+    own, quotas = genesis.parameters, genesis.state_quotas
+    prices = {each: make_price_rule(each, own, quotas[SYSTEM_NAMESPACE]) for each in _SYSTEM_RESOURCES}
+    rules = {SYSTEM_NAMESPACE: MeterRules(prices, own.evm_gas_per_second, own.evm_gas_burst, (SYSTEM_NAMESPACE,))}
+    chains = [each for each in genesis.rollups if each.supports.evm_bundles]
+    for rollup in genesis.rollups:
+        own = rollup.apply_gas_rate(genesis.parameters)
+        prices = {each: make_price_rule(each, own, quotas.get(rollup.id, 0)) for each in _ROLLUP_RESOURCES}
+        if rollup.id not in quotas:
+            del prices[Resource.STATE]  # Validators cannot measure an external state.
+        writable = tuple(each.id for each in chains if each.id == rollup.id or rollup.can_call(each))
+        rules[rollup.id] = MeterRules(prices, own.evm_gas_per_second, own.evm_gas_burst, writable)
+    return rules
+
+
+class Meters:
+    """All meters at the time of one block."""
+
+    def __init__(self, rules: Mapping[RollupId, MeterRules], system: Journal, time_ms: int) -> None:
+        self.rules, self._system, self._time_ms = rules, system, time_ms
+
+    def has(self, namespace: RollupId, resource: Resource) -> bool:
+        """Return whether such a meter exists. A send can name any destination."""
+        return namespace in self.rules and resource in self.rules[namespace].prices
+
+    def get_price(self, namespace: RollupId, resource: Resource) -> int:
+        """Return the price in billionths of the lowest fee."""
+        excess = self.get_gas_excess(namespace) if resource is Resource.GAS else self._read(namespace, resource)[1]
+        return self.rules[namespace].prices[resource].compute_price(excess)
+
+    def list_raised_prices(self) -> Iterator[tuple[RollupId, Resource, int]]:
+        """Yield every price that is above the lowest."""
+        for namespace, rules in self.rules.items():
+            prices = ((namespace, resource, self.get_price(namespace, resource)) for resource in rules.prices)
+            yield from (each for each in prices if each[2] > MIN_PRICE)
+
+    def get_gas_excess(self, namespace: RollupId) -> int:
+        """Return the excess at which gas is as dear as the states that it can grow, or 0 at the lowest price (A42)."""
+        gas, excess = self.rules[namespace].prices[Resource.GAS], self._read(namespace, Resource.GAS)[1]
+        for other in self.rules[namespace].writable:
+            state, growth = self.rules[other].prices[Resource.STATE], self._read(other, Resource.STATE)[1]
+            excess = max(excess, gas.tolerance + (growth - state.tolerance) * gas.adjustment // state.adjustment)
+        return excess if excess > gas.tolerance else 0
+
+    def get_available_gas(self, namespace: RollupId) -> int:
+        """Return the gas budget, which is negative if it is overdrawn (A34)."""
+        return self.rules[namespace].gas_burst - self._read(namespace, Resource.GAS)[2]
+
+    def get_spare_gas(self, demand: GasDemand) -> int:
+        """Return the least gas that others must spend to exclude a demand. It is admitted while that is positive."""
+        minimum = demand.compute_min_budget(self.rules[demand.budget].gas_burst)
+        return self.get_available_gas(demand.budget) - minimum + 1
+
+    def add(self, namespace: RollupId, resource: Resource, amount: int, origin: Origin = Origin.BATCH) -> None:
+        """Count a use. A forced item has paid the L1's price instead, so it spends gas but raises no price (B8)."""
+        priced, spent = 0 if origin is Origin.FORCED else amount, amount if resource is Resource.GAS else 0
+        if priced or spent:
+            _, excess, debt = self._read(namespace, resource)
+            # mutant: excess_forgotten
+            excess = self.rules[namespace].prices[resource].limit_excess(excess + priced)
+            self._system.set(f"meter/{namespace}/{resource}", _RECORD.pack(self._time_ms, excess, debt + spent))
+
+    def add_growth(self, growth: Mapping[RollupId, Growth], origin: Origin) -> None:
+        """Count the net bytes that an item has added to each namespace."""
+        for namespace, each in growth.items():
+            if each.total:
+                self.add(namespace, Resource.STATE, each.total, origin)
+
+    def add_duration(self, namespace: RollupId, resource: Resource, count: int, duration_ms: int) -> None:
+        """Count `count` units that were occupied until now, except for the time that is already counted."""
+        self.add(namespace, resource, count * min(duration_ms, self._read(namespace, resource)[0]))
+
+    def _read(self, namespace: RollupId, resource: Resource) -> tuple[int, int, int]:
+        """Return the milliseconds since the last use, and the current excess and debt."""
+        record = self._system.get(f"meter/{namespace}/{resource}")
+        if not isinstance(record, bytes):
+            return self._time_ms, 0, 0
+        time_ms, excess, debt = _RECORD.unpack(record)
+        rules, age_ms = self.rules[namespace], self._time_ms - time_ms
+        if age_ms:
+            excess = max(0, excess - rules.prices[resource].target * age_ms // 1_000)
+            debt = max(0, debt - rules.gas_per_second * age_ms // 1_000)
+        return age_ms, excess, debt

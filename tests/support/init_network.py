@@ -1,0 +1,147 @@
+"""A network that `sequencer init` has created, on which a test executes blocks in virtual time."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+import tempfile
+from collections import Counter
+from collections.abc import Collection, Mapping
+from functools import cache
+from pathlib import Path
+from typing import Any
+
+from msgspec.structs import replace
+
+from sequencer.api.keys import read_key
+from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.node.rpc.eth.fees import suggest_tip
+from sequencer.protocol.chain.block import FLAG_CLOSING, BlockHeader
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.crypto.signatures import Ed25519Signer, verify_ed25519
+from sequencer.protocol.ethereum.binding import add_marker, compute_binding
+from sequencer.protocol.ethereum.state import read_account
+from sequencer.protocol.ethereum.transaction import Transaction, get_address, sign_transaction
+from sequencer.protocol.items.attestation import (
+    Attestation,
+    ExecutorVote,
+    compute_attestation_signing_bytes,
+    make_executor_certificate,
+)
+from sequencer.protocol.items.bundle import AccessSet, Argument, Bundle, Leg, Operation
+from sequencer.protocol.items.evm_bundle import encode_evm_item
+from sequencer.protocol.items.item import SignedBundle, check_item
+from sequencer.protocol.items.wrapper import compute_extra, make_legs
+from sequencer.protocol.primitives import Address, RollupId
+from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.sdk.builder import with_suggested_price
+
+ETHEREUM_KEYS = {get_address(key): key for key in (bytes([number]) * 32 for number in range(1, 5))}
+HONEST, ATTACKER, OTHER, PENNILESS = ETHEREUM_KEYS
+"""Ethereum addresses. All but the last have ether, unless the network has none."""
+FOREVER, GWEI = 2**48, 10**9
+
+
+@cache
+def run_init(*options: str) -> tuple[Genesis, Mapping[str, Ed25519Signer]]:
+    """Return the genesis of one validator, and the keys of its accounts and executors by name."""
+    with tempfile.TemporaryDirectory() as directory:
+        home = Path(directory) / "network"
+        command = [
+            sys.executable,
+            "-m",
+            "sequencer",
+            "init",
+            "--home",
+            str(home),
+            "--validators",
+            "val0=127.0.0.1:9000",
+        ]
+        result = subprocess.run([*command, *options], capture_output=True, text=True, check=False, timeout=120)
+        assert result.returncode == 0, result.stderr
+        paths = {path.stem: path for path in home.glob("accounts/*.pem")}
+        paths |= {path.parts[-3]: path for path in home.glob("*/keys/executor.pem")}
+        keys = {name: Ed25519Signer(read_key(path)) for name, path in paths.items()}
+        return Genesis.from_bytes((home / "genesis.bin").read_bytes()), keys
+
+
+def make_leg(
+    rollup: RollupId, signer: Ed25519Signer, name: str, *arguments: Argument, access: AccessSet | None = None
+) -> Leg:
+    """Return a leg with one operation."""
+    return Leg(rollup, signer.public_key, (), (Operation(name, arguments),), access)
+
+
+def sign(transaction: Transaction) -> Transaction:
+    """Sign with the key of one of the four addresses."""
+    return sign_transaction(transaction, ETHEREUM_KEYS[transaction.sender])
+
+
+class InitNetwork:
+    """The execution engine of one node, which also executes the external rollups in `executes`."""
+
+    def __init__(self, *options: str, executes: Collection[RollupId] = (), has_ether: bool = True) -> None:
+        funds = [f"--alloc=0x{each.hex()}" for each in (HONEST, ATTACKER, OTHER) if has_ether]
+        genesis, self.keys = run_init(*funds, *options)
+        self.engine = ExecutionEngine(genesis, frozenset(executes))
+        self.block: ExecutedBlock
+        """The latest one."""
+        self._unordered = Counter[tuple[Address, int]]()
+
+    @property
+    def genesis(self) -> Genesis:
+        return self.engine.genesis
+
+    def get_seats(self, rollup: RollupId) -> list[Ed25519Signer]:
+        return [self.keys[each.name] for each in self.genesis.get_rollup(rollup).executors]
+
+    def bundle(self, payer: Ed25519Signer, *legs: Leg, nonce_key: int = 0, **changes: Any) -> SignedBundle:
+        """Sign the payer's next bundle for the next block, at the price that the SDK suggests."""
+        key = payer.public_key, nonce_key
+        sequence = self.engine.get_sequence(*key) + self._unordered[key]
+        self._unordered[key] += 1
+        bundle = Bundle(self.genesis.network_id, *key, sequence, 0, FOREVER, 0, (), legs)
+        bundle = replace(with_suggested_price(bundle, self.genesis, self.engine.describe_prices()), **changes)
+        return SignedBundle(bundle, (payer.sign(bundle.signing_bytes),))
+
+    def transaction(self, rollup: RollupId, sender: bytes, **changes: Any) -> Transaction:
+        """Return an unsigned call. On an embedded rollup, it has the sender's nonce and the suggested fees."""
+        fields: dict[str, Any] = {"gas": 100_000, "to": OTHER, "max_fee_per_gas": 10 * GWEI}
+        if self.genesis.get_rollup(rollup).supports.evm_bundles:
+            tip = suggest_tip(base_fee := self.engine.get_base_fee(rollup))
+            nonce = read_account(self.engine.get_state(rollup), sender).nonce
+            fields |= {"nonce": nonce, "max_fee_per_gas": base_fee + tip, "max_priority_fee_per_gas": tip}
+        return Transaction(chain_id=self.genesis.get_rollup(rollup).chain_id, sender=sender, **fields | changes)
+
+    def wrap(self, payer: Ed25519Signer, *parts: Leg | Transaction, **changes: Any) -> SignedBundle:
+        """Bind and sign the Ethereum transactions among the parts, and return their wrapper."""
+        transactions = [each for each in parts if isinstance(each, Transaction)]
+        binding = compute_binding(self.genesis.network_id, FOREVER, compute_extra(parts), transactions)
+        signed = [each if isinstance(each, Leg) else sign(add_marker(each, binding)) for each in parts]
+        return self.bundle(payer, *make_legs(signed, {}, payer.public_key, FOREVER, self.genesis.item_rules), **changes)
+
+    def certify(self, attestation: Attestation, *seats: Ed25519Signer) -> bytes:
+        """Return the item of a certificate, which by default all executors from the genesis sign."""
+        message = compute_attestation_signing_bytes(self.genesis.hash, attestation)
+        signers = enumerate(seats or self.get_seats(attestation.rollup))
+        return make_executor_certificate(
+            ExecutorVote(attestation, seat, key.sign(message)) for seat, key in signers
+        ).item_bytes
+
+    def run(self, *items: SignedBundle | Transaction | bytes, step_ms: int = 150, closes: bool = False) -> list[str]:
+        """Execute one block, and return the reason or else the status of each item."""
+        last = self.engine.header
+        base = last.get_base(self.engine.committees.get_committee(last.epoch + last.is_closing).size)
+        position = base.epoch, base.view + 1, base.height + 1, base.view
+        header = BlockHeader(*position, base.digest, base.time_ms + step_ms, 0, base.cut)
+        checked = [(each, check_item(each, self.genesis.item_rules, verify_ed25519)) for each in map(_encode, items)]
+        self.engine.begin(replace(header, flags=FLAG_CLOSING) if closes else header, checked)
+        self.block = self.engine.complete()
+        self._unordered.clear()
+        return [each.reason or each.status.name for each in self.block.results[: len(items)]]
+
+
+def _encode(item: SignedBundle | Transaction | bytes) -> bytes:
+    if isinstance(item, Transaction):
+        return encode_evm_item([sign(item).raw])
+    return item if isinstance(item, bytes) else item.item_bytes
