@@ -17,7 +17,7 @@ from sequencer_spec.types.l1 import L1Vote
 from sequencer_spec.types.primitives import Digest, Epoch, Height, Position, RollupId, ValidatorIndex, View
 from sequencer_spec.types.vote import Certificate, Vote
 
-PROTOCOL_VERSION = 13
+PROTOCOL_VERSION = 14
 
 
 @dataclass(frozen=True)

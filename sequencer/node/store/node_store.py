@@ -101,7 +101,7 @@ EPOCH_DIRECTORY = "epochs"
 EVIDENCE_FILE = "evidence.log"
 LOCK_FILE = "lock"
 FORMAT_FILE = "store_format"
-STORE_FORMAT = 7
+STORE_FORMAT = 8
 """The version of the frames in the block files. Version 1 had no `FORMAT_FILE`."""
 ALARM_FILE = "alarm.txt"
 
