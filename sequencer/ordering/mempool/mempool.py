@@ -186,6 +186,11 @@ class Mempool:
         queue = self._nonce_keys.get((payer, nonce_key))
         return self._accounts.get_sequence(payer, nonce_key) if queue is None else queue.first_missing
 
+    def list_waiting(self) -> list[bytes]:
+        """Return the transactions of this node's clients that are in no batch, oldest first (O5)."""
+        local = (each for each in self._entries.values() if each.is_submitted or not each.is_gossiped)
+        return [each.signed.item_bytes for each in local if each.stage is not EntryStage.BATCHED]
+
     @property
     def size(self) -> int:
         """The number of transactions."""
@@ -302,7 +307,10 @@ class Mempool:
                 continue
             entry = self._make_entry(signed, now, is_gossiped=False)
             queues = self._get_queues(entry)
-            if not self._queues.is_full_for(entry) and self._check(entry, queues) is None:
+            if self._check(entry, queues) is None and not (
+                self._queues.is_full_for(entry) and self._make_room(entry, queues)
+            ):
+                entry.was_accepted = not is_batched
                 if is_batched:
                     entry.stage = EntryStage.BATCHED
                 self._insert(entry, queues, now)
@@ -439,6 +447,8 @@ class Mempool:
                     entry.gossip_ms = now.mono_ms
                 self._add_timer(self._by_time, entry.gossip_ms, entry)
         in_lane = [entry.id for entry in self._entries.values() if entry.stage is not EntryStage.HELD]
+        for entry in self._entries.values():
+            entry.was_accepted |= entry.stage is EntryStage.BATCHED
         self.on_executed(tuple(self._nonce_keys), in_lane, self._accounts.height, now)
 
     def _requeue(self, entry: MempoolEntry, is_over_capacity: bool) -> None:
@@ -538,7 +548,7 @@ class Mempool:
 
     def _expedite(self, entry: MempoolEntry, now: Instant) -> None:
         """Cancel the rank delay and gossip backoff of a known transaction that a client has submitted again."""
-        entry.include_ms, entry.rank_delay_ms = min(entry.include_ms, now.mono_ms), 0
+        entry.include_ms, entry.rank_delay_ms, entry.is_submitted = min(entry.include_ms, now.mono_ms), 0, True
         self._promote(entry.nonces[0][0], now)
         if self._add_to_lane is None and entry.gossip_ms is not None:
             entry.is_gossiped = False

@@ -409,6 +409,8 @@ class TransactionQueues:
         return [entry for entry in parked if not self._is_on_its_way(entry)]
 
     def _is_on_its_way(self, entry: MempoolEntry) -> bool:
+        if entry.was_accepted and not entry.is_gapped:
+            return True
         if entry.is_paced:
             return any(map(self._waits_for_capacity, entry.nonce_keys))
         return entry.nonces[0][0] in self.awaiting_decryption
@@ -421,7 +423,8 @@ class TransactionQueues:
             key = next(iter(self._parked))
             queue = self.nonce_keys[key]
             entry = queue.slots[last := max(queue.slots)][-1]
-            if entry.stage is EntryStage.HELD and last >= queue.first_unready + (not entry.is_paced):
+            is_evictable = entry.stage is EntryStage.HELD and not entry.was_accepted
+            if is_evictable and last >= queue.first_unready + (not entry.is_paced):
                 return entry
             del self._parked[key]
         return None

@@ -1,7 +1,7 @@
 """Deferred responses to client submissions.
 
 The mempool reports an item as `accepted` only once it is in a durable batch (O5), so a request waits here until its
-items are batched. After a timeout, the remaining items are reported as `held`, meaning that they are only in memory.
+items are batched. After a timeout, the remaining items are reported as `held`, meaning that they can be evicted.
 Every request gets exactly one response.
 """
 

@@ -60,6 +60,10 @@ class MempoolEntry:
     rank_delay_ms: int = 0
     """How long this validator leaves a gossiped transaction to those of a lower rank (O7)."""
     stage: EntryStage = EntryStage.HELD
+    is_submitted: bool = False
+    """Whether a client of this node has submitted it after it had arrived by gossip."""
+    was_accepted: bool = False
+    """Whether it was in a batch that an epoch left unordered. It is then evicted only behind a gap (E5)."""
     is_inadmissible: bool = False
     """Whether it failed the last such recheck."""
     is_in_backlog: bool = False

@@ -1,0 +1,113 @@
+"""Keep the waiting transactions of this node's clients on disk, as geth's journal does (O5).
+
+A `held` transaction is appended before its client gets the response, so it survives a crash of the process. The file is
+regularly replaced by a synced one with the local transactions that still wait for a batch. These include accepted ones
+whose batch an epoch has left unordered (E5). After a restart, the node submits them all again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Collection, Sequence
+from contextlib import closing, suppress
+from pathlib import Path
+
+import trio
+
+from sequencer.node.runtime.driver import TooManyRequests
+from sequencer.node.store.disk import AppendFile, Disk, try_read, wrap_os_errors
+from sequencer.node.store.encoding import FrameKind, encode_frame, scan_frames
+from sequencer.ordering.mempool.queues import MAX_BYTES
+from sequencer.protocol.errors import StoreError
+from sequencer.protocol.host.effects import SubmissionResult, SubmissionStatus
+from sequencer.protocol.items.outcome import Reason
+
+JOURNAL_FILE = "transactions.log"
+ROTATION_SECONDS = 10.0
+REPLAY_ITEMS = 128
+"""The number of transactions per submission after a restart."""
+RETRY_SECONDS = 0.5
+MAX_RETRY_SECONDS = 60.0
+
+
+class TransactionJournal:
+    """The file holds at most what a previous run has left, one mempool, and as many appended bytes again."""
+
+    def __init__(
+        self,
+        home: Path,
+        disk: Disk,
+        submit: Callable[[Sequence[bytes]], Awaitable[tuple[SubmissionResult, ...]]],
+        list_waiting: Callable[[], list[bytes]],
+    ) -> None:
+        """Read the file up to its first damaged record, or raise `StoreError`."""
+        self._path, self._disk, self._submit, self._list_waiting = home / JOURNAL_FILE, disk, submit, list_waiting
+        with wrap_os_errors("read", self._path):
+            data = (try_read(self._path.read_bytes) if self._path.exists() else None) or b""
+        frames = scan_frames(data[: 3 * MAX_BYTES])
+        self._unsent = dict.fromkeys(frame.body for frame in frames)
+        """The transactions of the previous run for which the mempool has had no room yet."""
+        self._written: list[bytes] | None = None if self._path.exists() else []
+        """The contents of the file, unless something was appended."""
+        self._appended_bytes = 0
+        self._lock = trio.Lock()
+        self._error: StoreError | None = None
+        self._replace(list(self._unsent))  # Records behind a damaged one would be unreadable.
+
+    async def submit(self, items: Sequence[bytes]) -> tuple[SubmissionResult, ...]:
+        """Submit a client's items, and record those that are held. Raises `TooManyRequests` under overload."""
+        results = await self._submit(items)
+        held = [item for item, each in zip(items, results, strict=True) if each.status is SubmissionStatus.HELD]
+        if held:
+            try:
+                async with self._lock:
+                    await trio.to_thread.run_sync(self._append, held)
+                if self._appended_bytes > MAX_BYTES:
+                    await self._rotate()
+            except StoreError as error:
+                self._error = error  # The items are admitted nevertheless, and `run` stops the node.
+        return results
+
+    async def run(self) -> None:
+        """Submit the previous run's transactions and rotate the file until cancelled, or raise `StoreError`."""
+        try:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._replay)
+                while self._error is None:
+                    await trio.sleep(ROTATION_SECONDS)
+                    await self._rotate()
+                raise self._error
+        finally:
+            # Otherwise a transaction that was replaced or dropped since the last rotation would return.
+            with trio.CancelScope(shield=True), suppress(StoreError):
+                await self._rotate()
+
+    async def _replay(self) -> None:
+        delay = RETRY_SECONDS
+        while items := list(self._unsent):
+            with suppress(TooManyRequests):
+                for start in range(0, len(items), REPLAY_ITEMS):
+                    part = items[start : start + REPLAY_ITEMS]
+                    for item, result in zip(part, await self._submit(part), strict=True):
+                        if result.rejection is None or result.rejection.reason is not Reason.QUEUE_FULL:
+                            del self._unsent[item]
+            delay = RETRY_SECONDS if len(self._unsent) < len(items) else min(2 * delay, MAX_RETRY_SECONDS)
+            await trio.sleep(delay)
+
+    async def _rotate(self) -> None:
+        async with self._lock:
+            await trio.to_thread.run_sync(self._replace, [*self._list_waiting(), *self._unsent])
+
+    def _replace(self, items: list[bytes]) -> None:
+        if items != self._written:
+            self._disk.replace(self._path, _encode(items))
+            self._written, self._appended_bytes = items, 0
+
+    def _append(self, items: Collection[bytes]) -> None:
+        self._written = None
+        with closing(AppendFile(self._path, self._disk)) as file:
+            file.write(data := _encode(items))
+        self._appended_bytes += len(data)
+
+
+def _encode(items: Collection[bytes]) -> bytes:
+    return b"".join(encode_frame(FrameKind.TRANSACTION, item) for item in items)
