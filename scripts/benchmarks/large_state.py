@@ -109,7 +109,11 @@ def main() -> int:
     parser.add_argument("--seconds", type=float, default=20)
     parser.add_argument("--kills", type=int, default=0)
     options = parser.parse_args()
-    settings = (f"storage.retain_heights={8 if options.kills else 200}", "storage.retain_empty_heights=0")
+    settings = (
+        f"storage.retain_heights={8 if options.kills else 200}",
+        "storage.retain_empty_heights=0",
+        "storage.retain_seconds=0",
+    )
     with temporary_directory() as directory:
         network = LargeNetwork(directory, options.slots, DEFAULT_ACCOUNTS, settings)
         lost = trio.run(run, network, Phase(options.rate, options.seconds), options.kills)

@@ -223,6 +223,7 @@ def _describe_receipt(proof: VerifiedReceipt, genesis: Genesis) -> dict[str, obj
         "id": "0x" + proof.bundle_id.hex(),
         "outcome": proof.status.name,
         "reason": proof.reason,
+        "fee": str(proof.fee),
         "height": proof.height,
         "index": proof.index,
         "time_ms": proof.time_ms,

@@ -53,6 +53,7 @@ from sequencer.node.rpc.server import serve_rpc
 from sequencer.node.runtime.driver import Core, Driver, run_abandonable
 from sequencer.node.runtime.load import report_load
 from sequencer.node.runtime.publisher import Publisher
+from sequencer.node.runtime.transaction_journal import TransactionJournal
 from sequencer.node.seat import SeatChecker
 from sequencer.node.state_usage import describe_state_usage, find_state_warnings
 from sequencer.node.stop_record import StopRecord
@@ -185,6 +186,7 @@ def open_store(home: Home, sync_file: SyncFile | None = None) -> NodeStore:
     options = StoreOptions(
         retain_heights=storage.retain_heights,
         retain_empty_heights=storage.retain_empty_heights,
+        retain_seconds=storage.retain_seconds,
         retain_bytes=storage.retain_bytes,
         is_archive=storage.archive,
         state_cache_bytes=storage.state_cache_bytes,
@@ -279,10 +281,12 @@ async def _run_services(
         lambda: find_state_warnings(describe_state_usage(replica.engine)),
     )
     registry.register(health)
+    disk = Disk(Durability(config.storage.durability), hooks.sync_file)
+    journal = await trio.to_thread.run_sync(TransactionJournal, home.path, disk, driver.submit, replica.list_waiting)
     backend = NodeBackend(
         config.name,
         replica,
-        driver,
+        journal,
         publisher,
         store.reader,
         health=health,
@@ -311,6 +315,7 @@ async def _run_services(
             verdicts.run,
             partial(followers.run, publisher),
             driver.run,
+            journal.run,
             partial(report_load, driver.event_queue.put_nowait),
             partial(_log_disputes, replica, publisher),
             health.run,

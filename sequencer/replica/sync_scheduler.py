@@ -22,8 +22,8 @@ ARCHIVE_TOO_FAR_BEHIND = (
     "p2p.seeds in config.toml, or sync with storage.archive = false and then start the history from there"
 )
 TRUST_EXPIRED = (
-    "cannot sync: peers have pruned the next block, and this node's newest committee is too old to vouch for a "
-    "snapshot; set sync.trust in config.toml to what `sequencer proof sync` prints on a node that you trust"
+    "cannot sync: this node's newest committee is too old to vouch for blocks or a snapshot; "
+    "set sync.trust in config.toml to what `sequencer proof sync` prints on a node that you trust"
 )
 
 
@@ -64,10 +64,19 @@ class SyncScheduler:
     def _may_sync_blocks(self) -> bool:
         """Whether blocks could be of use. Those after a closing block cannot be verified before the next epoch."""
         epoch, services = self._epoch, self._services
-        if services.follower.is_before_trust:
+        if services.follower.is_before_trust or self._is_trust_expired:
             return False
         is_closed = epoch.pipeline.delivered.is_closing and not epoch.pipeline.lacks_shares
         return not (is_closed or services.state_sync.is_busy(self._snapshot_need))
+
+    @property
+    def _is_trust_expired(self) -> bool:
+        """Whether peers' blocks could bear the signatures of validators that have withdrawn their stake (E13)."""
+        epoch, services = self._epoch, self._services
+        if services.state_sync.first_trusted_epoch is not None or epoch.config.genesis.is_development:
+            return False
+        # The members of a halted epoch may need each other's blocks in order to end it.
+        return epoch.index is None or services.follower.epoch > epoch.committee.epoch
 
     def _update_peer_heights(self) -> None:
         """Infer peers' heights from the certificates they signed, since HELLO reports a height only once (R2)."""
@@ -212,6 +221,6 @@ class SyncScheduler:
             return ARCHIVE_TOO_FAR_BEHIND
         if self._services.follower.is_before_trust:
             return f"fetching epoch changes up to sync.trust, now at epoch {self._services.follower.epoch}"
-        if self._services.state_sync.first_trusted_epoch is None and is_stuck:
+        if self._is_trust_expired or (self._services.state_sync.first_trusted_epoch is None and is_stuck):
             return TRUST_EXPIRED
         return self._services.state_sync.describe()

@@ -84,7 +84,11 @@ class NodeCluster:
         network = replace(network, genesis=replace(network.genesis, parameters=changed))
         self.executor_names = tuple(executor.config.name for executor in network.executors)
         faults = behaviours or {}
-        storage = {"storage.retain_heights": retain_heights, "storage.retain_empty_heights": retain_empty_heights}
+        storage = {
+            "storage.retain_heights": retain_heights,
+            "storage.retain_empty_heights": retain_empty_heights,
+            "storage.retain_seconds": 0,
+        }
         storage["storage.archive"] = is_development
         configs = [
             override(config, {**storage, "executor.behaviour": faults.get(config.name)})

@@ -82,7 +82,7 @@ def make_executed(block: FinalizedBlock, *results: ItemResult) -> ExecutedBlock:
         NETWORK_ID, header.epoch, header.height, header.digest, header.time_ms, *(make_digest(i) for i in range(6))
     )
     outcomes = tuple(
-        OutcomeLeaf(r.item_id, r.status, r.reason) for r in results if r.status in (Status.COMMIT, Status.ABORT)
+        OutcomeLeaf(r.item_id, r.status, r.reason, r.fee) for r in results if r.status in (Status.COMMIT, Status.ABORT)
     )
     return ExecutedBlock(
         header,

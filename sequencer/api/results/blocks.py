@@ -83,6 +83,7 @@ class OutcomeInfo(Struct, frozen=True):
     id: Hex32
     outcome: Literal["COMMIT", "ABORT"]
     reason: ReasonText
+    fee: Amount
 
 
 class BlockResponse(Struct, frozen=True):

@@ -256,6 +256,7 @@ def init(
     overrides: dict[str, object] = {
         "storage.archive": archive or None,
         "storage.retain_heights": retain,
+        "storage.retain_seconds": None if retain is None else 0,
         "storage.retain_bytes": retain_bytes,
         "l1.url": l1,
     }

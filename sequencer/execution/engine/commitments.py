@@ -79,7 +79,7 @@ class BlockLeaves:
         receipts: defaultdict[RollupId, list[bytes]] = defaultdict(list)
         for each in decided[len(self._outcomes) :]:
             item_id, status = each.decision.item_id, each.decision.status
-            self._outcomes.append(OutcomeLeaf(item_id, status, each.decision.reason))
+            self._outcomes.append(OutcomeLeaf(item_id, status, each.decision.reason, each.decision.fee))
             for index, leg in enumerate(each.bundle.legs if each.bundle is not None else ()):
                 receipts[leg.rollup].append(encode((item_id, index, status, sorted(each.get_outputs(index).items()))))
         for rollup, leaves in receipts.items():

@@ -13,6 +13,7 @@ from bisect import bisect_right
 from collections import deque
 from dataclasses import dataclass, field
 
+from sequencer.execution.engine.history import PROOF_MS
 from sequencer.protocol.ethereum.block import EMPTY_LIST_ROOT, EvmBlock, Header
 from sequencer.protocol.ethereum.block_inputs import BlockInputs
 from sequencer.protocol.ethereum.hashing import keccak
@@ -21,7 +22,7 @@ from sequencer.protocol.primitives import Height
 from sequencer.protocol.state.state_tree import StateTree
 
 MAX_BLOCKS = 256
-"""Limit on the blocks whose state is stored."""
+"""Limit on the blocks whose state is stored, unless they are younger than `PROOF_MS`."""
 MIN_BLOCKS = 8
 """Retained regardless of their size, because the latest durable block trails execution."""
 MAX_BYTES = 32 << 20
@@ -87,7 +88,12 @@ class EvmHistory:
 
     def _should_evict(self) -> bool:
         may_shrink = self._newest + 1 - self._runs[1].number >= MIN_BLOCKS
-        return len(self._runs) > MAX_BLOCKS or (may_shrink and self._size > MAX_BYTES)
+        if may_shrink and self._size > MAX_BYTES:
+            return True
+        return len(self._runs) > MAX_BLOCKS and self._measure_span_ms() >= PROOF_MS
+
+    def _measure_span_ms(self) -> int:
+        return 1_000 * (read_head(self._latest[-1]).timestamp - read_head(self._runs[1].state).timestamp)
 
     @property
     def numbers(self) -> range:

@@ -24,7 +24,10 @@ from sequencer.protocol.state.state_tree import StateTree
 from sequencer.protocol.state.tree_proof import prove
 
 PROOF_HEIGHTS = 256
-"""The maximum number of recent heights that can be queried and proven."""
+"""A state can be queried and proven until it is both this many heights and `PROOF_MS` of block time old."""
+PROOF_MS = 60_000
+MAX_VERSION_ENTRIES = 32_768
+"""Limit on the versions times their namespaces, which bounds the memory of those beyond `PROOF_HEIGHTS`."""
 MAX_HISTORY_BYTES = 24 << 20
 """The memory for tree nodes that only older versions use. A transfer in a large state replaces about 4 KB."""
 MIN_PROOF_HEIGHTS = 8
@@ -101,13 +104,13 @@ class HeightNotRetainedError(LocalError):
 
 
 class VersionHistory:
-    """The versions of the latest `PROOF_HEIGHTS` heights, or of as many as fit in `MAX_HISTORY_BYTES`.
+    """The versions of the latest `PROOF_HEIGHTS` heights and `PROOF_MS`, or as many as fit in `MAX_HISTORY_BYTES`.
 
     Lookups raise `LocalError` if the height is not retained or the namespace is not executed on this node.
     """
 
     def __init__(self, oldest: StateVersion) -> None:
-        self._versions = deque([oldest], PROOF_HEIGHTS)
+        self._versions = deque([oldest])
 
     @property
     def latest(self) -> StateVersion:
@@ -118,6 +121,11 @@ class VersionHistory:
         if self.latest.pending_by_id:
             self._versions[-1] = replace(self.latest, pending_by_id={})
         self._versions.append(version)
+        while len(self._versions) > PROOF_HEIGHTS and (
+            version.header.time_ms - self._versions[0].header.time_ms >= PROOF_MS
+            or len(self._versions) * len(version.entries) > MAX_VERSION_ENTRIES
+        ):
+            self._versions.popleft()
         while len(self._versions) > MIN_PROOF_HEIGHTS and self._get_retained_bytes() > MAX_HISTORY_BYTES:
             self._versions.popleft()
 

@@ -86,7 +86,7 @@ class SyncConfig:
     """The `[sync]` table (E13)."""
 
     trust: str = ""
-    """A recent "EPOCH:0xDIGEST", from `sequencer proof sync`. A new node needs it to install a snapshot once the
+    """A recent "EPOCH:0xDIGEST", from `sequencer proof sync`. A new node needs it in order to sync once the
     genesis is older than the trusting period of two weeks, and so does a node that was offline for that long.
     """
 
@@ -132,8 +132,10 @@ class StorageConfig:
     """The number of recent blocks with transactions to keep, with their receipts and the empty blocks among them."""
     retain_empty_heights: Annotated[int, Meta(ge=0, le=10**9)] = DEFAULT_RETAIN_EMPTY_HEIGHTS
     """The most empty blocks to keep in addition. An idle network adds about two per second."""
+    retain_seconds: Annotated[int, Meta(ge=0, le=10**9)] = 7_200
+    """Blocks that are younger than this are kept beyond those two counts. `--retain` sets it to 0."""
     retain_bytes: Annotated[int, Meta(ge=MIN_RETAIN_BYTES, le=2**63 - 1)] = DEFAULT_RETAIN_BYTES
-    """The size of the stored blocks above which the oldest are pruned, even within `retain_heights`."""
+    """The size of the stored blocks above which the oldest are pruned, whatever their number and age."""
     state_cache_bytes: Annotated[int, Meta(ge=0, le=2**63 - 1)] = DEFAULT_CACHE_BYTES
     """The memory for recently used parts of the states that are kept on disk."""
 

@@ -92,6 +92,8 @@ MIN_FILE_HEIGHTS = 32
 """A block file is rotated after a quarter of the retained heights or after this many, whichever is more."""
 MIN_RETAINED_FILES = 8
 """Files are small enough for this many to fit in `retain_bytes`."""
+PRUNED_HEIGHTS_PER_CALL = 1_024
+"""Blocks that `retain_seconds` has kept are pruned in steps of this size, which spares an index of their times."""
 DEFAULT_RETAIN_HEIGHTS = 40_000
 DEFAULT_RETAIN_EMPTY_HEIGHTS = 500_000
 DEFAULT_RETAIN_BYTES = 2 << 30
@@ -118,6 +120,8 @@ class StoreOptions:
     """The total size of the block files above which heights are pruned even within `retain_heights`."""
     retain_empty_heights: int = DEFAULT_RETAIN_EMPTY_HEIGHTS
     """The number of further heights that are retained if they lie between or above those blocks."""
+    retain_seconds: int = 0
+    """The block time for which only `retain_bytes` can prune a block."""
     is_archive: bool = False
     """Whether the store prunes nothing and keeps the history of the state."""
     state_cache_bytes: int = DEFAULT_CACHE_BYTES
@@ -424,6 +428,8 @@ class NodeStore:
         oldest, top = self.reader.get_block_heights()
         recent_floor = top - options.retain_heights + 1
         height_floor = max(min(content_floor, recent_floor), recent_floor - options.retain_empty_heights)
+        if options.retain_seconds and height_floor > max(oldest, size_floor):
+            height_floor = self._limit_by_age(min(height_floor, oldest + PRUNED_HEIGHTS_PER_CALL), top)
         query_floor = max(height_floor, min(size_floor, top), oldest)
         if query_floor <= 1:
             return
@@ -433,6 +439,13 @@ class NodeStore:
         proven = self.reader.get_finalized_heights(1)
         if self._blocks.prune(query_floor, min(query_floor, self._snapshots.get_block_floor(certified), *proven)):
             self.reader.close_removed_files()
+
+    def _limit_by_age(self, floor: Height, top: Height) -> Height:
+        """Return `floor` if all blocks below it are older than `retain_seconds`, and 0 otherwise."""
+        last, newest = self.reader.get_block(floor - 1), self.reader.get_block(top)
+        if last is None or newest is None:
+            return floor
+        return floor if newest.header.time_ms - last.header.time_ms > 1_000 * self._options.retain_seconds else 0
 
     def _get_certified_height(self) -> Height:
         newest = self.reader.get_newest_certificate(2**62)

@@ -130,6 +130,8 @@ class OutcomeLeaf(WireStruct, frozen=True, order=True, gc=False):
     bundle_id: Digest
     status: Status
     reason: ReasonText
+    fee: U64
+    """All fee units that the item has paid (A17). Gas that is paid in ether is in its Ethereum receipt."""
 
     def validate(self) -> None:
         if self.status not in (Status.COMMIT, Status.ABORT):

@@ -41,8 +41,8 @@ class VerifiedInclusion(VerifiedBlock):
 class VerifiedReceipt(VerifiedBlock):
     """The final outcome of a bundle or delivery, and usually its position.
 
-    If the item has waited across an upgrade, state sync or pruning, the node can prove only the outcome. Then `index`
-    is None, no legs are listed, and `height` and `time_ms` are those of the decision.
+    If the item has waited across an upgrade, state sync or pruning, or for more than 256 blocks, the node proves only
+    the outcome. Then `index` is None, no legs are listed, and `height` and `time_ms` are those of the decision.
     """
 
     bundle_id: Digest
@@ -50,6 +50,8 @@ class VerifiedReceipt(VerifiedBlock):
     status: Status
     """COMMIT or ABORT."""
     reason: str
+    fee: int
+    """All fee units that the item has paid."""
     index: int | None
     """The item's index in the block at `height`."""
     decided_height: Height
@@ -97,6 +99,7 @@ def verify_receipt(
         bundle_id=receipt.outcome.bundle_id,
         status=receipt.outcome.status,
         reason=receipt.outcome.reason,
+        fee=receipt.outcome.fee,
         index=None if receipt.envelope is None else receipt.envelope.leaf_path.index,
         decided_height=decided.height,
         rollups=tuple(leg.inclusion.namespace for leg in receipt.legs),

@@ -19,7 +19,7 @@ from sequencer.protocol.items.attestation import Attestation, ExecutorBitmap, Ex
 from sequencer.protocol.items.item import INVALID_ITEM_KIND, ItemKind
 from sequencer.protocol.items.leaves import ExecutionEntry, MerklePath, encode_namespace_entry
 from sequencer.protocol.items.outcome import OutcomeLeaf
-from sequencer.protocol.parameters import MAX_DECIDE_WITHIN, MAX_LEGS
+from sequencer.protocol.parameters import MAX_LEGS
 from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.protocol.signing import decode_signers, encode_signers
 
@@ -32,8 +32,8 @@ CERTIFICATE_FORMAT = "ssq-certificate-1"
 
 MAX_PROOF_FILE_BYTES = 4 << 20
 MAX_LEAF_BYTES = 128
-MAX_DECIDED_AFTER = MAX_DECIDE_WITHIN
-"""Every item is decided within this many blocks, even if it waits for earlier items (A21)."""
+MAX_DECIDED_AFTER = 256
+"""The receipt of an item that has waited for more blocks omits its position, which keeps the file small."""
 
 _EnvelopeKind: TypeAlias = Annotated[int, Meta(ge=INVALID_ITEM_KIND, le=max(ItemKind).value)]
 _Leaf: TypeAlias = Annotated[bytes, Meta(max_length=MAX_LEAF_BYTES)]

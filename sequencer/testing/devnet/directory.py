@@ -255,6 +255,7 @@ def apply_options(configs: Sequence[NodeConfig], genesis: Genesis, options: RunO
             "storage.durability": options.durability,
             "storage.archive": options.is_archive,
             "storage.retain_heights": options.retain_heights,
+            "storage.retain_seconds": None if options.retain_heights is None else 0,
             "storage.retain_bytes": options.retain_bytes,
             "l1.url": options.l1_url,
             "l1.poll_seconds": L1_POLL_SECONDS if options.l1_url else None,

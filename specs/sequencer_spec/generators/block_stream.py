@@ -64,7 +64,7 @@ def _make_block(
     outcomes, bundles, receipts = [], [], []
     for bundle in ordered if decided is None else decided:
         status = Status.ABORT if bundle is ABORTED else Status.COMMIT
-        outcomes.append(OutcomeLeaf(bundle.id, status, "CONTENDED" if bundle is ABORTED else ""))
+        outcomes.append(OutcomeLeaf(bundle.id, status, "CONTENDED" if bundle is ABORTED else "", 1_000))
         receipts.append(encode((bundle.id, 1, status, ())))
         committed = replace(CommittedBundle(*to_array(bundle)[1:]), legs=(bundle.legs[0].digest, POST))
         bundles.append(AbortedBundle(bundle.id, (1,)) if bundle is ABORTED else committed)
@@ -118,7 +118,7 @@ def _list_position_rows() -> Rows:
         for field, value in changes.items():
             rows.append((f"{subject} has another {field}", f"{FINALITY}.2", _give(_link(blocks, i, **{field: value}))))
         hidden = replace(block, entries=block.entries[::2], leaves=())
-        forged = replace(block, outcomes=(OutcomeLeaf(ABORTED.id, Status.COMMIT, ""),))
+        forged = replace(block, outcomes=(OutcomeLeaf(ABORTED.id, Status.COMMIT, "", 1_000),))
         for text, rules, false in (
             ("omits the rollup's entry and leaves", f"{FINALITY}.4 {STREAM}.1", hidden),
             ("omits the rollup's leaves", f"{STREAM}.2", replace(block, leaves=())),

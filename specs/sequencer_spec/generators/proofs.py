@@ -80,8 +80,8 @@ ITEMS = [
 CHECKED = [(item, TRANSFER if item == ITEMS[DELIVERY] else check_item(item, GENESIS)) for item in ITEMS]
 IDS = [compute_item_id(*each) for each in CHECKED]
 LEAVES = list_leaves(CHECKED)
-COMMITS = sorted(OutcomeLeaf(IDS[index], Status.COMMIT, "") for index in (SWAP, SYSTEM, DELIVERY, EVM_BUNDLE))
-TIMEOUT = OutcomeLeaf(IDS[TIMED_OUT], Status.ABORT, "TIMEOUT:gamma")
+COMMITS = sorted(OutcomeLeaf(IDS[index], Status.COMMIT, "", 1_000) for index in (SWAP, SYSTEM, DELIVERY, EVM_BUNDLE))
+TIMEOUT = OutcomeLeaf(IDS[TIMED_OUT], Status.ABORT, "TIMEOUT:gamma", 1_000)
 STATE: dict[str, int | bytes] = {"kv/color": b"blue", **{f"kv/{number}": number + 1 for number in range(20)}}
 
 
@@ -207,7 +207,7 @@ _UNLESS_CHAIN = tuple(f"Receipt.{field.name}" for field in fields(Receipt)[1:])
 
 def _list_receipts() -> tuple[Rows, Rows]:
     good, late = prove_outcome(SWAP), prove_outcome(TIMED_OUT, 6)
-    system, commit = prove_outcome(SYSTEM), OutcomeLeaf(IDS[TIMED_OUT], Status.COMMIT, "")
+    system, commit = prove_outcome(SYSTEM), OutcomeLeaf(IDS[TIMED_OUT], Status.COMMIT, "", 1_000)
 
     def chain(commitments: list[Commitment], **options: Any) -> Receipt:
         return replace(good, chain=_certify(commitments, **options))
@@ -267,12 +267,21 @@ def _list_receipts() -> tuple[Rows, Rows]:
         ("A receipt that passes a bundle off as a system item", "8 12", replace(good, kind=6, legs=())),
         ("A receipt with another item's position", "12", replace(good, envelope=late.envelope, legs=late.legs)),
         ("A receipt of a decision after 257 heights", "13", prove_outcome(TIMED_OUT, 257)),
-        ("An abort that is changed to a commit", "14", replace(late, outcome=OutcomeLeaf(IDS[1], Status.COMMIT, ""))),
+        (
+            "An abort that is changed to a commit",
+            "14",
+            replace(late, outcome=OutcomeLeaf(IDS[1], Status.COMMIT, "", 1_000)),
+        ),
+        ("An abort with another fee", "14", replace(late, outcome=replace(TIMEOUT, fee=999))),
         ("An abort with another reason", "14", replace(late, outcome=replace(TIMEOUT, reason="CONTENDED"))),
         ("A receipt that claims an earlier decision", "14", replace(late, decided_after=5)),
         ("A receipt whose chain ends before the decision", "14", replace(good, decided_after=1)),
         ("A receipt of epoch 2, whose committee is unknown", "2", sign(Draft(), 2)),
-        ("A certified COMMIT with a reason", "1", decide(OutcomeLeaf(IDS[SWAP], Status.COMMIT, "TIMEOUT:gamma"))),
+        (
+            "A certified COMMIT with a reason",
+            "1",
+            decide(OutcomeLeaf(IDS[SWAP], Status.COMMIT, "TIMEOUT:gamma", 1_000)),
+        ),
         *(
             (f"An abort that is forged into a commit before the {position} link", "4", forge(i))
             for i, position in name_positions(3).items()
@@ -518,6 +527,7 @@ def _describe_inclusion(proof: InclusionProof | Receipt, _: Genesis) -> Json:
 def _describe_receipt(receipt: Receipt, genesis: Genesis) -> Json:
     height = receipt.chain.commitments[receipt.decided_after].height
     outcome = {"status": receipt.outcome.status.name, "reason": receipt.outcome.reason, "decided_height": str(height)}
+    outcome["fee"] = str(receipt.outcome.fee)
     return {**_describe_inclusion(receipt, genesis), **outcome}
 
 
@@ -633,7 +643,7 @@ HANDLERS = [
     _make_handler(
         "receipt_proof",
         Receipt,
-        f"{_POSITION}, status (COMMIT or ABORT), reason and decided_height (decimal).",
+        f"{_POSITION}, status (COMMIT or ABORT), reason, fee and decided_height (both decimal).",
         _describe_receipt,
         _list_receipts,
     ),

@@ -9,6 +9,7 @@ from sequencer_spec.consensus.ordering import order_positions
 from sequencer_spec.encoding import require
 from sequencer_spec.peer_messages import BlockShares, SyncRequest, SyncResponse
 from sequencer_spec.replication.node import Node
+from sequencer_spec.replication.state_sync import list_trusted_epochs
 from sequencer_spec.signatures import verify
 from sequencer_spec.types.batch import compute_payload_hash
 from sequencer_spec.types.block import BlockHeader, FinalizedBlock, make_base_header
@@ -27,7 +28,8 @@ def request_blocks(node: Node) -> None:
     sync, now_ms = node.block_sync, node.now_ms
     is_following = node.settings.index is None or len(node.changes) > node.epoch.number
     lacks_shares = node.decryption is not None and now_ms >= node.waiting_since_ms + SHARES_WAIT_MS
-    is_paused = node.is_before_trust or node.is_closed or node.state_sync.deadline_ms is not None
+    is_expired = is_following and not (list_trusted_epochs(node) or node.genesis.is_development)  # E13
+    is_paused = is_expired or node.is_before_trust or node.is_closed or node.state_sync.deadline_ms is not None
     if is_paused or not (is_following or lacks_shares) or now_ms < max(sync.next_ms, sync.deadline_ms or 0):
         return
     if sync.deadline_ms is not None or now_ms >= sync.switch_ms or lacks_shares:

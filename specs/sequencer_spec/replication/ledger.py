@@ -52,7 +52,7 @@ class Ledger:
         self._committees |= self._state.epochs.committees
         self.commitments.append(compute_commitment(self._state, self._header, self.commitments[-1].digest))
         self.outcomes.append(
-            sorted(OutcomeLeaf(each.item_id, each.status, each.reason) for each in self._state.decisions)
+            sorted(OutcomeLeaf(each.item_id, each.status, each.reason, each.fee) for each in self._state.decisions)
         )
         return self.commitments[-1]
 

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import Annotated
 
 from sequencer_spec.encoding import U32, U64, Range, require
-from sequencer_spec.types.primitives import Digest
+from sequencer_spec.types.primitives import U64, Digest
 
 
 class Reason(enum.StrEnum):
@@ -77,6 +77,7 @@ class OutcomeLeaf:
     bundle_id: Digest
     status: Status
     reason: Annotated[str, Range(0, 640)]
+    fee: U64
 
     def validate(self) -> None:
         require(self.status in (Status.COMMIT, Status.ABORT), "an outcome must be COMMIT or ABORT")

@@ -88,6 +88,7 @@ async def test_old_block_sees_the_other_chain_at_its_height_or_fails_without_tha
     nursery: trio.Nursery, tmp_path: Path, http: httpx.AsyncClient, monkeypatch: pytest.MonkeyPatch, is_archive: bool
 ) -> None:
     monkeypatch.setattr("sequencer.execution.engine.history.PROOF_HEIGHTS", 32)
+    monkeypatch.setattr("sequencer.execution.engine.history.PROOF_MS", 0)
     cluster = NodeCluster(tmp_path, nursery, ("val0",), rollups=ROLLUPS, is_development=True)
     change_setting(cluster.get_home("val0"), "storage.archive", json.dumps(is_archive))
     await cluster.start()

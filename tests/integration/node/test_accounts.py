@@ -12,6 +12,7 @@ import trio
 from sequencer.api.errors import ErrorCode
 from sequencer.cli.main import main
 from sequencer.node.genesis.accounts import USER_FEE_BALANCE
+from sequencer.node.runtime.transaction_journal import JOURNAL_FILE
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.outcome import Status
 from sequencer.sdk import Account, BundleBuilder, Client, operation, request_funds, sign_bundle
@@ -184,3 +185,21 @@ async def test_one_node_cannot_end_a_wait_with_a_false_status(
         assert (await both.send_and_wait(signed)).status is Status.COMMIT
         both.switch_endpoint()
         assert (await both.wait_for_final(signed.id)).status is Status.COMMIT
+
+
+async def test_O5_held_transaction_survives_a_crash_and_its_receipt_proves_the_fee(cluster: NodeCluster) -> None:
+    held, path = sign_payment(cluster, 1, sequence=1), cluster.get_home("val0") / JOURNAL_FILE
+    async with cluster.nodes["val0"].client as client:
+        await client.call("seq_sendTransaction", {"transaction": {"item": "0x" + held.item_bytes.hex()}})
+        before = (await client.get_account(held.bundle.payer)).fee_balance
+    torn = path.read_bytes() + b"torn"
+    await cluster.kill()
+    path.write_bytes(torn)
+    await cluster.start()
+    async with cluster.nodes["val0"].client as client:
+        receipts = [await client.send_and_wait(sign_payment(cluster, 1, sequence)) for sequence in (0, 2)]
+        receipts.append(await client.send_and_wait(held))
+        after = (await client.get_account(held.bundle.payer)).fee_balance
+    assert before - after == sum(1 + each.fee for each in receipts)
+    await cluster.kill()
+    assert path.read_bytes() == b""

@@ -25,7 +25,11 @@ pytestmark = pytest.mark.slow
 @pytest.fixture
 async def network(tmp_path: Path) -> AsyncIterator[LargeNetwork]:
     network = LargeNetwork(
-        tmp_path, 30_000, 2, ("storage.retain_heights=8", "storage.retain_empty_heights=0"), idle_ms=100
+        tmp_path,
+        30_000,
+        2,
+        ("storage.retain_heights=8", "storage.retain_empty_heights=0", "storage.retain_seconds=0"),
+        idle_ms=100,
     )
     try:
         yield network

@@ -21,6 +21,7 @@ async def prune(cluster: NodeCluster, item_id: str) -> None:
     """Shorten the retention only now, because the receipt could otherwise be pruned before it is fetched."""
     await cluster.kill()
     change_setting(cluster.get_home("val0"), "storage.retain_heights", "4")
+    change_setting(cluster.get_home("val0"), "storage.retain_seconds", "0")
     await cluster.start()
     async with cluster.nodes["val0"].client as client:
         with trio.fail_after(60):

@@ -151,7 +151,9 @@ async def test_block_contains_the_data_to_recompute_its_digests_and_roots(server
         if (leaves := [bytes.fromhex(leaf[2:]) for leaf in entry["leaves"]])
     ]
     outcomes = [
-        OutcomeLeaf(bytes.fromhex(entry["id"][2:]), Status[entry["outcome"]], entry["reason"]).to_bytes()
+        OutcomeLeaf(
+            bytes.fromhex(entry["id"][2:]), Status[entry["outcome"]], entry["reason"], int(entry["fee"])
+        ).to_bytes()
         for entry in block["outcomes"]
     ]
     commitment = block["commitment"]

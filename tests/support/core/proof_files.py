@@ -93,7 +93,7 @@ def make_late_receipt(heights: int = 3, status: Status = Status.ABORT, reason: s
         results=(result, *blocks[0].results[1:]),
         outcomes=tuple(leaf for leaf in blocks[0].outcomes if leaf != outcome),
     )
-    blocks[heights] = replace(blocks[heights], outcomes=(OutcomeLeaf(bundle.id, status, reason),))
+    blocks[heights] = replace(blocks[heights], outcomes=(OutcomeLeaf(bundle.id, status, reason, 1_000),))
     chained = chain_blocks(blocks)
     later = [block.commitment for block in chained[1:]]
     return build_receipt(chained[0], later, sign_certificate(later[-1]), bundle.id, chained[heights])

@@ -96,5 +96,5 @@ def test_L7_snapshot_interval_follows_state_size_and_bytes(
 
 def test_L7_retained_outcomes_count_towards_the_size_of_a_snapshot() -> None:
     empty = ExecutionEngine(GENESIS).capture_snapshot()
-    decided = empty.decided[0]._replace(outcomes=(OutcomeLeaf(bytes(32), Status.COMMIT, ""),) * 100)
+    decided = empty.decided[0]._replace(outcomes=(OutcomeLeaf(bytes(32), Status.COMMIT, "", 1_000),) * 100)
     assert replace(empty, decided=(decided, decided)).estimate_entry_count() == empty.estimate_entry_count() + 200

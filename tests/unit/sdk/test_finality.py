@@ -92,7 +92,7 @@ async def test_certificate_finalizes_only_new_blocks() -> None:
 
 TAMPERINGS: dict[str, tuple[Any, str]] = {
     "outcome changed": (
-        lambda b: {"outcomes": tuple(OutcomeLeaf(o.bundle_id, Status.COMMIT, "") for o in b.outcomes)},
+        lambda b: {"outcomes": tuple(OutcomeLeaf(o.bundle_id, Status.COMMIT, "", o.fee) for o in b.outcomes)},
         "outcome.root",
     ),
     "outcome dropped": (lambda b: {"outcomes": b.outcomes[1:]}, "outcome.root"),

@@ -9,7 +9,7 @@ import { merklePath, rootFromPath } from "./merkle.js";
 const KINDS_WITH_LEGS: number[] = [ItemKind.BUNDLE, ItemKind.DELIVER, ItemKind.EVM_BUNDLE];
 
 export const outcomeLeaf = c.refine(
-  c.struct({ id: c.digest, status: c.enumeration({ committed: 1, aborted: 2 }), reason: c.text(640) }),
+  c.struct({ id: c.digest, status: c.enumeration({ committed: 1, aborted: 2 }), reason: c.text(640), fee: c.u64 }),
   ({ status, reason }) => status === "aborted" || reason === "",
   "without a reason if it is a commit",
 );
@@ -57,6 +57,8 @@ export interface Receipt extends Omit<Inclusion, "index"> {
   status: "committed" | "aborted";
   /** Empty for a commit. For an abort, a text such as `NO:beta:TOO_LOW@legs[1].conditions[0]`. */
   reason: string;
+  /** All fee units that the item has paid. */
+  fee: bigint;
   decidedHeight: bigint;
 }
 

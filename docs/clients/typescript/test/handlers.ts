@@ -182,6 +182,7 @@ export const HANDLERS: Record<string, Handler> = {
     ...describePosition(receipt),
     status: receipt.status === "committed" ? "COMMIT" : "ABORT",
     reason: receipt.reason,
+    fee: String(receipt.fee),
     decided_height: String(receipt.decidedHeight),
   })),
 

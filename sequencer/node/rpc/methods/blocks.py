@@ -127,7 +127,9 @@ def make_block_response(record: BlockRecord, genesis: Genesis) -> BlockResponse:
             for item in block.results
         ),
         outcomes=tuple(
-            OutcomeInfo(leaf.bundle_id, "COMMIT" if leaf.status is Status.COMMIT else "ABORT", leaf.reason)
+            OutcomeInfo(
+                leaf.bundle_id, "COMMIT" if leaf.status is Status.COMMIT else "ABORT", leaf.reason, Amount(leaf.fee)
+            )
             for leaf in block.outcomes
         ),
         plaintext_count=len(block.plaintexts),

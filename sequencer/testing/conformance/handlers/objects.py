@@ -154,6 +154,7 @@ def _verify_file(verify: Callable[..., light.VerifiedFile], given: Json) -> Json
                 "status": proven.status.name,
                 "reason": proven.reason,
                 "decided_height": str(proven.decided_height),
+                "fee": str(proven.fee),
             }
         case light.VerifiedList():
             facts = {"namespace": proven.namespace, "leaves": [to_hex(leaf) for leaf in proven.leaves]}

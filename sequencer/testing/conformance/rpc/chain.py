@@ -19,7 +19,10 @@ def verify_block(client: Client, block: Json, height: int) -> Commitment:
     """Return the commitment of a block from `seq_getBlock`, after checking the block's contents against it."""
     commitment: Commitment = decode(from_hex(block["commitment"]["bytes"]), Commitment)
     leaves = {entry["id"]: list(map(from_hex, entry["leaves"])) for entry in block["rollups"]}
-    outcomes = [encode((from_hex(each["id"]), Status[each["outcome"]], each["reason"])) for each in block["outcomes"]]
+    outcomes = [
+        encode((from_hex(each["id"]), Status[each["outcome"]], each["reason"], int(each["fee"])))
+        for each in block["outcomes"]
+    ]
     digests = {
         "genesis_hash": client.genesis.hash,
         "block_digest": decode(from_hex(block["header"]), BlockHeader).digest,

@@ -366,3 +366,10 @@ def _trust() -> Rows:
         _offer(s.receive(0, EpochChanges(changes[:1])), n.make_manifest(data, height), 1)
         s.receive(1, SnapshotChunk(height, 0, data)).expect(height=height * is_installed).is_negative = not is_installed
         yield f"A snapshot {subject} is {'installed' if is_installed else 'ignored'}", "E13.3", s
+
+    s = Scenario(n, "sync_request", start_ms=4_000).expect().receive(0, EpochChanges(changes[:1])).wait(1_100)
+    yield "No block is requested after the trusting period of the genesis committee", "E13.4", s.expect()
+
+    s = Scenario(n, "sync_request", start_ms=4_000, trust=trusts[0]).receive(0, EpochChanges(changes[:1]))
+    s.receive(ALL, NO_OFFER).expect("sync_request 1 to 0")
+    yield "Old blocks are requested once a recent epoch is trusted", "E13.4", s

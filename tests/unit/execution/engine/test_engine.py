@@ -185,6 +185,8 @@ def test_state_proofs_are_available_for_retained_heights_only() -> None:
     harness = EngineHarness()
     harness.execute(harness.make_bundle(LEG))
     harness.execute_empty(PROOF_HEIGHTS)
+    assert harness.engine.prove_fee_balance(1, ALICE)  # The blocks were fast.
+    harness.execute(step_ms=history.PROOF_MS)
     newest = harness.engine.height
     oldest = newest - PROOF_HEIGHTS + 1
     proof = KeyProof.from_bytes(harness.engine.prove_fee_balance(oldest, ALICE))

@@ -168,6 +168,15 @@ def test_L7_empty_blocks_have_a_limit_of_their_own(tmp_path: Path) -> None:
         assert store.reader.get_block_heights() == (306, 308)
 
 
+def test_L7_blocks_beyond_the_count_are_pruned_only_once_they_are_old(tmp_path: Path) -> None:
+    with closing(open_store(make_home(tmp_path), retain_heights=5, retain_seconds=60)) as store:
+        grow(store, chain := ChainBuilder(), 30)
+        assert store.reader.get_block_heights()[0] == 1
+        chain.header = replace(chain.header, time_ms=chain.header.time_ms + 60_000)
+        grow(store, chain, 5)
+        assert store.reader.get_block_heights()[0] > 25
+
+
 def test_L7_long_history_is_pruned_in_steps(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(index, "MAX_PRUNED_HEIGHTS", 10)
     with closing(open_store(make_home(tmp_path), retain_heights=5)) as store:
