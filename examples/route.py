@@ -10,6 +10,7 @@ Run: `sequencer example route`, or `python -m examples.route http://127.0.0.1:86
 from __future__ import annotations
 
 import sys
+import time
 from collections.abc import Mapping
 from fractions import Fraction
 
@@ -33,7 +34,7 @@ async def trade(session: ExampleSession, fill: Route | Quote, bob: SolverClient)
     before = [await session.get_balance(each.rollup, each.asset, alice) for each in holdings]
     account = await session.client.get_account(alice.address)
     genesis, sequence = session.client.genesis, account.sequences[0]
-    bundle = build_fill(genesis, alice.address, fill, fill.amount_out, sequence, account.height)
+    bundle = build_fill(genesis, alice.address, fill, fill.amount_out, sequence, int(time.time()))
     if isinstance(fill, Quote):
         await bob.fill(bundle, alice.sign(bundle))
         receipt = await session.client.wait_for_final(bundle.id)

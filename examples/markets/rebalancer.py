@@ -20,7 +20,7 @@ from pathlib import Path
 import anyio
 import msgspec
 
-from examples.markets.routing import VALID_HEIGHTS, Holding, Order, Pool, Route, add_fill, fetch_pools, find_route
+from examples.markets.routing import VALID_SECONDS, Holding, Order, Pool, Route, add_fill, fetch_pools, find_route
 from sequencer.node.store.disk import Disk
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import U64_MAX, decode
@@ -76,8 +76,8 @@ class Policy:
 class Snapshot:
     """An account's state and the pools, all proven at one height."""
 
-    latest_height: Height
-    """That height or a later one, from which a bundle's validity counts."""
+    timestamp: int
+    """The time in seconds of that height or of a later one, from which a bundle's validity counts."""
     sequence: int
     balances: Mapping[Holding, int]
     pools: Sequence[Pool]
@@ -145,9 +145,9 @@ def _build(genesis: Genesis, owner: Address, policy: Policy, snapshot: Snapshot,
     return add_fill(builder, owner, route, min_out).build(
         owner,
         snapshot.sequence,
-        snapshot.latest_height,
+        0,
         nonce_key=policy.nonce_key,
-        valid_until=snapshot.latest_height + VALID_HEIGHTS,
+        valid_until=snapshot.timestamp + VALID_SECONDS,
         no_wait=True,
     )
 
@@ -217,7 +217,7 @@ class Agent:
         height, sequence = proven.height, int(proven.value or 0)
         if self.journal.pending is not None:
             signed = decode(self.journal.pending, SignedBundle, "pending")
-            if sequence <= signed.bundle.sequence and height < signed.bundle.valid_until:
+            if sequence <= signed.bundle.sequence and proven.time_ms // 1_000 <= signed.bundle.valid_until:
                 with suppress(RejectedError):  # A rejection is unproven, and a copy may be included anyway.
                     await client.send(signed)
                 return Progress.WAITING
@@ -235,7 +235,7 @@ class Agent:
         pools = await fetch_pools(client, policy.prices, height)
         # The proofs can take longer than a bundle is valid, and an expired bundle would use up the budgets for nothing.
         latest = await client.get_state_proof("sequence", address=owner, nonce_key=policy.nonce_key)
-        snapshot = Snapshot(max(height, latest.height), sequence, balances, pools)
+        snapshot = Snapshot(max(proven.time_ms, latest.time_ms) // 1_000, sequence, balances, pools)
         move = plan_move(client.genesis, owner, policy, snapshot)
         if move is None:
             return Progress.NO_ROUTE

@@ -21,8 +21,8 @@ from sequencer.vm.builtin.amm import compute_amount_out, make_reserve_key
 from sequencer.vm.discovery import find_standard_operations
 
 MAX_HOPS = 3
-VALID_HEIGHTS = 40
-"""The validity of a trade, in blocks. Whoever holds the signed bundle can choose when to send it."""
+VALID_SECONDS = 20
+"""The validity of a trade. Whoever holds the signed bundle can choose when to send it."""
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -156,17 +156,17 @@ def build_fill(
     fill: Route | Quote,
     min_out: int,
     sequence: int,
-    height: Height,
+    timestamp: int,
     nonce_key: int = 0,
 ) -> Bundle:
-    """Return the unsigned bundle of a trade that expires `VALID_HEIGHTS` after the current `height`.
+    """Return the unsigned bundle of a trade that expires `VALID_SECONDS` after the current `timestamp`, in seconds.
 
     It aborts rather than wait for another bundle (A26), which could make it execute long after it has expired. Raises
     like `add_fill`.
     """
     builder = add_fill(BundleBuilder(genesis), trader, fill, min_out)
     # It is valid from height 0, because a solver's node may be behind the trader's.
-    return builder.build(trader, sequence, 0, nonce_key=nonce_key, valid_until=height + VALID_HEIGHTS, no_wait=True)
+    return builder.build(trader, sequence, 0, nonce_key=nonce_key, valid_until=timestamp + VALID_SECONDS, no_wait=True)
 
 
 def add_fill(builder: BundleBuilder, trader: Address, fill: Route | Quote, min_out: int) -> BundleBuilder:

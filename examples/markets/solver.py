@@ -6,19 +6,19 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from fractions import Fraction
 
-from examples.markets.routing import VALID_HEIGHTS, Holding, Order, Quote
+from examples.markets.routing import VALID_SECONDS, Holding, Order, Quote
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.items.bundle import Bundle, Leg, Operation
 from sequencer.protocol.items.item import SignedBundle
-from sequencer.protocol.primitives import Address, Digest, Height
+from sequencer.protocol.primitives import Address, Digest
 from sequencer.sdk.builder import DEFAULT_DECIDE_WITHIN, Account
 
 MAX_TRACKED_FILLS = 4_096
-MAX_LAG_HEIGHTS = 10
-"""How far the solver's node may be behind the node from which the trader took the height."""
+MAX_LAG_SECONDS = 10
+"""How far the solver's clock may be behind the trader's."""
 
 
 class DeclinedError(LocalError):
@@ -29,8 +29,8 @@ class DeclinedError(LocalError):
 class _Payout:
     holding: Holding
     amount: int
-    last_height: Height
-    """The last height at which the payout counts towards the limit."""
+    last_timestamp: int
+    """The last timestamp at which the payout counts towards the limit."""
 
 
 class Solver:
@@ -50,9 +50,9 @@ class Solver:
             genesis: The network on which it trades.
             account: The owner of its funds.
             rates: For each (source, target), the units of the target that it pays for one unit of the source.
-            limits: The most that it pays out of each holding in any `window` blocks. Every bundle that it signs
+            limits: The most that it pays out of each holding in any `window` seconds. Every bundle that it signs
                 counts unless it is released. The count is kept in memory.
-            window: A number of blocks.
+            window: A number of seconds.
         """
         self.rates = rates
         self._genesis = genesis
@@ -61,16 +61,16 @@ class Solver:
         self._window = window
         self._payouts: dict[Digest, _Payout] = {}
 
-    def quote(self, order: Order, height: Height) -> Quote | None:
-        """Return an offer at the current `height`, or None if the pair has no rate or the limit is reached."""
-        self._payouts = {key: each for key, each in self._payouts.items() if each.last_height >= height}
+    def quote(self, order: Order, timestamp: int) -> Quote | None:
+        """Return an offer at the current `timestamp`, or None if the pair has no rate or the limit is reached."""
+        self._payouts = {key: each for key, each in self._payouts.items() if each.last_timestamp >= timestamp}
         amount = int(order.amount * self.rates.get((order.source, order.target), Fraction(0)))
         used = sum(each.amount for each in self._payouts.values() if each.holding == order.target)
         if 0 < amount <= self._limits.get(order.target, 0) - used and len(self._payouts) < MAX_TRACKED_FILLS:
             return Quote(order, self._account.address, amount)
         return None
 
-    def sign(self, bundle: Bundle, signature: bytes, height: Height) -> SignedBundle:
+    def sign(self, bundle: Bundle, signature: bytes, timestamp: int) -> SignedBundle:
         """Check a bundle from `build_fill`, and add the last signature to the trader's.
 
         The solver should send the result itself, because whoever holds it can wait for the price to move.
@@ -91,17 +91,17 @@ class Solver:
             raise DeclinedError("no_wait: must be set, and the bundle must have no dependencies; use build_fill")
         if bundle.decide_within > DEFAULT_DECIDE_WITHIN:
             raise DeclinedError(f"decide_within: must be at most {DEFAULT_DECIDE_WITHIN}")
-        if bundle.valid_from > height:
-            raise DeclinedError(f"valid_from: must be at most {height}; use build_fill")
-        last = height + VALID_HEIGHTS + MAX_LAG_HEIGHTS
-        if not height < bundle.valid_until <= last:
-            raise DeclinedError(f"valid_until: must be in {height + 1}..{last}; build a new bundle")
+        if bundle.valid_from:
+            raise DeclinedError("valid_from: must be 0; use build_fill")
+        last = timestamp + VALID_SECONDS + MAX_LAG_SECONDS
+        if not timestamp < bundle.valid_until <= last:
+            raise DeclinedError(f"valid_until: must be in {timestamp + 1}..{last}; build a new bundle")
         if not verify_ed25519(trader, bundle.signing_bytes, signature):
             raise DeclinedError("signature: is not the trader's signature of this bundle")
         if not self.is_counted(bundle.id):
             source, paid = self._read_transfer(bundle.legs[0], solver)
             target, payout = self._read_transfer(bundle.legs[1], trader)
-            quote = None if source == target else self.quote(Order(source, target, paid), height)
+            quote = None if source == target else self.quote(Order(source, target, paid), timestamp)
             if quote is None or payout > quote.amount_out:
                 raise DeclinedError(f"legs: {paid} {source} does not buy {payout} {target} now; ask for a new quote")
             self._payouts[bundle.id] = _Payout(target, payout, bundle.valid_until + self._window)

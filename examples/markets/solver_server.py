@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from dataclasses import dataclass
 
 import trio
@@ -50,7 +51,7 @@ class SolverServer:
     async def _quote(self, request: QuoteParams) -> QuoteResponse:
         source = Holding(request.source_rollup, request.source_asset)
         order = Order(source, Holding(request.target_rollup, request.target_asset), request.amount)
-        quote = self.solver.quote(order, (await self.client.get_status()).certified_height)
+        quote = self.solver.quote(order, int(time.time()))
         return QuoteResponse(None if quote is None else Offer(quote.solver, Amount(quote.amount_out)))
 
     async def _fill(self, request: FillParams) -> FillResponse:
@@ -62,7 +63,7 @@ class SolverServer:
         # After a gap the bundle would wait in the mempool, and the trader could choose whether it executes.
         if bundle.sequence != (expected := payer.pending_sequences[bundle.nonce_key]):
             raise DeclinedError(f"sequence: must be the payer's next one, which is {expected}")
-        signed = self.solver.sign(bundle, request.signature, payer.height)
+        signed = self.solver.sign(bundle, request.signature, int(time.time()))
         try:
             receipt = await self.client.send_and_wait(signed)
         except RejectedError as error:

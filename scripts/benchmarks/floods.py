@@ -39,7 +39,7 @@ MAX_GROWTH_MB = 100
 PAUSE_SECONDS = 0.05
 CLIENTS = {"val0": "alice", "full0": "bob"}
 """The node and the payer of each honest client."""
-VALID_UNTIL = 100_000
+VALID_UNTIL = 2**40
 
 
 class Wallet:

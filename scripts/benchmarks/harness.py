@@ -71,7 +71,7 @@ def make_genesis(rollups: int, accounts: int) -> Genesis:
             for rollup in range(1, rollups + 1)
         ),
         fee_balances=tuple(sorted((get_address(number), 10**9) for number in range(accounts))),
-        parameters=Parameters(),
+        parameters=Parameters(idle_ms=BLOCK_MS),
     )
 
 

@@ -14,7 +14,9 @@ MAX_BATCH_ITEMS = 4_096
 MAX_LEGS = 16
 """Limit on the legs of one bundle."""
 MAX_DECIDE_WITHIN = 256
-"""Limit on the heights for which a bundle may wait for its verdicts."""
+"""Limit on the ticks for which a bundle may wait for its verdicts (A55)."""
+MAX_BLOCKS_PER_TICK = 250
+"""A tick ends after this many blocks, however fast they are and even if execution lags."""
 MAX_COMMITTEE_SIZE = 128
 MAX_LANES_MEMORY_BYTES = 64 << 20
 """LANE_MEM: the memory budget for pushed batches. Lanes share it equally (L3)."""
@@ -50,7 +52,7 @@ class Parameters(WireStruct, frozen=True):
     pace_ms: U64 = 150
     """T_PACE: the time between blocks under load. A leader with spare CPU or a small parent waits less (P4)."""
     idle_ms: Annotated[int, Meta(ge=1, le=_MINUTE_MS)] = 500
-    """T_IDLE: how long a leader with nothing to order waits before it proposes an empty block."""
+    """T_IDLE: how long a leader with nothing to order waits before it proposes an empty block, and one tick (A55)."""
     batch_interval_ms: Annotated[int, Meta(ge=1, le=10_000)] = 100
     """T_BATCH: the minimum time between a validator's batches, unless they reach the target size."""
     have_interval_ms: Annotated[int, Meta(ge=1, le=10_000)] = 200
@@ -88,7 +90,7 @@ class Parameters(WireStruct, frozen=True):
     snapshot_interval_heights: Annotated[int, Meta(ge=1, le=10**9)] = 1_000
     """C_CK: nodes save a state snapshot at every multiple of this height."""
     fee_base: U64 = 1_000
-    """The fee for every admitted bundle, and per key that a slow bundle holds for one height (A25)."""
+    """The fee for every admitted bundle, and per key that a slow bundle holds for one tick (A25)."""
     fee_per_byte: U64 = 1
     """The fee per byte of a signed bundle."""
     fee_per_work: U64 = 250
@@ -101,7 +103,7 @@ class Parameters(WireStruct, frozen=True):
     """Limit on a rollup's undecided bundles that touch several rollups, at least one of them external (A3)."""
     max_pending_items_per_rollup: Annotated[int, Meta(ge=1, le=MAX_UNDECIDED_PER_ROLLUP)] = 4_096
     """Limit on all undecided items of a rollup (A3)."""
-    max_blocking_heights: Annotated[int, Meta(ge=1, le=256)] = 10
+    max_blocking_ticks: Annotated[int, Meta(ge=1, le=256)] = 10
     """How long a bundle may stay pending once it blocks an item. The minimum timeout applies if it is longer (A25)."""
     max_price_exponent: Annotated[int, Meta(ge=0, le=22)] = 22
     """No price exceeds e to this power times the lowest fee, so 0 fixes all prices. 22 fits in 63 bits (A54)."""

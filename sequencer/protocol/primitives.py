@@ -64,18 +64,6 @@ class Instant(NamedTuple):
     """Unix time, used for block timestamps."""
 
 
-class Expiry(NamedTuple):
-    """The executed height or block time from which no later block can admit an item. None sets no limit."""
-
-    height: Height | None = None
-    time_ms: int | None = None
-
-    def has_passed(self, height: Height, time_ms: int) -> bool:
-        return (self.height is not None and height >= self.height) or (
-            self.time_ms is not None and time_ms >= self.time_ms
-        )
-
-
 class Tip(NamedTuple):
     """The newest batch of a lane that a block includes. The digest is zero at position 0."""
 

@@ -181,7 +181,7 @@ class EpochComponents:
             config.verifier,
             self.lanes,
             anchor,
-            is_interactive=genesis.is_development and not self.engine.genesis.item_rules.executor_sets,
+            is_interactive=genesis.is_development,
         )
         self.guard: SigningGuard = SigningGuard(
             config,

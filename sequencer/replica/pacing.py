@@ -13,7 +13,11 @@ from sequencer.protocol.parameters import Parameters
 TARGET_BUSY_PERCENT = 60
 """The load that the pace limit aims for. The remainder absorbs bursts and serves clients."""
 MIN_PACE_DIVISOR = 6
-"""The pace limit is at least `pace_ms` divided by this value, because retention and deadlines count blocks."""
+"""The pace limit is at least `pace_ms` divided by this value, because each block also takes disk space."""
+TOLERATED_LAG_TICKS = 2
+"""Even the shortest deadline leaves validators and executors this long to execute a block (A21)."""
+MAX_LAG_MS = 60_000
+"""A longer lag means that this node was suspended or is catching up, which says nothing about executors."""
 
 
 class Pacer:
@@ -25,6 +29,8 @@ class Pacer:
         """The pace limit."""
         self.min_pace_ms = 0
         """The execution delay, which takes precedence over the limit."""
+        self.lagging_until_ms = 0
+        """The monotonic time until which executors are presumed to be behind (O1)."""
 
     def on_load(self, busy_percent: int) -> None:
         """Move the pace limit halfway to the value at which the load would meet its target."""
@@ -32,12 +38,15 @@ class Pacer:
         scaled_ms = -(-self.max_pace_ms * (TARGET_BUSY_PERCENT + busy_percent) // (2 * TARGET_BUSY_PERCENT))
         self.max_pace_ms = min(max(scaled_ms, -(-full_ms // MIN_PACE_DIVISOR)), full_ms)
 
-    def update(self, execution_delay_ms: int, *, has_executors: bool) -> None:
-        """Take the latest execution delay. Executors need the full pace, because their deadlines count blocks."""
+    def update(self, execution_delay_ms: int) -> None:
+        """Take the latest execution delay."""
         # Peers give up on a leader after three view timeouts (T2), so it may use at most half of that time.
         self.min_pace_ms = min(execution_delay_ms, self._parameters.view_timeout_base_ms * 3 // 2)
-        if has_executors:
-            self.max_pace_ms = self._parameters.pace_ms
+
+    def on_lag(self, since_ms: int | None, now_ms: int) -> None:
+        """Note since when a final block has awaited execution. Executors get it afterwards, and need as long again."""
+        if since_ms is not None and now_ms - since_ms > TOLERATED_LAG_TICKS * self._parameters.idle_ms:
+            self.lagging_until_ms = max(self.lagging_until_ms, now_ms + min(now_ms - since_ms, MAX_LAG_MS))
 
     @property
     def batch_interval_ms(self) -> int:

@@ -7,6 +7,7 @@ one rollup on behalf of its signer. The payer and every leg's signer sign the wh
 from __future__ import annotations
 
 import secrets
+import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
@@ -54,10 +55,8 @@ from sequencer.protocol.state.state_tree import StateTree
 from sequencer.vm.discovery import load_rollup_vm
 from sequencer.vm.registry import make_vm_factory
 
-DEFAULT_VALID_HEIGHTS = 1_000
-"""The default length of the window in which a bundle can be included, in blocks."""
-DEVELOPMENT_VALID_HEIGHTS = 10_000
-"""The same on a development network, which can make hundreds of blocks per second (P4)."""
+DEFAULT_VALID_SECONDS = 600
+"""How long a bundle can be included by default."""
 PRICE_MARGIN = 4
 """The price of gas takes over 20 s to rise by this factor."""
 DEFAULT_DECIDE_WITHIN = 64
@@ -234,7 +233,7 @@ class BundleBuilder:
         valid_from: Height,
         *,
         nonce_key: int = 0,
-        valid_until: Height | None = None,
+        valid_until: int | None = None,
         decide_within: int | None = None,
         no_wait: bool = False,
         max_price: int = DEFAULT_MAX_PRICE,
@@ -246,8 +245,8 @@ class BundleBuilder:
             sequence: The payer's next sequence number on `nonce_key`, from `Client.get_account`.
             valid_from: The first height at which the bundle can be included, usually the current height.
             nonce_key: One of the payer's 16 independent sequences.
-            valid_until: The last height at which it can be included. `get_valid_heights` gives the default window.
-            decide_within: The timeout for verdicts, in blocks. The default is 64, or 0 if no rollup is external.
+            valid_until: The last block timestamp, in Unix seconds. The default is ten minutes from now.
+            decide_within: The timeout for verdicts, in ticks. The default is 64, or 0 if no rollup is external.
             no_wait: Abort with CONTENDED instead of waiting for a conflicting bundle or an undecided dependency.
             max_price: The highest multiple of the lowest fees to pay. `with_suggested_price` adapts it to congestion.
         """
@@ -259,7 +258,7 @@ class BundleBuilder:
             nonce_key=nonce_key,
             sequence=sequence,
             valid_from=valid_from,
-            valid_until=valid_from + get_valid_heights(self._genesis) if valid_until is None else valid_until,
+            valid_until=choose_valid_until() if valid_until is None else valid_until,
             decide_within=default_timeout if decide_within is None else decide_within,
             deps=tuple(self._deps),
             legs=tuple(self._legs),
@@ -269,9 +268,9 @@ class BundleBuilder:
         return declare_access(bundle, self._genesis)
 
 
-def get_valid_heights(genesis: Genesis) -> int:
-    """Return the default length of a bundle's validity window: 1,000 blocks, or 10,000 on a development network."""
-    return DEVELOPMENT_VALID_HEIGHTS if genesis.is_development else DEFAULT_VALID_HEIGHTS
+def choose_valid_until() -> int:
+    """Return the default `valid_until`, which is ten minutes ahead of this machine's clock, in Unix seconds."""
+    return int(time.time()) + DEFAULT_VALID_SECONDS
 
 
 def declare_access(bundle: Bundle, genesis: Genesis) -> Bundle:

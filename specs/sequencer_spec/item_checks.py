@@ -205,7 +205,6 @@ def check_bundle(bundle: Bundle, genesis: Genesis) -> None:
     """Raise `RejectedError` or `DecodeError` if a bundle fails a check other than that of its signatures."""
     vms, external = {rollup.id: rollup.vm for rollup in genesis.rollups}, _get_external_rollups(genesis)
     check(bundle.network_id == genesis.network_id, Reason.WRONG_CHAIN)
-    check(bundle.valid_from <= bundle.valid_until, Reason.BAD_WINDOW)
     if bundle.is_control:
         _check_control(bundle, genesis)
         return

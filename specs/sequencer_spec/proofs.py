@@ -358,7 +358,7 @@ class CommittedBundle:
     nonce_key: U64
     sequence: U64
     valid_from: Height
-    valid_until: Height
+    valid_until: U64
     decide_within: U64
     deps: Deps
     legs: Annotated[tuple[Leg | Digest, ...], Range(0, MAX_LEGS)]

@@ -84,7 +84,8 @@ class PendingRecord:
     height: Height
     index: U32
     time_ms: U64
-    deadline: Height
+    tick: U64
+    deadline: U64
     status: Status
     is_forced: bool
     fee: U64
@@ -96,7 +97,7 @@ class PendingRecord:
         """The element under the pending root."""
         item = self.bundle or self.transfer
         assert item is not None
-        fields = (self.height, self.index, self.time_ms, self.deadline, self.status)
+        fields = (self.height, self.index, self.time_ms, self.tick, self.deadline, self.status)
         rest = (self.is_forced, self.fee, self.deposit, self.participants)
         digest = hash_tagged(Tag.PENDING, encode((self.transfer or item.id, *fields, *rest)))
         return item.id, self.deadline if self.status is Status.PENDING else 0, digest
@@ -111,7 +112,7 @@ class Snapshot:
 
     KIND: ClassVar = "ssq-snapshot-4"
     commitment_digest: Digest
-    decided: Annotated[tuple[tuple[Commitment, tuple[tuple[Any, ...], ...]], ...], Range(1, 1_024)]
+    decided: Annotated[tuple[tuple[Commitment, tuple[tuple[Any, ...], ...]], ...], Range(1, 8_192)]
     """The recent commitments, each with the chunks of its outcome leaves (A16)."""
     namespaces: tuple[Namespace, ...]
     pending: tuple[tuple[PendingRecord, ...], ...]

@@ -23,6 +23,7 @@ ROLLUPS = {"alpha": 1, "beta": 2, "gamma": 3}
 ASSETS = ("A", "B", "C", "D")
 TRADER, SOLVER, RIVAL = (Account(bytes([number]) * 32) for number in (1, 2, 3))
 """The keys of Alice, Bob and Carol, who start with `BALANCE` of every asset on every rollup."""
+NOW = GENESIS.time_ms // 1_000
 
 
 class Market:
@@ -40,8 +41,8 @@ class Market:
         self.genesis = replace(GENESIS, rollups=tuple(rollups), parameters=Parameters())
         self.harness = EngineHarness(self.genesis)
 
-    def build_fill(self, fill: Route | Quote, height: int = 0) -> Bundle:
-        return build_fill(self.genesis, TRADER.address, fill, fill.amount_out, 0, height)
+    def build_fill(self, fill: Route | Quote, timestamp: int = NOW) -> Bundle:
+        return build_fill(self.genesis, TRADER.address, fill, fill.amount_out, 0, timestamp)
 
     def sign_fill(self, fill: Route | Quote) -> SignedBundle:
         return sign_bundle(self.build_fill(fill), [TRADER])

@@ -80,7 +80,7 @@ def make_genesis(validators: int = 4, name: str = "test") -> Genesis:
             Rollup(3, "gamma", "key_value", RollupKind.EMBEDDED, ()),
         ),
         fee_balances=tuple(fee_balances),
-        parameters=Parameters(),
+        parameters=Parameters(idle_ms=BLOCK_INTERVAL_MS),
         allowed_validators=None,
     )
 
@@ -99,7 +99,7 @@ def make_transfer(
     asset = {1: "gold", 2: "silver"}[rollup]
     operation = Operation("transfer", (asset, BOB.public_key, amount))
     leg = Leg(rollup, signer.public_key, conditions, (operation,), None)
-    bundle = Bundle(genesis.network_id, signer.public_key, nonce_key, sequence, 0, 1_000_000, 0, (), (leg,))
+    bundle = Bundle(genesis.network_id, signer.public_key, nonce_key, sequence, 0, 2**40, 0, (), (leg,))
     return SignedBundle(bundle, (signer.sign(bundle.signing_bytes),))
 
 

@@ -41,8 +41,8 @@ from sequencer.protocol.primitives import Address, Digest
 from sequencer.sdk.builder import (
     DEFAULT_DECIDE_WITHIN,
     Account,
+    choose_valid_until,
     declare_access,
-    get_valid_heights,
     make_unique,
     sign_bundle,
     with_suggested_price,
@@ -151,7 +151,7 @@ class Wallet:
             "network_id": to_hex(genesis.network_id),
             "nonce_key": nonce_key,
             "valid_from": height,
-            "valid_until": height + get_valid_heights(genesis),
+            "valid_until": choose_valid_until(),
             "decide_within": DEFAULT_DECIDE_WITHIN if needs_deadline else 0,
             "deps": [],
             **draft,

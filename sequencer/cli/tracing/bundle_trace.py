@@ -96,7 +96,7 @@ def explain(receipt: Mapping[str, Any]) -> str:
         case "pending" if receipt["ordered_at"] is None:
             return "The bundle is waiting to be ordered."
         case "pending":
-            deadline = "" if receipt["deadline"] is None else f" until height {receipt['deadline']}"
+            deadline = "" if receipt["deadline"] is None else f" at least until height {receipt['deadline']}"
             return f"The bundle is waiting for a verdict{deadline}."
     cost = "each used its nonce and paid for gas" if list_ethereum_legs(receipt) else "the fee was charged"
     return f"{explain_abort(receipt['reason'])} No leg took effect, but {cost}."

@@ -28,8 +28,10 @@ def check_payer(block: OpenBlock, bundle: Bundle, origin: Origin, quote: Quote) 
     if origin is Origin.FORCED:
         # A bundle that is valid only at this impossible height cannot be ordered in any other way (B8).
         height = FORCED_ONLY_HEIGHT if bundle.valid_from == FORCED_ONLY_HEIGHT else height
-        return system_state.check_payer(system, bundle, height, 0)
-    rejection = system_state.check_payer(system, bundle, height, 0 if quote.refusal else quote.fee, origin)
+        return system_state.check_payer(system, bundle, height, block.context.time_ms, 0)
+    rejection = system_state.check_payer(
+        system, bundle, height, block.context.time_ms, 0 if quote.refusal else quote.fee, origin
+    )
     return rejection or quote.refusal or check_prepaid_room(bundle, system.get_amount, block.config.state_quotas)
 
 

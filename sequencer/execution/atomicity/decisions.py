@@ -31,7 +31,10 @@ from sequencer.vm.interface import LegFailure, Outputs
 MAX_REPORTED_WAITS = 64
 """The maximum number of conflicting items reported to users for one bundle, which can have thousands."""
 DEPENDENCY_HEIGHTS = 1_024
-"""The number of heights for which an outcome can satisfy a dependency (A16)."""
+"""An outcome can satisfy a dependency until it is both this many heights and `DEPENDENCY_MS` old (A16)."""
+DEPENDENCY_MS = 120_000
+MAX_DEPENDENCY_HEIGHTS = 8_192
+"""It expires after this many heights in any case, because a snapshot holds their commitments."""
 DEPENDENCY_OUTCOMES = 65_536
 """An outcome expires earlier once the later heights hold this many outcomes, which occupy about 15 MB (A16)."""
 
@@ -115,7 +118,7 @@ class DecidedHeight(NamedTuple):
 
 
 class OutcomeWindow:
-    """The outcomes of the latest `DEPENDENCY_HEIGHTS` heights, or of as few as hold `DEPENDENCY_OUTCOMES`."""
+    """The outcomes of the latest `DEPENDENCY_HEIGHTS` and `DEPENDENCY_MS`, up to about `DEPENDENCY_OUTCOMES`."""
 
     def __init__(self) -> None:
         self._heights: deque[DecidedHeight] = deque()
@@ -137,7 +140,7 @@ class OutcomeWindow:
         self._heights.append(decided)
         self._leaves.update({leaf.bundle_id: leaf for leaf in decided.outcomes})
         self._count += len(decided.outcomes)
-        while _is_full(len(self._heights) - 1, self._count - len(self._heights[0].outcomes)):
+        while _is_full(self._heights, 1, self._count - len(self._heights[0].outcomes)):
             self._count -= len(self._heights[0].outcomes)
             for leaf in self._heights.popleft().outcomes:
                 if self._leaves.get(leaf.bundle_id) is leaf:  # A transaction can run again after a revert (A44).
@@ -147,9 +150,16 @@ class OutcomeWindow:
 def is_complete_window(heights: Sequence[DecidedHeight]) -> bool:
     """Return whether `OutcomeWindow` retains exactly these consecutive heights after the last of them."""
     counts = [len(height.outcomes) for height in heights]
-    has_expired = _is_full(len(counts) - 1, sum(counts[1:]))
-    return not has_expired and (heights[0].commitment.height == 0 or _is_full(len(counts), sum(counts)))
+    has_expired = _is_full(heights, 1, sum(counts[1:]))
+    return not has_expired and (heights[0].commitment.height == 0 or _is_full(heights, 0, sum(counts)))
 
 
-def _is_full(height_count: int, outcome_count: int) -> bool:
-    return height_count >= DEPENDENCY_HEIGHTS or outcome_count >= DEPENDENCY_OUTCOMES
+def _is_full(heights: Sequence[DecidedHeight], start: int, outcome_count: int) -> bool:
+    """Return whether the heights from the index `start` on, which have so many outcomes, need no earlier one."""
+    count = len(heights) - start
+    if count >= MAX_DEPENDENCY_HEIGHTS or outcome_count >= DEPENDENCY_OUTCOMES:
+        return True
+    return (
+        count >= DEPENDENCY_HEIGHTS
+        and heights[-1].commitment.time_ms - heights[start].commitment.time_ms >= DEPENDENCY_MS
+    )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
+from sequencer.execution.atomicity import clock
 from sequencer.execution.atomicity.audit import Auditor
 from sequencer.execution.atomicity.decisions import BlockDecisions, OutcomeWindow
 from sequencer.execution.atomicity.development.controller import Controller
@@ -14,6 +15,7 @@ from sequencer.execution.atomicity.pending_table import PendingTable
 from sequencer.execution.atomicity.runner import BundleRunner
 from sequencer.execution.atomicity.system.operations import SystemOperations
 from sequencer.execution.security.supervisor import Supervisor
+from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.items.item import CheckedItem
 from sequencer.protocol.items.leaves import ExecutionEntry
@@ -42,6 +44,8 @@ class OpenBlock:
         self.config = config
         self.context = context
         self.system = system
+        self.tick = self._read_tick()
+        """The time on the deadline clock (A55)."""
         self.vms = vms
         self.table = table
         self._window = window
@@ -58,6 +62,15 @@ class OpenBlock:
         self.system_operations = SystemOperations(system, config, self.supervisor, self.controller)
         self.runner = BundleRunner(vms)
         self.external = open_external_rollups(config, context.height, system, vms, auditors, self.supervisor)
+
+    def advance_clock(self, header: BlockHeader, parent_ms: int) -> None:
+        """Count the time since the parent's timestamp. Without this call, the block takes a whole tick."""
+        if self.table.items:
+            clock.advance_clock(self.system, header, parent_ms, self.config.parameters.idle_ms)
+            self.tick = self._read_tick()
+
+    def _read_tick(self) -> int:
+        return self.context.height - clock.count_delay(self.system.get(clock.CLOCK_DELAY_KEY))
 
     def get_status(self, item_id: Digest) -> Status | None:
         """Return an earlier item's status, or None if it is unknown or older than the outcome window (A16)."""

@@ -23,10 +23,7 @@ from sequencer.protocol.primitives import Height, RollupId
 from sequencer.protocol.results.executed import RollupVerdict, VerdictSource
 from sequencer.vm.builtin.context import OperationTable
 from sequencer.vm.evaluation import Evaluation
-from sequencer.vm.interface import BlockContext, LegFailure, VMFactory
-
-GETH_GRACE_MS = 2_000
-"""The grace period of a geth rollup is at least this long, because a verdict may wait for a new block (A13)."""
+from sequencer.vm.interface import LegFailure, VMFactory
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,10 +35,10 @@ class ExecutionConfig:
     names: Mapping[RollupId, str]
     vm_factories: Mapping[RollupId, VMFactory]
     parameters: Parameters
-    grace_heights: int
-    """The number of heights that executors must have had to respond before a timeout suspends their rollup (A13)."""
-    blocking_heights: int
-    """The number of heights for which a pending bundle may delay another item (A25)."""
+    grace_ticks: int
+    """The number of ticks that executors must have had to respond before a timeout suspends their rollup (A13)."""
+    blocking_ticks: int
+    """The number of ticks for which a pending bundle may delay another item (A25)."""
     staking: StakingRules
     state_quotas: Mapping[RollupId, int]
     """The size in bytes at which the system state and each embedded rollup stop growing (A28)."""
@@ -118,18 +115,13 @@ def find_deadline_outcome(item: PendingItem, names: Mapping[RollupId, str]) -> B
     return BundleOutcome(Status.ABORT, f"DEP:{pending_dep.hex()}")
 
 
-def list_rollups_to_suspend(item: PendingItem, block: BlockContext, config: ExecutionConfig) -> list[RollupId]:
+def list_rollups_to_suspend(item: PendingItem, tick: int, config: ExecutionConfig) -> list[RollupId]:
     """Return the rollups that gave no verdict although its inputs were final for the whole grace period (A13)."""
     # mutant: suspension_without_grace
-    late = [
-        participant
-        for participant in _list_missing_verdicts(item)
-        if participant.known_height is not None and block.height - participant.known_height >= config.grace_heights
-    ]
     return [
-        each.rollup
-        for each in late
-        if each.rollup not in config.geth_rollups or block.time_ms - (each.known_ms or 0) >= GETH_GRACE_MS
+        participant.rollup
+        for participant in _list_missing_verdicts(item)
+        if participant.known_tick is not None and tick - participant.known_tick >= config.grace_ticks
     ]
 
 

@@ -29,8 +29,8 @@ from sequencer.protocol.pricing import MIN_PRICE, Resource, round_price
 from sequencer.protocol.primitives import RollupId
 from sequencer.vm.plugin import compute_max_growth
 
-FREE_HEIGHTS = 3
-"""The number of heights that responsive executors need to get a verdict ordered (A21)."""
+FREE_TICKS = 3
+"""The number of ticks that responsive executors need to get a verdict ordered (A21)."""
 FREE_KEYS = 8
 """The number of keys that a bundle holds for free while other bundles delay it. It covers two swaps."""
 
@@ -67,14 +67,14 @@ def quote_waiting(block: OpenBlock, item: PendingItem, bundle: Bundle) -> tuple[
         return Quote(), 0
     config, growth = block.config, dict[RollupId, Growth]()
     count = count_slots(1, item.is_joint, item.work, item.excess_bytes, config.parameters)
-    count *= max(1, bundle.decide_within // config.blocking_heights)
+    count *= max(1, bundle.decide_within // config.blocking_ticks)
     usage = [Usage(rollup, Resource.SLOTS, count) for rollup in bundle.rollups]
     slots = _add_surcharges(block.meters, config, bundle, 0, usage)
     for leg in bundle.legs:
         if not config.is_external[leg.rollup]:
             size = compute_max_growth(leg) if leg.rollup in config.plugin_rollups else leg.max_growth
             growth[leg.rollup] = Growth(growth.get(leg.rollup, Growth()).total + size)
-    keys = _quote_keys(block, item, bundle, config.blocking_heights)
+    keys = _quote_keys(block, item, bundle, config.blocking_ticks)
     deposit = keys.fee + quote_growth(block, bundle, item.origin, growth).fee
     return Quote(slots.fee, slots.refusal or keys.refusal), deposit
 
@@ -96,27 +96,27 @@ def hold_deposit(block: OpenBlock, item: PendingItem, bundle: Bundle) -> None:
 
 def release_deposit(block: OpenBlock, item: PendingItem, bundle: Bundle) -> None:
     """Return the deposit of a bundle that has waited, and charge it for its keys."""
-    age = block.context.height - item.context.height
-    heights = min(max(age - FREE_HEIGHTS, 0), block.config.blocking_heights)
-    key_fee = min(_quote_keys(block, item, bundle, heights).fee, item.deposit)
+    age = block.tick - item.tick
+    ticks = min(max(age - FREE_TICKS, 0), block.config.blocking_ticks)
+    key_fee = min(_quote_keys(block, item, bundle, ticks).fee, item.deposit)
     # mutant: no_refund
     system_state.hold(block.system, bundle.payer, -item.deposit)
     system_state.burn(block.system, bundle.payer, key_fee)
     item.fee, item.deposit = item.fee + key_fee, 0
-    for holder in item.participants.values() if key_fee and heights else ():
+    for holder in item.participants.values() if key_fee and ticks else ():
         if holder.waits_elsewhere and holder.dependents:
-            duration_ms = (block.context.time_ms - item.context.time_ms) * heights // age
+            duration_ms = (block.context.time_ms - item.context.time_ms) * ticks // age
             block.meters.add_duration(holder.rollup, Resource.KEYS, 1, duration_ms)
 
 
-def _quote_keys(block: OpenBlock, item: PendingItem, bundle: Bundle, heights: int) -> Quote:
+def _quote_keys(block: OpenBlock, item: PendingItem, bundle: Bundle, ticks: int) -> Quote:
     config, holders = block.config, [each for each in item.participants.values() if each.waits_elsewhere]
     keys = sum(MAX_ACCESS_KEYS_PER_LEG if each.access is None else len(each.access) for each in holders)
     first_keys = min(keys, FREE_KEYS) if item.can_time_out or item.has_deps else 0
     # A bundle that aborts behind an unresolved ancestor goes on holding its keys, so it pays for them in advance.
-    excess_heights = config.blocking_heights if any(each.unresolved_ancestors for each in holders) else heights
+    excess_ticks = config.blocking_ticks if any(each.unresolved_ancestors for each in holders) else ticks
     # mutant: held_keys_free
-    amount = first_keys * heights + max(keys - FREE_KEYS, 0) * excess_heights
+    amount = first_keys * ticks + max(keys - FREE_KEYS, 0) * excess_ticks
     usage = [Usage(each.rollup, Resource.KEYS, amount) for each in holders if amount]
     return _add_surcharges(block.meters, config, bundle, config.parameters.fee_base * amount, usage)
 

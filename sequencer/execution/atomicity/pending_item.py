@@ -23,7 +23,7 @@ from sequencer.protocol.items.bundle import AccessMode, Bundle
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.items.steps import Step
 from sequencer.protocol.items.transfer import Transfer
-from sequencer.protocol.primitives import Digest, Height, RollupId
+from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.vm.evaluation import Evaluation, select_outputs
 from sequencer.vm.interface import VM, BlockContext, LegFailure, Outputs
 
@@ -49,8 +49,7 @@ class Participant:
         "is_external",
         "is_resolved",
         "item",
-        "known_height",
-        "known_ms",
+        "known_tick",
         "position",
         "reason",
         "rollup",
@@ -68,7 +67,7 @@ class Participant:
         """Whether the rollup is an embedded EVM rollup, whose legs run once all other verdicts are YES (A48)."""
         self.access = access
         self.position = item.position
-        self.horizon: Height = 0
+        self.horizon = 0
         """An upper bound on the deadlines of this item and its ancestors."""
         self.ancestors: dict[Digest, AncestorOutcome | None] = {}
         """The outcomes of the direct ancestors by id, in log order. None means unresolved."""
@@ -83,10 +82,8 @@ class Participant:
         """The certified verdicts by assumption, in log order."""
         self.final_assumption: Digest | None = None
         """The assumption that a certificate must carry to count, once all ancestors and inputs are known."""
-        self.known_height: Height | None = None
-        """The height at which the final assumption became known, which starts the grace period (A13)."""
-        self.known_ms: int | None = None
-        """The timestamp of that height."""
+        self.known_tick: int | None = None
+        """The tick at which the final assumption became known, which starts the grace period (A13)."""
         self.verdict: Verdict | None = None
         self.reason = ""
         self.growth = Growth()
@@ -158,7 +155,7 @@ class Participant:
             ]
         )
         certificates = tuple([verdict.to_fields() for verdict in self.certificates.values()])
-        return ParticipantRecord(self.rollup, self.horizon, ancestors, self.known_height, self.known_ms, certificates)
+        return ParticipantRecord(self.rollup, self.horizon, ancestors, self.known_tick, certificates)
 
 
 class PendingItem:
@@ -187,11 +184,12 @@ class PendingItem:
         "progress_at_last_run",
         "slot_fee",
         "status",
+        "tick",
         "transfer",
         "work",
     )
 
-    def __init__(self, body: Bundle | Transfer, context: BlockContext, index: int) -> None:
+    def __init__(self, body: Bundle | Transfer, context: BlockContext, index: int, tick: int) -> None:
         self.bundle = bundle = body if isinstance(body, Bundle) else None
         self.transfer = body if isinstance(body, Transfer) else None
         self.id = body.id
@@ -202,7 +200,9 @@ class PendingItem:
         """Whether the item touches an external rollup and so has a deadline of its own (A21)."""
         self.is_joint = self.can_time_out and bundle is not None and len(bundle.rollups) > 1
         """Whether the bundle touches an external rollup and at least one other rollup (A3)."""
-        self.deadline: Height = context.height + decide_within
+        self.tick = tick
+        """When the item was ordered, on the clock that its deadline and horizons refer to (A55)."""
+        self.deadline = tick + decide_within
         self.status = Status.PENDING
         self.participants: dict[RollupId, Participant] = {}
         """Sorted by rollup."""
@@ -283,6 +283,7 @@ class PendingItem:
             self.transfer,
             *self.position,
             self.context.time_ms,
+            self.tick,
             self.deadline,
             self.status,
             self.origin is Origin.FORCED,

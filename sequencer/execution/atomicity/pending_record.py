@@ -38,8 +38,8 @@ from sequencer.protocol.primitives import Digest, Height, RollupId
 MAX_CERTIFICATES_PER_PARTICIPANT = 8
 """The number of verdicts stored per bundle and rollup while the final assumption is unknown."""
 
-_ARRAY_HEADER = encode((None,) * 10)[:1]
-"""The msgpack header of the ten-element array that `PendingRecord.digest` hashes."""
+_ARRAY_HEADER = encode((None,) * 11)[:1]
+"""The msgpack header of the eleven-element array that `PendingRecord.digest` hashes."""
 
 
 class Ancestor(NamedTuple):
@@ -62,14 +62,12 @@ class ParticipantRecord(WireStruct, frozen=True, dict=True):
     """An item's dependencies and certified verdicts on one rollup."""
 
     rollup: RollupId
-    horizon: Height
+    horizon: U64
     """An upper bound on the deadlines of the item and its ancestors."""
     ancestors: Annotated[tuple[Ancestor, ...], Meta(max_length=MAX_ARRAY_LENGTH)]
     """In log order."""
-    known_height: Height | None
-    """The height at which an external rollup's final assumption became known, which starts its grace period (A13)."""
-    known_ms: U64 | None
-    """The timestamp of that height."""
+    known_tick: U64 | None
+    """The tick at which an external rollup's final assumption became known, which starts its grace period (A13)."""
     certificate_fields: Annotated[tuple[tuple[Any, ...], ...], Meta(max_length=MAX_CERTIFICATES_PER_PARTICIPANT + 1)]
     """The encoded form of `certificates`, which omits their tags."""
 
@@ -95,8 +93,10 @@ class PendingRecord(WireStruct, frozen=True, dict=True):
     """The item's index within its block."""
     time_ms: U64
     """The timestamp of its block (A10)."""
-    deadline: Height
-    """The height by whose end the item will be decided."""
+    tick: U64
+    """The tick of its block (A55)."""
+    deadline: U64
+    """The item is decided by the end of the first block of this tick."""
     status: Status
     """PENDING or ABORT."""
     is_forced: bool
@@ -128,7 +128,7 @@ class PendingRecord(WireStruct, frozen=True, dict=True):
         return self.status is Status.PENDING and any(each.rollup == rollup for each in self.participants)
 
     @property
-    def leaf_deadline(self) -> Height:
+    def leaf_deadline(self) -> int:
         """The deadline in the `pending_root` leaf, where 0 marks an item that has already aborted."""
         return self.deadline if self.status is Status.PENDING else 0
 
@@ -148,19 +148,19 @@ class PendingLeaf(NamedTuple):
     """One leaf of `pending_root`."""
 
     id: Digest
-    leaf_deadline: Height
+    leaf_deadline: U64
     digest: Digest
 
 
 def read_pending_leaf(stream: ValueStream) -> PendingLeaf:
     """Compute the leaf of the next record in an untrusted snapshot, hashing its participants without decoding."""
-    stream.enter_array(11)
+    stream.enter_array(12)
     bundle, transfer = stream.read(MAX_ITEM_BYTES), stream.read(MAX_ITEM_BYTES)
     if (bundle is None) == (transfer is None):
         raise DecodeError("pending.transfer", "must be present if and only if there is no bundle")
     item = convert(transfer, Transfer, "transfer") if bundle is None else convert(bundle, Bundle, "bundle")
-    fields = [stream.read_raw(MAX_SCALAR_BYTES) for _ in range(8)]
-    deadline, status = decode(fields[3], Height, "pending.deadline"), decode(fields[4], Status, "pending.status")
+    fields = [stream.read_raw(MAX_SCALAR_BYTES) for _ in range(9)]
+    deadline, status = decode(fields[4], U64, "pending.deadline"), decode(fields[5], Status, "pending.status")
     _check_status(status, "pending.status")
     body = encode(item.id if transfer is None else transfer)
     digest = hash_tagged(Tag.PENDING, _ARRAY_HEADER, body, *fields, stream.read_raw(U32_MAX))

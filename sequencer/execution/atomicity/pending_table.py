@@ -160,7 +160,7 @@ class PendingTable:
         self.items: dict[Digest, PendingItem] = {}
         """In log order. An aborted item stays while it has unresolved ancestors, to keep the graph connected."""
         self.rollups = {rollup: RollupBacklog(external) for rollup, external in config.is_external.items()}
-        self._due: defaultdict[Height, list[PendingItem]] = defaultdict(list)
+        self._due: defaultdict[int, list[PendingItem]] = defaultdict(list)
         """Undecided items by deadline, in log order. One that inherited its deadline is decided before it is due."""
         self._dependents: defaultdict[Digest, dict[Digest, PendingItem]] = defaultdict(dict)
         """Undecided bundles by the id of each dep that they wait for, in log order."""
@@ -203,9 +203,9 @@ class PendingTable:
         has_backlog = self.items and any(self.rollups[rollup].item_count for rollup in bundle.rollups)
         return not has_backlog and bundle.legs[0].rollup not in self._secured
 
-    def make_item(self, body: Bundle | Transfer, context: BlockContext, index: int) -> PendingItem:
+    def make_item(self, body: Bundle | Transfer, context: BlockContext, index: int, tick: int) -> PendingItem:
         """Build the state of a bundle or a delivery without adding it to the table."""
-        item = PendingItem(body, context, index)
+        item = PendingItem(body, context, index, tick)
         for rollup in body.rollups if isinstance(body, Bundle) else (body.destination,):
             participant = item.participants[rollup] = self.make_participant(item, rollup)
             # mutant: ancestors_untracked.2
@@ -227,7 +227,7 @@ class PendingTable:
     def defer(self, item: PendingItem, congested: Container[RollupId] = ()) -> None:
         """Add a new item that has to wait, and shorten the deadlines of the bundles that block it (A25)."""
         self._find_ancestors(item)
-        limit = item.context.height + self._config.blocking_heights
+        limit = item.tick + self._config.blocking_ticks
         self._set_horizons(item, limit)
         if item.is_mixed:
             item.deadline = min(item.deadline, limit)
@@ -241,7 +241,7 @@ class PendingTable:
                 item.deadline = min(item.deadline, limit)
         self.add(item)
 
-    def _shorten_deadline(self, item: PendingItem, deadline: Height) -> None:
+    def _shorten_deadline(self, item: PendingItem, deadline: int) -> None:
         if item.status is Status.PENDING:
             self._unindex_deadline(item)
             item.deadline = deadline
@@ -261,7 +261,7 @@ class PendingTable:
                 participant.ancestors = dict.fromkeys([ancestor.item.id for ancestor in participant.unlinked_ancestors])
                 participant.unresolved_ancestors = len(participant.unlinked_ancestors)
 
-    def _set_horizons(self, item: PendingItem, limit: Height) -> None:
+    def _set_horizons(self, item: PendingItem, limit: int) -> None:
         """Propagate deadlines. An item that cannot time out inherits the latest deadline that it waits for (A8)."""
         horizons = {}
         for participant in item.participants.values():
@@ -305,9 +305,9 @@ class PendingTable:
                 if status is Status.PENDING:
                     self._dependents[dep][item.id] = item
 
-    def find_due(self, height: Height) -> PendingItem | None:
-        """Return the earliest undecided bundle whose deadline is `height`, if any."""
-        return self._due[height][0] if height in self._due else None
+    def find_due(self, tick: int) -> PendingItem | None:
+        """Return the earliest undecided bundle whose deadline is `tick`, if any."""
+        return self._due[tick][0] if tick in self._due else None
 
     def on_decided(self, item: PendingItem) -> list[PendingItem]:
         """Tell the items that wait for a newly decided one, and return those that may now be decidable."""
@@ -361,7 +361,7 @@ def restore_table(config: ExecutionConfig, records: Iterable[PendingRecord]) -> 
     """Rebuild a table from its records, which must be in log order."""
     table = PendingTable(config)
     for record in records:
-        item = PendingItem(record.body, BlockContext(record.height, record.time_ms), record.index)
+        item = PendingItem(record.body, BlockContext(record.height, record.time_ms), record.index, record.tick)
         item.deadline, item.status, item.fee, item.deposit = record.deadline, record.status, record.fee, record.deposit
         item.origin = Origin.FORCED if record.is_forced else Origin.BATCH
         for stored in record.participants:
@@ -377,8 +377,7 @@ def restore_table(config: ExecutionConfig, records: Iterable[PendingRecord]) -> 
 def _restore_participant(table: PendingTable, item: PendingItem, stored: ParticipantRecord) -> None:
     rollup = stored.rollup
     participant = item.participants[rollup] = table.make_participant(item, rollup)
-    participant.horizon, participant.known_height = stored.horizon, stored.known_height
-    participant.known_ms = stored.known_ms
+    participant.horizon, participant.known_tick = stored.horizon, stored.known_tick
     participant.certificates = {attestation.assumption: attestation for attestation in stored.certificates}
     for ancestor_id, status, assumption in stored.ancestors:
         if status is not None and assumption is not None:

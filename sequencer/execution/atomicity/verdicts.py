@@ -12,12 +12,10 @@ from sequencer.execution.atomicity.runner import BundleRunner, TentativeRun
 from sequencer.protocol.items.attestation import LegOutput, Verdict, compute_assumption
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.vm.evaluation import select_outputs
-from sequencer.vm.interface import BlockContext, LegFailure
+from sequencer.vm.interface import LegFailure
 
 
-def collect_verdicts(
-    item: PendingItem, bundle: Bundle, runner: BundleRunner, block: BlockContext
-) -> TentativeRun | None:
+def collect_verdicts(item: PendingItem, bundle: Bundle, runner: BundleRunner, tick: int) -> TentativeRun | None:
     """Record every available verdict in the item's participants.
 
     One rollup's outputs can unblock another's legs, so this repeats until no new certificate applies. It returns the
@@ -36,7 +34,7 @@ def collect_verdicts(
         has_new_verdict = False
         for participant in item.participants.values():
             if participant.is_external and _is_verdict_due(participant):
-                has_new_verdict |= _accept_certified_verdict(item, bundle, participant, block)
+                has_new_verdict |= _accept_certified_verdict(item, bundle, participant, tick)
         if not (has_new_verdict and item.has_references):
             return run
 
@@ -79,15 +77,15 @@ def _record_embedded_verdicts(item: PendingItem, bundle: Bundle, run: TentativeR
                 item.outputs[index] = outputs
 
 
-def _accept_certified_verdict(item: PendingItem, bundle: Bundle, participant: Participant, block: BlockContext) -> bool:
+def _accept_certified_verdict(item: PendingItem, bundle: Bundle, participant: Participant, tick: int) -> bool:
     """Adopt the verdict and outputs certified under the final assumption, and return whether there were any."""
     if participant.final_assumption is None:
         inputs = _get_inputs(item, bundle, participant)
         if inputs is None:
             return False
         participant.final_assumption = compute_assumption(participant.get_ancestor_outcomes(), inputs)
-        if participant.known_height is None:
-            participant.known_height, participant.known_ms = block
+        if participant.known_tick is None:
+            participant.known_tick = tick
             item.invalidate_record()
     # mutant: assumption_ignored
     attestation = participant.certificates.get(participant.final_assumption)

@@ -11,6 +11,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from itertools import islice
 
 from sequencer.execution.atomicity.audit import Auditor, AuditRecord
+from sequencer.execution.atomicity.clock import CLOCK_DELAY_KEY, count_delay
 from sequencer.execution.atomicity.decisions import MAX_REPORTED_WAITS, DecidedHeight, DecidedItem, OutcomeWindow
 from sequencer.execution.atomicity.evm_bundles import EvmRunner
 from sequencer.execution.atomicity.meters import Meters
@@ -276,17 +277,15 @@ class ExecutedState:
         return record if record is not None and record.status is Status.PENDING else None
 
     def get_deadline(self, item_id: Digest) -> Height | None:
-        """Return the last height at which an undecided item can be decided, or None for any other item."""
+        """Return the earliest height at which an undecided item can be due (A55), or None for any other item."""
         record = self.get_pending(item_id)
-        return None if record is None else record.deadline
+        return None if record is None else record.deadline + count_delay(self.get_system_value(CLOCK_DELAY_KEY))
 
     def is_assumption_final(self, bundle_id: Digest, rollup: RollupId) -> bool:
         """Return whether all outcomes and inputs that the rollup's verdict on a pending bundle needs are known (A9)."""
         record = self.get_pending(bundle_id)
         participants = () if record is None else record.participants
-        return any(
-            participant.rollup == rollup and participant.known_height is not None for participant in participants
-        )
+        return any(participant.rollup == rollup and participant.known_tick is not None for participant in participants)
 
     def get_decided_status(self, item_id: Digest) -> Status | None:
         """Return COMMIT or ABORT if the item was decided within the outcome window (A16)."""
@@ -317,7 +316,7 @@ class ExecutedState:
         fee, refusal = quote_admission(self.meters, self._config, bundle)
         fee = 0 if refusal else pending_fees + bundle.value + fee
         rejection = system_state.check_admission(
-            bundle, height, expected_sequence, self.get_fee_balance(bundle.payer), fee
+            bundle, height, self.time_ms, expected_sequence, self.get_fee_balance(bundle.payer), fee
         )
         return rejection or refusal or check_prepaid_room(bundle, self._system.get_amount, self._config.state_quotas)
 
@@ -325,7 +324,9 @@ class ExecutedState:
         """Like `check_admission` for the next block, but with the lowest fee of an item of `size` bytes (O8)."""
         expected = max(header.sequence, self.get_sequence(header.payer, header.nonce_key))
         fee = pending_fees + fees.compute_min_fee(header, size, self._config.parameters)
-        return system_state.check_admission(header, self.height + 1, expected, self.get_fee_balance(header.payer), fee)
+        return system_state.check_admission(
+            header, self.height + 1, self.time_ms, expected, self.get_fee_balance(header.payer), fee
+        )
 
     def make_evm_runner(self, now_ms: int = 0) -> EvmRunner:
         """Return a runner on the block that would be sealed at `now_ms`. Nothing that it applies affects the engine."""

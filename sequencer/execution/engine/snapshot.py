@@ -22,7 +22,7 @@ from typing import Annotated, TypeAlias, TypeVar
 from msgspec import Meta, Raw, msgpack
 
 from sequencer.execution.atomicity.audit import AuditRecord
-from sequencer.execution.atomicity.decisions import DEPENDENCY_HEIGHTS, DecidedHeight, is_complete_window
+from sequencer.execution.atomicity.decisions import MAX_DEPENDENCY_HEIGHTS, DecidedHeight, is_complete_window
 from sequencer.execution.atomicity.pending_record import PendingRecord
 from sequencer.execution.atomicity.system.directory import read_amended_genesis
 from sequencer.execution.engine.baseline import BASELINE_KEY, Baseline, BaselineState, compute_baseline_root
@@ -101,7 +101,7 @@ class _WireBaseline(WireStruct, frozen=True):
 
 class _WireSnapshot(WireStruct, frozen=True, tag=SNAPSHOT_FORMAT, tag_field="format"):
     commitment_digest: Digest
-    decided: Annotated[tuple[_WireHeight, ...], Meta(min_length=1, max_length=DEPENDENCY_HEIGHTS)]
+    decided: Annotated[tuple[_WireHeight, ...], Meta(min_length=1, max_length=MAX_DEPENDENCY_HEIGHTS)]
     namespaces: _WireNamespaces
     pending: _Chunked[PendingRecord]
     baseline: _WireBaseline

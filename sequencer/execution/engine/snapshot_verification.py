@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from sequencer.execution.atomicity.decisions import DEPENDENCY_HEIGHTS
+from sequencer.execution.atomicity.decisions import MAX_DEPENDENCY_HEIGHTS
 from sequencer.execution.atomicity.pending_record import read_pending_leaf
 from sequencer.execution.engine.baseline import BASELINE_KEY, hash_baseline
 from sequencer.execution.engine.commitments import compute_exec_root, compute_pending_root
@@ -79,7 +79,7 @@ def _iterate_chunked(stream: ValueStream) -> Iterator[None]:
 def _read_newest_digest(stream: ValueStream) -> Digest | None:
     """Return the last commitment's digest, or None if a parent link or an outcome root is wrong."""
     newest: Digest | None = None
-    for _ in range(stream.enter_array(DEPENDENCY_HEIGHTS)):
+    for _ in range(stream.enter_array(MAX_DEPENDENCY_HEIGHTS)):
         stream.enter_array(2)
         commitment = convert(stream.read(MAX_COMMITMENT_BYTES), Commitment, "commitment")
         outcomes = RootBuilder()

@@ -15,7 +15,7 @@ from sequencer.execution.staking.slashing import take_stake
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.items.attestation import ExecutorCertificate, Verdict, VerdictAttestation
 from sequencer.protocol.items.outcome import Reason, Rejection
-from sequencer.protocol.parameters import MAX_DECIDE_WITHIN, Parameters
+from sequencer.protocol.parameters import MAX_BLOCKS_PER_TICK, MAX_DECIDE_WITHIN, Parameters
 from sequencer.protocol.primitives import Address, ReadState
 from sequencer.protocol.security.records import make_liability_key
 from sequencer.protocol.state.journal import Journal
@@ -40,17 +40,20 @@ def check_signers(context: RollupContext, certificate: ExecutorCertificate) -> R
     return Rejection(Reason.UNBONDED, "item.body.signers", detail)
 
 
-def make_liable(context: RollupContext, accounts: Iterable[Address]) -> None:
-    """Hold the accounts' stake until what they sign in this block is final. A bundle may still take its deadline."""
+def make_liable(context: RollupContext, accounts: Iterable[Address], heights: int = MAX_DECIDE_WITHIN) -> None:
+    """Hold the accounts' stake until the steps of this block and of the next `heights` are final."""
     for account in accounts:
-        context.system.set(make_liability_key(context.rollup.id, account), context.block.height + MAX_DECIDE_WITHIN)
+        key = make_liability_key(context.rollup.id, account)
+        context.system.set(key, max(context.system.get_amount(key), context.block.height + heights))
 
 
 def record_signers(context: RollupContext, verdict: VerdictAttestation, seats: tuple[int, ...]) -> None:
     """Remember who has certified a verdict if it is a YES, because the pending table keeps no signatures."""
     if verdict.verdict is Verdict.YES:
         context.system.set(_make_signers_key(verdict), sum(1 << seat for seat in seats))
-        make_liable(context, [context.rollup.seat_accounts[seat] for seat in seats])
+        make_liable(
+            context, [context.rollup.seat_accounts[seat] for seat in seats], MAX_DECIDE_WITHIN * MAX_BLOCKS_PER_TICK
+        )
 
 
 def pop_signers(system: Journal, verdict: VerdictAttestation) -> int:

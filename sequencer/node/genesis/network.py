@@ -6,7 +6,7 @@ import hashlib
 import secrets
 import time
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import partial
 
 from sequencer.api.results.state import DevAccount
@@ -37,8 +37,6 @@ from sequencer.vm.builtin.assets import verify_genesis_assets
 from sequencer.vm.discovery import describe_plugin
 
 MAX_LOCAL_VALIDATORS = 32
-GETH_BLOCKING_HEIGHTS = 64
-"""An execution client runs queued bundles one by one, so the default limit would time out a short burst (A25)."""
 TOTAL_GAS_PER_SECOND = 10_000_000
 """The rate that all gas budgets of any other network share. One thread runs the slowest code at about 35 million."""
 
@@ -118,8 +116,6 @@ def make_genesis(config: NetworkConfig, members: Sequence[Member], accounts: Seq
     # Encrypted bundles have a budget besides those of the rollups (A34).
     budgets = 1 + sum(each.evm_bundles for each in kinds.values())
     parameters = Parameters(evm_gas_per_second=TOTAL_GAS_PER_SECOND // budgets, system_state_quota=DEFAULT_STATE_QUOTA)
-    if any(each.engine_api for each in kinds.values()):
-        parameters = replace(parameters, max_blocking_heights=GETH_BLOCKING_HEIGHTS)
     parameters = override_parameters(parameters, config.parameters)
     genesis = Genesis(
         name=config.name,

@@ -40,7 +40,7 @@ from sequencer.protocol.results.executed import Decision, ExecutedBlock
 from sequencer.replica.replica import Replica
 
 MAX_SEARCH_HEIGHTS = 64
-"""The number of blocks after a bundle's own that are searched for its verdict certificates."""
+"""The number of blocks before a bundle's decision that are searched for its verdict certificates."""
 
 
 def read_bundle_trace(reader: BlockReader, genesis: Genesis, bundle_id: Digest) -> BundleTrace | None:
@@ -87,14 +87,13 @@ def add_in_memory_details(trace: BundleTrace, replica: Replica) -> BundleTrace:
     if not is_admitted(trace) and replica.is_pending(trace.bundle_id):
         trace = BundleTrace(trace.bundle_id)  # The mempool is retrying a copy that was ordered too early.
     held = replica.get_held(trace.bundle_id) if trace.result is None else None
-    pending = replica.engine.get_pending(trace.bundle_id)
     return dataclasses.replace(
         trace,
         bundle_id=trace.bundle_id if held is None else held.id,
         evm_bundle=held if isinstance(held, EvmBundle) else trace.evm_bundle,
         bundle=held.bundle if isinstance(held, SignedBundle) else trace.bundle,
         dropped=replica.get_dropped(trace.bundle_id) if held is None else None,
-        deadline=None if pending is None else pending.deadline,
+        deadline=replica.engine.get_deadline(trace.bundle_id),
         waits=replica.engine.get_waits(trace.bundle_id),
         failures=replica.engine.get_failures(trace.bundle_id) or trace.failures,
     )
@@ -137,8 +136,7 @@ def _find_certificates(
     """Return the verdict certificates of a decided bundle, in log order."""
     if genesis.item_rules.executor_sets.keys().isdisjoint(bundle.rollups) or row.decided_height is None:
         return ()
-    until = min(row.decided_height, row.height + MAX_SEARCH_HEIGHTS)
-    heights = range(row.height, until + 1)
+    heights = range(max(row.height, row.decided_height - MAX_SEARCH_HEIGHTS), row.decided_height + 1)
     return tuple(found for height in heights for found in _read_certificates(reader, genesis, bundle.id, height))
 
 

@@ -170,10 +170,9 @@ class Consensus:
         state.is_halted, state.is_cut_frozen = is_halted, is_frozen
         return is_new
 
-    def await_execution(self, is_awaiting: bool) -> bool:
-        """While the flag is set, neither propose nor give up on a silent leader (O1). Return whether it changed."""
-        is_new, self._state.is_awaiting_execution = self._state.is_awaiting_execution != is_awaiting, is_awaiting
-        return is_new
+    def report_lag(self, until_ms: int) -> None:
+        """Mark this validator's proposals as lagging until a monotonic time (O1)."""
+        self._state.lagging_until_ms = until_ms
 
     def set_pace_range(self, min_ms: int, max_ms: int) -> None:
         """Bound the wait between receiving a parent and proposing further batches. `min_ms` takes precedence (P4)."""
@@ -333,7 +332,7 @@ class Consensus:
             self._advance(now)
 
     def recheck(self, now: Instant) -> None:
-        """Re-evaluate pending work after a change in the lanes, the clock, `freeze_cut` or `await_execution`."""
+        """Re-evaluate pending work after a change in the lanes, the clock or `freeze_cut`."""
         self._advance(now)
 
     # Internals
@@ -341,7 +340,7 @@ class Consensus:
     def _get_timeout(self) -> int | None:
         """Return when to abandon the view or to resend a vote, or None if this validator will do neither."""
         state = self._state
-        if not state.signer.can_sign or state.clock.is_paused:
+        if not state.signer.can_sign:
             return None
         return state.clock.get_next_timeout(state.record.proposal is not None)
 
@@ -352,7 +351,6 @@ class Consensus:
             view = state.view
             self._view_change.extend_finalized_chain(now)
             self._stop_if_closed()
-            state.clock.set_paused(state.is_awaiting_execution and state.record.proposal is None, now.mono_ms)
             self._leader.start_timeout_if_work(now)
             self._leader.try_propose(now)
             self._voter.try_notarize(now)

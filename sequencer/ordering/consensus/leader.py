@@ -17,7 +17,7 @@ from sequencer.ordering.consensus.equivocation import inspect_proposal
 from sequencer.ordering.consensus.state import ConsensusState
 from sequencer.ordering.consensus.view_record import ViewRecord
 from sequencer.ordering.consensus.voter import Voter
-from sequencer.protocol.chain.block import BlockHeader, Proposal, compute_flags
+from sequencer.protocol.chain.block import FLAG_LAGGING, BlockHeader, Proposal, compute_flags
 from sequencer.protocol.chain.vote import Certificate, VoteKind
 from sequencer.protocol.host.effects import Broadcast
 from sequencer.protocol.parameters import Parameters
@@ -135,8 +135,6 @@ class Leader:
         """Propose if this validator leads the view, has a justified parent, and the time has come (P1, P2, P4, P5)."""
         state, record = self._state, self._state.record
         state.clock.propose_ms = None
-        if state.clock.is_paused:
-            return
         is_leader = state.leader == state.own_index and state.signer.can_sign
         # mutant: leaders_stop_proposing
         if not is_leader or not rules.may_propose(record, state.signer.min_view):
@@ -164,6 +162,7 @@ class Leader:
         else:
             header = make_header(parent_header, cut, parent, state.view, now)
             flags = compute_flags(parent_header, header.time_ms, state.closing_time_ms)
+            flags |= FLAG_LAGGING if now.mono_ms < state.lagging_until_ms else 0
             self._propose(record, parent, replace(header, flags=flags), now)
 
     def _compute_proposal_time(self, parent: BlockHeader, cut: Cut) -> int:

@@ -111,11 +111,11 @@ class ConsensusState:
         self.min_pace_ms, self.max_pace_ms = 0, parameters.pace_ms
         """The execution delay and the pace limit, which bound the time between this node's blocks (P4)."""
         self.is_interactive = False
-        """Whether this is a development network without executors, which does not make a lone client wait (P4)."""
+        """Whether this is a development network, which does not make a lone client wait (P4)."""
         self.is_cut_frozen = False
         """Whether to propose only empty blocks, because of `is_halted` or because delivery lags (O1)."""
-        self.is_awaiting_execution = False
-        """Whether to put off new blocks, whose heights would use up the deadlines of external rollups (O1)."""
+        self.lagging_until_ms = 0
+        """The monotonic time until which this validator's proposals report that execution lags (O1)."""
         self.is_halted = False
         """Whether too many commitments lack a certificate. Unlike delivery lag, this affects all validators (E2)."""
         self.alarm: str | None = None

@@ -118,21 +118,6 @@ class ViewClock:
     """When to resend the nullify or finalize vote (T4)."""
     forward_ms: int | None = None
     """When to send the leader the certificate that opened this view (F1)."""
-    paused_ms: int | None = None
-    """Since when the wait for a proposal has stood still, because execution must catch up first (O1)."""
-
-    @property
-    def is_paused(self) -> bool:
-        """Whether the view neither gets this validator's proposal nor times out. Resending a vote never pauses."""
-        return self.paused_ms is not None and self.retry_ms is None
-
-    def set_paused(self, is_paused: bool, now_ms: int) -> None:
-        """Postpone the deadlines by the time that has been spent paused, and then pause or resume (O1)."""
-        if self.paused_ms is not None:
-            self.entered_ms += now_ms - self.paused_ms
-            if self.work_since_ms is not None:
-                self.work_since_ms += now_ms - self.paused_ms
-        self.paused_ms = now_ms if is_paused else None
 
     def start_retry(self, now_ms: int) -> None:
         """Schedule the next resend of the nullify or finalize vote (T4)."""
@@ -143,7 +128,7 @@ class ViewClock:
         """Restart the timers with `timeout_ms` if it is shorter than the current timeout (T1)."""
         if timeout_ms >= self.timeout_ms:
             return
-        self.entered_ms, self.timeout_ms, self.paused_ms = now_ms, timeout_ms, None
+        self.entered_ms, self.timeout_ms = now_ms, timeout_ms
         if self.work_since_ms is not None:
             self.work_since_ms = now_ms
         if self.retry_ms is not None:

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 
 from sequencer.ordering.consensus.availability import Availability
 from sequencer.ordering.consensus.view_record import ViewRecord
-from sequencer.protocol.chain.block import FLAG_OPTIMISTIC, BlockHeader, Proposal, compute_flags
+from sequencer.protocol.chain.block import FLAG_LAGGING, FLAG_OPTIMISTIC, BlockHeader, Proposal, compute_flags
 from sequencer.protocol.chain.vote import VoteKind
 from sequencer.protocol.committee import Committee
 from sequencer.protocol.crypto.signatures import Verifier
@@ -150,7 +150,7 @@ def check_parent_certified(
 def check_epoch_end(header: BlockHeader, parent: BlockHeader, closing_time_ms: int) -> RuleResult:
     """Require the flag of a closing block or of its descendants, which must not add batches (E3, E4)."""
     # mutant: closing_flag_unchecked
-    if header.flags & ~FLAG_OPTIMISTIC != compute_flags(parent, header.time_ms, closing_time_ms):
+    if header.flags & ~(FLAG_OPTIMISTIC | FLAG_LAGGING) != compute_flags(parent, header.time_ms, closing_time_ms):
         return Reject("E3")
     # mutant: suffix_batches_accepted
     return Reject("E4") if header.is_suffix and header.cut != parent.cut else Accept()

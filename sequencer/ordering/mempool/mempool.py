@@ -315,6 +315,11 @@ class Mempool:
                     entry.stage = EntryStage.BATCHED
                 self._insert(entry, queues, now)
 
+    @property
+    def unexecuted_since_ms(self) -> int | None:
+        """The monotonic time at which the oldest unexecuted block became final."""
+        return self._finalized[0][1] if self._finalized else None
+
     def on_finalized(self, height: Height, now: Instant) -> None:
         """Record when a block became final, to distinguish the network's latency from this node's execution lag."""
         self._finalized.append((height, now.mono_ms))
@@ -351,7 +356,7 @@ class Mempool:
                 self._requeue(entry, item_id in over_capacity)
                 keys |= dict.fromkeys(entry.nonce_keys)
         for entry in self._pop_due(self._by_height, height) + self._pop_due(self._by_timestamp, self._accounts.time_ms):
-            if entry.signed.expiry.has_passed(height, self._accounts.time_ms):
+            if self._has_expired(entry):
                 self.counters.expired += 1
                 self._drop(entry, DropReason.EXPIRED)
             keys |= dict.fromkeys(entry.nonce_keys)
@@ -453,13 +458,15 @@ class Mempool:
 
     def _requeue(self, entry: MempoolEntry, is_over_capacity: bool) -> None:
         """Requeue a transaction that was ordered but not consumed, or drop it if it is inadmissible (A4, A6)."""
-        expiry_ms = entry.signed.expiry.time_ms
-        has_timed_out = expiry_ms is not None and self._accounts.time_ms >= expiry_ms  # Its timer will drop it.
+        has_timed_out = self._has_expired(entry)  # Its timer will drop it.
         if is_over_capacity or (self._is_inadmissible(entry) and not has_timed_out):
             self._evict([entry])
         else:
             self.counters.requeued += 1
             self._queues.requeue(entry)
+
+    def _has_expired(self, entry: MempoolEntry) -> bool:
+        return (expiry_ms := entry.signed.expiry_ms) is not None and self._accounts.time_ms >= expiry_ms
 
     def _is_inadmissible(self, entry: MempoolEntry) -> bool:
         """Return whether the transaction would be rejected even as its payer's next one."""
@@ -609,10 +616,7 @@ class Mempool:
 
     def _schedule(self, entry: MempoolEntry) -> None:
         """Set timers for the entry's validity window, rank delay and gossip."""
-        last_height, last_ms = entry.signed.expiry
-        if last_height is not None:
-            self._add_timer(self._by_height, last_height, entry)
-        if last_ms is not None:
+        if (last_ms := entry.signed.expiry_ms) is not None:
             self._add_timer(self._by_timestamp, last_ms, entry)
         if entry.valid_from > self._accounts.height + 1:
             self._add_timer(self._by_height, entry.valid_from - 1, entry)

@@ -25,6 +25,8 @@ FLAG_SUFFIX = 2
 """Marks a descendant of a closing block in the same epoch. It only helps to finalize that block (E4)."""
 FLAG_CLOSING = 4
 """Marks the last block of an epoch that is executed (E3)."""
+FLAG_LAGGING = 8
+"""The leader reports that execution lags, so the block hardly advances the deadline clock (O1, A55)."""
 
 
 class BlockHeader(WireStruct, frozen=True, dict=True):
@@ -37,7 +39,7 @@ class BlockHeader(WireStruct, frozen=True, dict=True):
     parent_digest: Digest
     time_ms: U64
     """Unix time, strictly greater than the parent's (V7)."""
-    flags: Annotated[int, Meta(ge=0, le=FLAG_OPTIMISTIC | FLAG_SUFFIX | FLAG_CLOSING)]
+    flags: Annotated[int, Meta(ge=0, le=FLAG_OPTIMISTIC | FLAG_SUFFIX | FLAG_CLOSING | FLAG_LAGGING)]
     cut: Annotated[Cut, Meta(min_length=1, max_length=MAX_COMMITTEE_SIZE)]
 
     @cached_property
@@ -52,6 +54,10 @@ class BlockHeader(WireStruct, frozen=True, dict=True):
     @property
     def is_suffix(self) -> bool:
         return bool(self.flags & FLAG_SUFFIX)
+
+    @property
+    def is_lagging(self) -> bool:
+        return bool(self.flags & FLAG_LAGGING)
 
     def get_base(self, lanes: int) -> BlockHeader:
         """Return the header that the next executed block names as its parent, given that block's number of lanes.

@@ -447,9 +447,9 @@ class Genesis(WireStruct, frozen=True, dict=True):
         return {SYSTEM_NAMESPACE: self.parameters.system_state_quota, **quotas}
 
     @property
-    def blocking_heights(self) -> int:
+    def blocking_ticks(self) -> int:
         """The number of heights for which a pending bundle may delay another item (A25)."""
-        return max(self.parameters.max_blocking_heights, self.item_rules.min_decide_within)
+        return max(self.parameters.max_blocking_ticks, self.item_rules.min_decide_within)
 
     def get_committee(self, epoch: Epoch) -> Committee:
         """Return the committee of one of the first two epochs (E1). A light client knows the later ones.

@@ -40,8 +40,6 @@ def check_chain_and_window(bundle: Bundle | BundleHeader, network_id: Digest) ->
     """Run the stateless checks that need only the header."""
     if bundle.network_id != network_id:
         return Rejection(Reason.WRONG_CHAIN, "item.body.network_id", "belongs to another network")
-    if bundle.valid_from > bundle.valid_until:
-        return Rejection(Reason.BAD_WINDOW, "item.body.valid_from", "is above valid_until")
     return None
 
 

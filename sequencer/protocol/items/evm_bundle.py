@@ -34,7 +34,7 @@ from sequencer.protocol.ethereum.transaction import (
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.parameters import MAX_LEGS, Parameters
-from sequencer.protocol.primitives import Digest, Expiry, Height, Nonce, QueueKey, RollupId
+from sequencer.protocol.primitives import Digest, Height, Nonce, QueueKey, RollupId
 
 EVM_BUNDLE_KIND = 7
 MAX_CONDITIONS = 256
@@ -238,8 +238,8 @@ class EvmBundle:
         return self.get_max_cost(self.get_transaction(nonce))
 
     @property
-    def expiry(self) -> Expiry:
-        return Expiry(time_ms=None if self.is_plain else (self.terms.valid_until + 1) * 1_000)
+    def expiry_ms(self) -> int | None:
+        return None if self.is_plain else (self.terms.valid_until + 1) * 1_000
 
     def check(self, state: AdmissionState, next_sequence: int, reserved: Mapping[bytes, int]) -> Rejection | None:
         """Like `SignedBundle.check`. The accounts' own nonces take the place of `next_sequence`."""

@@ -28,7 +28,7 @@ class CommittedBundle(WireStruct, frozen=True, tag=1, tag_field="status"):
     nonce_key: U64
     sequence: U64
     valid_from: Height
-    valid_until: Height
+    valid_until: U64
     decide_within: U64
     deps: Annotated[tuple[Digest, ...], Meta(max_length=MAX_DEPS)]
     legs: Annotated[tuple[Leg | Digest, ...], Meta(max_length=MAX_LEGS)]

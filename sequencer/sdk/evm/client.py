@@ -48,7 +48,7 @@ from sequencer.sdk.blocking import BlockingProxy
 from sequencer.sdk.builder import (
     Account,
     BundleBuilder,
-    get_valid_heights,
+    choose_valid_until,
     sign_bundle,
     suggest_max_price,
     with_suggested_price,
@@ -409,7 +409,7 @@ class EvmClient(AsyncResource):
         With `encrypt`, no node learns the calls before their position is final (H11), and the sequencer account `payer`
         pays for the encrypted bundle. Each call needs a gas limit, to which the client adds the cost of the marker. A
         call without a nonce reveals its sender and rollup to the node. By default the calls are valid for as long as
-        the encrypted bundle (`get_valid_heights`). This may also raise `RejectedError` and `DecryptionError`.
+        the encrypted bundle (`choose_valid_until`). This may also raise `RejectedError` and `DecryptionError`.
         """
         calls = [part for part in parts if isinstance(part, Call)]
         has_builders, is_external = len(calls) < len(parts), self._needs_wrapper(call.rollup for call in calls)
@@ -466,7 +466,7 @@ class EvmClient(AsyncResource):
             # The window is the plaintext's only deadline by default, so the node must not choose its start.
             height = (await self.client.get_state_proof("fee_balance", address=payer.address)).height
             verified = await self.client.get_committees()
-            window = (height, height + get_valid_heights(self.client.genesis))
+            window = (height, choose_valid_until())
             header = BundleHeader(network_id, payer.address, 0, account.pending_sequences[0], *window)
             marked = [add_plaintext_marker(transaction, header) for transaction in transactions]
             if is_bundle:

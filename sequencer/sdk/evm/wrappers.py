@@ -16,7 +16,7 @@ from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.items.bundle import Bundle, Leg, OutputReference
 from sequencer.protocol.items.wrapper import compute_extra, make_legs
 from sequencer.protocol.primitives import Address, Digest, Height
-from sequencer.sdk.builder import DEFAULT_DECIDE_WITHIN, BundleBuilder, declare_access, get_valid_heights
+from sequencer.sdk.builder import DEFAULT_DECIDE_WITHIN, BundleBuilder, choose_valid_until, declare_access
 from sequencer.sdk.evm.signing import bind_and_sign
 from sequencer.sdk.evm.types import LegReport, SignedItem
 
@@ -36,7 +36,7 @@ class WrapperDraft:
         rules = self.genesis.item_rules
         is_external = any(leg.rollup in rules.executor_sets for leg in self.legs)
         within = max(DEFAULT_DECIDE_WITHIN, rules.min_decide_within) if is_external else 0
-        window = height, height + get_valid_heights(self.genesis)
+        window = height, choose_valid_until()
         return Bundle(rules.network_id, self.payer, nonce_key, sequence, *window, within, self.deps, self.legs)
 
 

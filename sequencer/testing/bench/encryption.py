@@ -14,7 +14,7 @@ from sequencer.protocol.items.outcome import Status
 from sequencer.sdk import Account, BundleBuilder, Client, Completion, Fate, open_sender, operation, sign_bundle
 from sequencer.testing.bench.network import BenchNetwork
 from sequencer.testing.devnet.accounts import LOAD_ASSET
-from sequencer.testing.devnet.traffic.signer import VALID_HEIGHTS
+from sequencer.testing.devnet.traffic.signer import NO_EXPIRY
 from sequencer.testing.load.generator import CONNECT_SECONDS, Phase
 from sequencer.testing.load.tracker import LoadReport
 
@@ -57,7 +57,7 @@ async def _run(network: BenchNetwork, phase: Phase) -> LatencyComparison:
             sequence, index = divmod(number, len(accounts))
             payer, transfer = accounts[index], operation("transfer", LOAD_ASSET, accounts[index - 1].address, 1)
             builder = BundleBuilder(network.genesis).add_leg("alpha", payer, [transfer])
-            signed = sign_bundle(builder.build(payer, sequence, 0, valid_until=VALID_HEIGHTS, no_wait=True), [payer])
+            signed = sign_bundle(builder.build(payer, sequence, 0, valid_until=NO_EXPIRY, no_wait=True), [payer])
             report = result.encrypted if number % 2 else result.plain
             report.sent += 1
             await sender.send(await client.encrypt(signed, payer) if number % 2 else signed, (report, due_at))

@@ -30,7 +30,7 @@ from sequencer.vm.builtin.amm import compute_amount_out, make_reserve_key
 
 MAX_CIPHERTEXTS_TRIED = 16
 """Every received share is tried on this many of the newest ciphertexts."""
-VALID_HEIGHTS = 1_000
+VALID_SECONDS = 1_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -192,7 +192,7 @@ class SandwichingValidator(Behaviour):
         self._next_sequence = sequence + 1
         leg = Leg(rollup, account, conditions, (Operation("swap", arguments),), None)
         bundle = Bundle(
-            network_id, account, 0, sequence, 0, self._replica.engine.height + VALID_HEIGHTS, 0, deps, (leg,)
+            network_id, account, 0, sequence, 0, self._replica.engine.time_ms // 1_000 + VALID_SECONDS, 0, deps, (leg,)
         )
         return SignedBundle(bundle, (self.signer.sign(bundle.signing_bytes),))
 

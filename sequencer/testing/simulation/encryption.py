@@ -84,6 +84,7 @@ class EncryptingClients(Observer):
         self._workload = workload
         self._poor = poor
         self._height: Height = 0
+        self._timestamp = 0
         self._recipients = [_get_recipients(workload.genesis.committee)]
         self._sent_as: dict[Digest, SignedBundle] = {}
         """The form in which each bundle of the workload was sent. A duplicate must not give a plaintext away."""
@@ -100,7 +101,7 @@ class EncryptingClients(Observer):
     def on_executed(self, node: SimulatedNode, block: ExecutedBlock) -> None:
         if block.header.height <= self._height:
             return
-        self._height = block.header.height
+        self._height, self._timestamp = block.header.height, block.header.time_ms // 1_000
         self._revealed += block.plaintexts
         if block.header.is_closing and node.replica is not None:
             committees = node.replica.engine.committees
@@ -182,7 +183,7 @@ class EncryptingClients(Observer):
         """Send two bundles with one sequence number to different nodes. Both expire within a few blocks."""
         first = self._workload.make_bundle(self._height)
         for number, node in enumerate(self._rng.sample(self._nodes, 2)):
-            bundle = replace(first, valid_until=self._height + self._rng.choice((1, 3)) + number)
+            bundle = replace(first, valid_until=self._timestamp + self._rng.choice((1, 3)) + number)
             encrypted = self._workload.sign_bundle(self._encrypt(self._workload.sign_bundle(bundle)))
             self._register(bundle)
             self._register(encrypted.bundle)

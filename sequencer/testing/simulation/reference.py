@@ -135,7 +135,9 @@ class ReferenceInterpreter(ChainState):
     ) -> tuple[ItemResult, ...]:
         """Apply a block and return each item's result."""
         self._header, translated = header, [(data, _translate_item(checked)) for data, checked in items]
-        position = BlockPosition(header.height, header.time_ms, header.is_closing, header.view, header.parent_view)
+        position = BlockPosition(
+            header.height, header.time_ms, header.is_closing, header.view, header.parent_view, header.is_lagging
+        )
         results = apply_block(
             self, position, translated, [translate(each, encryption.ValidatorShares) for each in shares]
         )

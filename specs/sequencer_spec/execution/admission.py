@@ -67,7 +67,7 @@ def compute_admission_fee(state: ChainState, bundle: Bundle) -> int:
 
 def check_payer(state: ChainState, bundle: Bundle, is_decrypted: bool = False) -> str:
     """Check the sequence number, window, prices, fee and prepaid bytes of a bundle that is not forced (A3)."""
-    if rejection := state.accounts.check_admission(bundle, state.height, is_decrypted):
+    if rejection := state.accounts.check_admission(bundle, state.height, state.block.time_ms, is_decrypted):
         return rejection
     if is_underpriced(state, bundle, list_paid_uses(state, bundle)):
         return "UNDERPRICED"
@@ -79,7 +79,9 @@ def check_payer(state: ChainState, bundle: Bundle, is_decrypted: bool = False) -
 def check_admission(state: ChainState, entry: LogEntry, bundle: Bundle) -> str:
     """Apply the stateful checks that precede the pending limits (A3, A36, W6, B8)."""
     if entry.is_forced:  # A bundle that is valid only at the last height can only be forced.
-        return state.accounts.check_admission(bundle, U64_MAX if bundle.valid_from == U64_MAX else state.height)
+        return state.accounts.check_admission(
+            bundle, U64_MAX if bundle.valid_from == U64_MAX else state.height, state.block.time_ms
+        )
     if rejection := check_payer(state, bundle, entry.is_decrypted):
         return rejection
     if lacks_gas(state, bundle):
@@ -104,12 +106,12 @@ def append_to_log(state: ChainState, entry: LogEntry) -> None:
     state.entries.append(entry)
     reevaluate(state)
     if entry.is_undecided:
-        entry.is_deferred = True
+        entry.is_deferred, entry.tick = True, state.tick
         if entry.bundle is not None and not entry.is_forced:
             surcharge = compute_surcharge(state, entry.bundle, list_slot_uses(state, entry, entry.bundle))
             state.accounts.settle(entry.bundle.payer, 0, surcharge)
             entry.fee += surcharge
-        entry.set_deadline(state.rollups.external, state.height + state.genesis.blocking_heights)
+        entry.set_deadline(state.rollups.external, state.tick + state.genesis.blocking_ticks)
         bound_blocking(state, entry)
     elif entry.status is Status.ABORT and entry in state.entries:
         state.entries.remove(entry)  # An item that aborts at its position never becomes an ancestor (A9).
@@ -135,7 +137,7 @@ def compute_deposit(state: ChainState, entry: LogEntry, bundle: Bundle) -> int:
     if entry.is_forced or not entry.would_wait:
         return 0
     embedded = [leg for leg in bundle.legs if leg.rollup not in state.rollups.external]
-    key_deposit = compute_key_fee(state, entry, state.genesis.blocking_heights)
+    key_deposit = compute_key_fee(state, entry, state.genesis.blocking_ticks)
     growth = dict.fromkeys(bundle.rollups, 0)
     for leg in embedded:
         growth[leg.rollup] += compute_max_growth(leg, leg.rollup in state.rollups.plugins)
@@ -149,7 +151,7 @@ def check_may_wait(state: ChainState, entry: LogEntry, bundle: Bundle, deposit: 
         return "CONTENDED"
     if entry.is_forced or not entry.would_wait:
         return ""
-    slots, keys = list_slot_uses(state, entry, bundle), list_key_uses(state, entry, state.genesis.blocking_heights)
+    slots, keys = list_slot_uses(state, entry, bundle), list_key_uses(state, entry, state.genesis.blocking_ticks)
     if is_underpriced(state, bundle, slots + keys):
         return "UNDERPRICED"
     if state.fee_balances.get(bundle.payer, 0) < entry.fee + compute_surcharge(state, bundle, slots) + deposit:

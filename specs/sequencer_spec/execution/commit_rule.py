@@ -14,11 +14,8 @@ from sequencer_spec.execution.transfers import compute_credit
 from sequencer_spec.execution.verdicts import collect_verdicts, run_certified_legs
 from sequencer_spec.execution.vm import write_all
 from sequencer_spec.types.bundle import Bundle
-from sequencer_spec.types.genesis import GETH_VM
 from sequencer_spec.types.outcome import Status
 from sequencer_spec.types.primitives import RollupId
-
-GETH_GRACE_MS = 2_000
 
 
 def reevaluate(state: ChainState) -> None:
@@ -92,7 +89,7 @@ def decide_mixed_bundle(state: ChainState, entry: LogEntry, bundle: Bundle) -> N
 
 def apply_deadlines(state: ChainState) -> None:
     """Abort the items that are due one at a time, oldest first, because each abort may unblock later ones (A8)."""
-    while due := [entry for entry in state.undecided if entry.deadline <= state.height]:
+    while due := [entry for entry in state.undecided if entry.deadline <= state.tick]:
         time_out(state, due[0])
         reevaluate(state)
 
@@ -113,9 +110,7 @@ def time_out(state: ChainState, entry: LogEntry) -> None:
 
 def has_used_grace_period(state: ChainState, entry: LogEntry, rollup: RollupId) -> bool:
     """Return whether the rollup's executors have known the final assumption long enough to be suspended (A13)."""
-    if rollup not in entry.ready or entry.ready[rollup] + state.genesis.min_decide_within > state.height:
-        return False
-    return state.rollups.vms[rollup] != GETH_VM or entry.ready_ms[rollup] + GETH_GRACE_MS <= state.block.time_ms
+    return rollup in entry.ready and entry.ready[rollup] + state.genesis.min_decide_within <= state.tick
 
 
 def compute_writes(state: ChainState, entry: LogEntry) -> None:

@@ -8,6 +8,8 @@ from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.primitives import Digest
 
 LOOK_BACK_HEIGHTS = 1_024
+LOOK_BACK_MS = 120_000
+MAX_LOOK_BACK_HEIGHTS = 8_192
 LOOK_BACK_OUTCOMES = 65_536
 
 
@@ -31,7 +33,10 @@ def link_deps(state: ChainState, entry: LogEntry, bundle: Bundle) -> None:
 
 def is_satisfied(state: ChainState, dep: Digest) -> bool:
     """Return whether the item has committed recently enough (A16)."""
-    if dep not in state.committed or state.height - state.committed[dep] > LOOK_BACK_HEIGHTS:
+    if dep not in state.committed or state.height - state.committed[dep] > MAX_LOOK_BACK_HEIGHTS:
         return False
     heights_between = range(state.committed[dep] + 1, state.height)
+    times = [state.times_ms[height] for height in heights_between]
+    if len(times) >= LOOK_BACK_HEIGHTS and times[-1] - times[0] >= LOOK_BACK_MS:
+        return False
     return sum(state.outcome_counts[height] for height in heights_between) < LOOK_BACK_OUTCOMES

@@ -21,7 +21,7 @@ from sequencer_spec.execution.vm import BlockPosition, Outputs
 from sequencer_spec.types.attestation import VerdictAttestation, compute_assumption
 from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.outcome import Status
-from sequencer_spec.types.primitives import Digest, Height, RollupId, StateValue
+from sequencer_spec.types.primitives import Digest, RollupId, StateValue
 from sequencer_spec.types.transfer import Transfer
 
 
@@ -37,9 +37,11 @@ class LogEntry:
     bundle: Bundle | None = None
     transfer: Transfer | None = None
     status: Status = Status.PENDING
-    deadline: Height = 0
-    """The height by whose end the item is decided, which is set when it becomes pending (A8)."""
-    horizons: dict[RollupId, Height] = field(default_factory=dict)
+    tick: int = 0
+    """The tick of its block, which is set when it becomes pending (A55)."""
+    deadline: int = 0
+    """The tick in whose first block the item is decided at the latest (A8)."""
+    horizons: dict[RollupId, int] = field(default_factory=dict)
     """Per rollup: an upper bound on the deadlines of the item and its ancestors."""
     is_forced: bool = False
     """Whether the item came from the L1 inbox, so that it pays no fee and ignores the limits on capacity (B8)."""
@@ -69,10 +71,8 @@ class LogEntry:
     """The known outputs, by leg index (A15)."""
     local_outputs: dict[int, Outputs] = field(default_factory=dict)
     """All outputs of the committed legs on external rollups, which only their executors know."""
-    ready: dict[RollupId, Height] = field(default_factory=dict)
-    """Per external rollup: the height since which its executors have had all inputs for a verdict (A13)."""
-    ready_ms: dict[RollupId, int] = field(default_factory=dict)
-    """The timestamps of those heights."""
+    ready: dict[RollupId, int] = field(default_factory=dict)
+    """Per external rollup: the tick since which its executors have had all inputs for a verdict (A13)."""
     embedded_writes: dict[RollupId, dict[str, StateValue]] = field(default_factory=dict)
     """Writes on the embedded rollups that have given a verdict. They apply only if the item commits (A8)."""
     writes: dict[RollupId, dict[str, StateValue]] | None = None
@@ -140,21 +140,21 @@ class LogEntry:
         """Whether the item needs executors, is mixed or is contended (A3)."""
         return self.needs_executors or len(self.evm_rollups) > 0 or self.is_contended
 
-    def limit_deadline(self, height: Height) -> None:
-        """Make an undecided item time out at the end of `height` at the latest (A25)."""
+    def limit_deadline(self, tick: int) -> None:
+        """Make an undecided item time out in `tick` at the latest (A25)."""
         if self.is_undecided:
-            self.deadline = min(self.deadline, height)
+            self.deadline = min(self.deadline, tick)
 
-    def set_deadline(self, external: Collection[RollupId], limit: Height) -> None:
-        """Set the deadline and horizons of a new pending item. `limit` is its height plus the blocking limit (A8)."""
+    def set_deadline(self, external: Collection[RollupId], limit: int) -> None:
+        """Set the deadline and horizons of a new pending item. `limit` is its tick plus the blocking limit (A8)."""
         inherited = {}
         for rollup, parents in self.parents.items():
             horizon = max((parent.horizons[rollup] for parent in parents), default=0)
             inherited[rollup] = horizon if rollup in external else min(horizon, limit)
         if self.bundle is not None and self.needs_executors:
-            self.deadline = self.block.height + self.bundle.decide_within
+            self.deadline = self.tick + self.bundle.decide_within
         else:
-            self.deadline = max(self.block.height, *inherited.values(), *(dep.deadline for _, dep in self.pending_deps))
+            self.deadline = max(self.tick, *inherited.values(), *(dep.deadline for _, dep in self.pending_deps))
         self.horizons = {rollup: max(self.deadline, horizon) for rollup, horizon in inherited.items()}
 
 

@@ -41,12 +41,12 @@ class FeeAccounts:
         )
         return fee + prices.fee_per_state_byte * count_prepaid_bytes(bundle)
 
-    def check_admission(self, bundle: Bundle, height: Height, is_decrypted: bool = False) -> str:
+    def check_admission(self, bundle: Bundle, height: Height, time_ms: int, is_decrypted: bool = False) -> str:
         """Return what is wrong with the sequence number or the window, or an empty string (A3, H8)."""
         expected = self.sequences.get((bundle.payer, bundle.nonce_key), 0)
         if bundle.sequence != expected and not is_decrypted:
             return "SEQUENCE_USED" if bundle.sequence < expected else "SEQUENCE_GAP"
-        if not bundle.valid_from <= height <= bundle.valid_until:
+        if height < bundle.valid_from or time_ms // 1_000 > bundle.valid_until:
             return "NOT_YET_VALID" if height < bundle.valid_from else "EXPIRED"
         return ""
 

@@ -117,6 +117,8 @@ class ChainState:
     """The meters that have been used, by namespace and resource (A54)."""
     bridge: State = field(default_factory=dict)
     """The exit addresses and the roots of the latest ether tree and baseline, by system key (S5, S7, S12)."""
+    clock_delay: int = 0
+    """The thousandths of a tick by which the deadline clock trails the height (A55)."""
     suspended: dict[RollupId, Height] = field(default_factory=dict)
     changed: dict[RollupId, Height] = field(default_factory=dict)
     """The latest height at which each external rollup changed (A49)."""
@@ -139,6 +141,7 @@ class ChainState:
     entries: list[LogEntry] = field(default_factory=list)
     """The admitted items in log order, starting at the oldest unresolved one."""
     committed: dict[Digest, Height] = field(default_factory=dict)
+    times_ms: dict[Height, int] = field(default_factory=dict)
     outcome_counts: Counter[Height] = field(default_factory=Counter)
     claims: Assignment | None = None
     """The claims of the latest closing block."""
@@ -170,6 +173,11 @@ class ChainState:
     @property
     def height(self) -> Height:
         return self.block.height
+
+    @property
+    def tick(self) -> int:
+        """The time on the deadline clock (A55)."""
+        return self.height - self.clock_delay // 1_000
 
     @property
     def parameters(self) -> Parameters:
@@ -204,6 +212,7 @@ class ChainState:
         state |= self.accounts.entries | self.transfers.entries | self.epochs.entries | self.staking.entries
         state |= self.inbox.entries | self.directory.entries | self.uploads.entries | self.development
         state |= {f"suspended/{rollup}": height for rollup, height in self.suspended.items()}
+        state["clock_delay"] = self.clock_delay
         state |= {f"changed/{rollup}": height for rollup, height in self.changed.items()}
         state |= {f"certified/{rollup}": roots.height for rollup, roots in self.roots.items()}
         state |= {f"signers/{digest.hex()}": seats for digest, seats in self.signers.items()}

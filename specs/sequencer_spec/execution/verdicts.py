@@ -46,8 +46,7 @@ def collect_external_verdict(state: ChainState, entry: LogEntry, bundle: Bundle,
     """Take the verdict of the certificate that carries the final assumption (A9)."""
     if any(leg not in entry.outputs for leg, _ in get_inputs(bundle, rollup)):
         return
-    entry.ready.setdefault(rollup, state.height)
-    entry.ready_ms.setdefault(rollup, state.block.time_ms)
+    entry.ready.setdefault(rollup, state.tick)
     attestation = entry.certificates.get((rollup, entry.compute_assumption(rollup)))
     if attestation is None:
         return

@@ -21,7 +21,7 @@ from sequencer_spec.execution.transfers import MAX_IN_FLIGHT, count_sends
 from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.primitives import RollupId
 
-FREE_HEIGHTS = 3
+FREE_TICKS = 3
 FREE_KEYS = 8
 KEYS_PER_ROLLUP = 256
 
@@ -49,7 +49,7 @@ def is_congested(state: ChainState, entry: LogEntry, rollup: RollupId) -> bool:
 
 def bound_blocking(state: ChainState, entry: LogEntry) -> None:
     """Lower the deadlines of a new pending item and of the items that block it (A25, A48)."""
-    limit = state.height + state.genesis.blocking_heights
+    limit = state.tick + state.genesis.blocking_ticks
     for rollup in entry.rollups:
         for parent in entry.parents[rollup]:
             if waits_elsewhere(state, parent, rollup):
@@ -64,24 +64,24 @@ def compute_due_key_fee(state: ChainState, entry: LogEntry) -> int:
     """Return the key fee of a bundle that is decided now. Only an upgrade can raise it above the deposit (A25)."""
     if not entry.is_deferred:
         return 0
-    return min(compute_key_fee(state, entry, state.height - entry.block.height - FREE_HEIGHTS), entry.deposit)
+    return min(compute_key_fee(state, entry, state.tick - entry.tick - FREE_TICKS), entry.deposit)
 
 
-def compute_key_fee(state: ChainState, entry: LogEntry, heights: int) -> int:
-    """Return the fee for holding a bundle's keys for this many heights beyond the free ones (A25)."""
+def compute_key_fee(state: ChainState, entry: LogEntry, ticks: int) -> int:
+    """Return the fee for holding a bundle's keys for this many ticks beyond the free ones (A25)."""
     assert entry.bundle is not None
-    uses = list_key_uses(state, entry, heights)
+    uses = list_key_uses(state, entry, ticks)
     lowest = state.parameters.fee_base * uses[0][2] if uses else 0
     return lowest + compute_surcharge(state, entry.bundle, uses)
 
 
-def list_key_uses(state: ChainState, entry: LogEntry, heights: int) -> list[Use]:
-    """Return the same product of keys and heights for each rollup on which the bundle waits elsewhere (A25)."""
+def list_key_uses(state: ChainState, entry: LogEntry, ticks: int) -> list[Use]:
+    """Return the same product of keys and ticks for each rollup on which the bundle waits elsewhere (A25)."""
     assert entry.bundle is not None
-    blocking_limit = state.genesis.blocking_heights
+    blocking_limit = state.genesis.blocking_ticks
     held = {rollup: access for rollup, access in entry.access.items() if waits_elsewhere(state, entry, rollup)}
     k = sum(KEYS_PER_ROLLUP if access is None else len(access) for access in held.values())
-    t = min(max(heights, 0), blocking_limit)
+    t = min(max(ticks, 0), blocking_limit)
     t1 = t if entry.needs_executors or entry.bundle.deps else 0
     t2 = t if all(entry.has_resolved_parents(rollup) for rollup in held) else blocking_limit
     return [(rollup, "keys", min(k, FREE_KEYS) * t1 + max(k - FREE_KEYS, 0) * t2) for rollup in held]
@@ -89,12 +89,12 @@ def list_key_uses(state: ChainState, entry: LogEntry, heights: int) -> list[Use]
 
 def count_held_keys(state: ChainState, entry: LogEntry) -> None:
     """Count the time for which a bundle pays a key fee, on the rollups where it has blocked an item (A54)."""
-    age = state.height - entry.block.height
-    heights = min(max(age - FREE_HEIGHTS, 0), state.genesis.blocking_heights)
-    for rollup in entry.rollups if heights else ():
+    age = state.tick - entry.tick
+    ticks = min(max(age - FREE_TICKS, 0), state.genesis.blocking_ticks)
+    for rollup in entry.rollups if ticks else ():
         is_blocking = any(each.is_deferred and entry in each.parents.get(rollup, ()) for each in state.entries)
         if is_blocking and waits_elsewhere(state, entry, rollup):
-            count_duration(state, rollup, "keys", 1, (state.block.time_ms - entry.block.time_ms) * heights // age)
+            count_duration(state, rollup, "keys", 1, (state.block.time_ms - entry.block.time_ms) * ticks // age)
 
 
 def count_slots(state: ChainState, entries: Sequence[LogEntry]) -> int:
@@ -110,7 +110,7 @@ def count_slots(state: ChainState, entries: Sequence[LogEntry]) -> int:
 
 def list_slot_uses(state: ChainState, entry: LogEntry, bundle: Bundle) -> list[Use]:
     """Return what a bundle pays for when it becomes pending (A54)."""
-    periods = max(1, bundle.decide_within // state.genesis.blocking_heights)
+    periods = max(1, bundle.decide_within // state.genesis.blocking_ticks)
     return [(rollup, "slots", count_slots(state, [entry]) * periods) for rollup in bundle.rollups]
 
 

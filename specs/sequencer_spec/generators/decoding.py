@@ -152,7 +152,7 @@ def _list_object_cases() -> list[Case]:
         ("A leg with 32 references", legs, leg(*references)),
         ("A leg with an access set", legs, leg(access=(("B", read), ("a", AccessMode.WRITE)))),
         ("A batch header", "objects#batchheader", ("BatchHeader", BATCH.header)),
-        ("A block header with flags 7", "objects#blockheader", ("BlockHeader", replace(HEADER, flags=7))),
+        ("A block header with flags 15", "objects#blockheader", ("BlockHeader", replace(HEADER, flags=15))),
         ("A commitment", "objects#commitment", ("Commitment", COMMITMENT)),
         ("A YES with outputs", attestations, verdict(outputs=((0, "b", 1), (1, "a", 0)))),
         ("A NO with a reason", attestations, verdict(**no)),

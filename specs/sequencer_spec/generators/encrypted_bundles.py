@@ -37,7 +37,7 @@ def get_recipients(committee: Committee) -> pvss.Recipients:
 def make_outer(genesis: Genesis, gas: int = 0, payer: bytes = ALICE, **changes: Any) -> Bundle:
     """Return an encrypted bundle whose only entry is addressed to nobody."""
     leg = Leg(0, payer, (), (Operation("decrypt", (gas,)),), None, (b"?",))
-    return replace(Bundle(genesis.network_id, payer, 0, 0, 1, 9999, 0, (), (leg,)), **changes)
+    return replace(Bundle(genesis.network_id, payer, 0, 0, 1, 2**32 - 1, 0, (), (leg,)), **changes)
 
 
 def set_entries(outer: Bundle, *entries: bytes) -> Bundle:

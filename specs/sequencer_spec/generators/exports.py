@@ -151,10 +151,10 @@ def _list_pending() -> Iterator[Case]:
     n.grow(1)
     deposit, participants = (
         replace(samples.TRANSFER, source=0, destination=EXTERNAL),
-        ((EXTERNAL, 21, (), None, None, ()),),
+        ((EXTERNAL, 21, (), None, ()),),
     )
     snapshot = _certify_with(
-        n, {}, PendingRecord(None, deposit, 1, 0, 0, 21, Status.PENDING, False, 0, 0, participants)
+        n, {}, PendingRecord(None, deposit, 1, 0, 0, 1, 21, Status.PENDING, False, 0, 0, participants)
     )
     yield _make_case("An export needs only the root of an external rollup", "U2.4", n, _export(n, snapshot=snapshot))
     export = _export(n, snapshot=replace(snapshot, pending=()))

@@ -111,7 +111,6 @@ def _list_item_cases() -> list[Case]:
                 ("A transfer", "A1", good),
                 ("A bundle with two signers", "A1", joint),
                 ("An item of 65,536 bytes", "A22", _pad(MAX_ITEM_BYTES)),
-                ("A window of one height", "A3", _sign(valid_from=100)),
                 ("A joint bundle with the minimum timeout", "A7 A21", _sign(declared, outer, decide_within=6)),
                 ("A reference cycle between embedded rollups", "A15", _sign(make_leg(), use(BETA, 0), use(ALPHA, 1))),
                 ("A reference within an external rollup", "A15", _sign(outer, use(EXTERNAL, 0), decide_within=256)),
@@ -163,9 +162,8 @@ def _list_item_cases() -> list[Case]:
                 ("A verdict under the kind of a root", "objects#item", b"\x93\4" + certificate.item_bytes[2:]),
             ],
             "WRONG_CHAIN": [
-                ("Another network's bundle with a bad window", ORDER, _sign(network_id=fill(1), valid_from=101))
+                ("Another network's bundle on an unknown rollup", ORDER, _sign(make_leg(9), network_id=fill(1)))
             ],
-            "BAD_WINDOW": [("An empty window on an unknown rollup", ORDER, _sign(make_leg(9), valid_from=101))],
             "UNKNOWN_ROLLUP": [
                 ("An unknown rollup after an external one with no timeout", ORDER, _sign(outer, make_leg(9))),
                 ("A leg with entries on a transfer rollup", "A22", _sign(make_leg(entries=(b"a",)))),

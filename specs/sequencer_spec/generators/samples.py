@@ -107,7 +107,7 @@ def make_leg(rollup: int = ALPHA, *operations: Operation, **changes: Any) -> Leg
 
 def make_bundle(*legs: Leg, **changes: Any) -> Bundle:
     """Return a bundle that Alice pays for."""
-    return replace(Bundle(GENESIS.network_id, ALICE, 0, 0, 1, 100, 0, (), legs or (make_leg(),)), **changes)
+    return replace(Bundle(GENESIS.network_id, ALICE, 0, 0, 1, 2**32 - 1, 0, (), legs or (make_leg(),)), **changes)
 
 
 def sign_bundle(bundle: Bundle) -> SignedBundle:

@@ -41,7 +41,9 @@ class Ledger:
         header = self._header = block.header
         items = [item for batch in block.batches for item in decode_payload(batch.payload)]
         self._items = [(item, check_item(item, self._state.genesis)) for item in items]
-        position = BlockPosition(header.height, header.time_ms, header.is_closing, header.view, header.parent_view)
+        position = BlockPosition(
+            header.height, header.time_ms, header.is_closing, header.view, header.parent_view, header.is_lagging
+        )
         begin_block(self._state, position)
         return admit_encrypted_bundles(self._state, self._items)
 

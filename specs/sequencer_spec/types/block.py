@@ -14,6 +14,7 @@ from sequencer_spec.types.vote import Certificate
 FLAG_RESERVED = 1
 FLAG_SUFFIX = 2
 FLAG_CLOSING = 4
+FLAG_LAGGING = 8
 
 
 class Tip(NamedTuple):
@@ -36,7 +37,7 @@ class BlockHeader:
     parent_view: View
     parent_digest: Digest
     time_ms: U64
-    flags: Annotated[int, Range(0, 7)]
+    flags: Annotated[int, Range(0, 15)]
     cut: Annotated[Cut, Range(1, MAX_COMMITTEE_SIZE)]
 
     @cached_property
@@ -52,6 +53,11 @@ class BlockHeader:
     def is_suffix(self) -> bool:
         """Whether the block descends from the closing block of its epoch (E4)."""
         return bool(self.flags & FLAG_SUFFIX)
+
+    @property
+    def is_lagging(self) -> bool:
+        """Whether the leader reports that execution lags (O1)."""
+        return bool(self.flags & FLAG_LAGGING)
 
 
 def make_base_header(closing: BlockHeader, lanes: int) -> BlockHeader:

@@ -23,6 +23,7 @@ from sequencer_spec.types.primitives import (
     StoredValue,
 )
 
+MAX_BLOCKS_PER_TICK = 250
 MAX_DECIDE_WITHIN = 256
 MAX_OPERATIONS_PER_LEG = 64
 MAX_REFERENCES_PER_LEG = 32
@@ -162,7 +163,7 @@ class Bundle:
     nonce_key: NonceKey
     sequence: Counter
     valid_from: Height
-    valid_until: Height
+    valid_until: U64
     decide_within: DecideWithin
     deps: Deps
     legs: Annotated[tuple[Leg, ...], Range(1, MAX_LEGS)]

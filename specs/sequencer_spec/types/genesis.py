@@ -282,9 +282,9 @@ class Genesis:
         return {0: self.parameters.system_state_quota, **rollups}
 
     @property
-    def blocking_heights(self) -> int:
+    def blocking_ticks(self) -> int:
         """The number of heights for which a pending bundle may delay another item (A25)."""
-        return max(self.parameters.max_blocking_heights, self.min_decide_within)
+        return max(self.parameters.max_blocking_ticks, self.min_decide_within)
 
     def may_validate(self, account: Address) -> bool:
         """Return whether the account may bond stake and register keys (K1)."""

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import Annotated
 
 from sequencer_spec.encoding import U32, U64, Range, require
-from sequencer_spec.types.primitives import U64, Digest
+from sequencer_spec.types.primitives import Digest
 
 
 class Reason(enum.StrEnum):
@@ -16,7 +16,6 @@ class Reason(enum.StrEnum):
     UNKNOWN_KIND = "UNKNOWN_KIND"
     WRONG_CHAIN = "WRONG_CHAIN"
     UNKNOWN_ROLLUP = "UNKNOWN_ROLLUP"
-    BAD_WINDOW = "BAD_WINDOW"
     BAD_DECIDE_WITHIN = "BAD_DECIDE_WITHIN"
     BAD_REFERENCE = "BAD_REFERENCE"
     UNBALANCED = "UNBALANCED"

@@ -41,7 +41,7 @@ class Parameters:
     system_state_quota: Annotated[int, Range(1, 1 << 40)] = 64 << 20
     max_joint_bundles_per_rollup: Annotated[int, Range(1, 65_535)] = 256
     max_pending_items_per_rollup: Annotated[int, Range(1, 65_535)] = 4_096
-    max_blocking_heights: Annotated[int, Range(1, 256)] = 10
+    max_blocking_ticks: Annotated[int, Range(1, 256)] = 10
     max_price_exponent: Annotated[int, Range(0, 22)] = 22
     evm_gas_per_second: Annotated[int, Range(1, 10**9)] = 10_000_000
     evm_gas_burst: Annotated[int, Range(1, 10**9)] = 2**24

@@ -5,6 +5,7 @@ from __future__ import annotations
 import signal
 import subprocess
 import sys
+import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -55,7 +56,7 @@ async def open_solver(devnet: DevnetProcess) -> AsyncIterator[tuple[Client, Solv
 async def build_next(client: Client, trader: Account, quote: Quote | None, gap: int = 0) -> Bundle:
     assert quote is not None
     account = await client.get_account(trader.address)
-    return build_fill(client.genesis, trader.address, quote, 1, account.sequences[0] + gap, account.height)
+    return build_fill(client.genesis, trader.address, quote, 1, account.sequences[0] + gap, int(time.time()))
 
 
 async def test_guide_trades_with_pools_and_with_a_solver_and_falls_back_if_it_declines(devnet: DevnetProcess) -> None:

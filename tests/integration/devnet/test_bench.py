@@ -52,7 +52,7 @@ def test_bench_compares_encrypted_and_plain_transfers_in_one_run() -> None:
 
 def test_load_and_samples_reach_every_kind_of_rollup_without_the_accounts_of_anvil() -> None:
     rollups = "alpha,feed:data,far:transfer:executors=1:security=validity,a:evm,b:evm,c:evm:executors=1"
-    with Devnet(validators=1, rollups=rollups, options=["--param", "max_blocking_heights=64"]) as devnet:
+    with Devnet(validators=1, rollups=rollups, options=["--param", "max_blocking_ticks=64"]) as devnet:
         url, executor = devnet.get_url("val0"), devnet.get_url("c-0")
         for _ in range(2):  # The second run must continue from the nonces of the first.
             report = trio.run(run_mixed_load, [url], Phase(70, 2), 0.5, None, [executor])

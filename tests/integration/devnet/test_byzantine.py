@@ -36,7 +36,7 @@ def send_bundle(devnet: Devnet, name: str, sequence: int) -> None:
     payer = Account(read_key(Path(devnet.ready["accounts"][0]["key_file"])))
     builder = BundleBuilder(Genesis.from_bytes(Path(devnet.ready["genesis"]).read_bytes()))
     builder = builder.add_leg("alpha", payer, [operation("set", "kv/key", b"value")])
-    signed = sign_bundle(builder.build(payer, sequence, 0, valid_until=100_000), [payer])
+    signed = sign_bundle(builder.build(payer, sequence, 0, valid_until=2**40), [payer])
     devnet.call(
         name, "seq_sendTransactions", max_seconds=MAX_SECONDS, transactions=[{"item": to_hex(signed.item_bytes)}]
     )

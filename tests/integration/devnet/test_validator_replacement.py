@@ -80,7 +80,7 @@ class Load:
                 self._used.add((account.address, nonce_key, sequence))
                 builder = BundleBuilder(self._genesis)
                 builder.add_leg("alpha", account, [operation("transfer", "gold", bytes(32), 1)])
-                bundle = builder.build(account, sequence, 0, nonce_key=nonce_key, valid_until=100_000)
+                bundle = builder.build(account, sequence, 0, nonce_key=nonce_key, valid_until=2**40)
                 items.append({"transaction": {"item": f"0x{sign_bundle(bundle, [account]).item_bytes.hex()}"}})
         for result in self._devnet.call_many(node, "seq_sendTransaction", items) if items else ():
             self.counts[result["status"]] += 1

@@ -27,7 +27,7 @@ SECONDS = 120
 @pytest.fixture
 async def cluster(nursery: trio.Nursery, tmp_path: Path) -> NodeCluster:
     """Archive nodes, each of which knows the executors that started before it."""
-    parameters, urls = {"max_blocking_heights": 256}, list[str]()
+    parameters, urls = {"max_blocking_ticks": 256}, list[str]()
     cluster = NodeCluster(tmp_path, nursery, ("val0",), rollups=ROLLUPS, parameters=parameters, is_development=True)
     for name in ("right-0", "left-0", "val0"):
         change_setting(cluster.get_home(name), "rpc.executors", json.dumps(urls))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import time
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -155,7 +156,7 @@ async def test_rpc_wait_ends_when_the_transaction_is_replaced(cluster: NodeClust
 
 
 async def test_send_and_wait_ends_when_the_transaction_expires(cluster: NodeCluster, client: Client) -> None:
-    parked = sign_payment(cluster, 1, sequence=1, valid_until=await cluster.get_height("val0") + 25)
+    parked = sign_payment(cluster, 1, sequence=1, valid_until=int(time.time()) + 2)
     with pytest.raises(DroppedError) as caught:
         await client.send_and_wait(parked)
     assert caught.value.reason == "expired"

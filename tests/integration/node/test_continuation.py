@@ -220,7 +220,7 @@ async def test_U4_clients_of_a_continuation_find_a_waiting_bundle_and_the_head_o
 ) -> None:
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
     old, new, cli = tmp_path / "old", tmp_path / "new", Commands(capsys)
-    rollups, parameters = "absent:executors=1,far:evm:executors=1", {"max_blocking_heights": 256}
+    rollups, parameters = "absent:executors=1,far:evm:executors=1", {"max_blocking_ticks": 256}
     cluster = NodeCluster(old, nursery, ("val0",), rollups=rollups, parameters=parameters)
     alice, latest = cluster.accounts["alice"], ("far", "eth_getBlockByNumber", "latest")
     await cluster.start("val0", "far-0")

@@ -283,7 +283,7 @@ async def pay_on_geth(cluster: NodeCluster, nonce: int, *executors: str) -> None
     legs = (make_plain_leg(rollup.id, [signed := sign_transaction(payment, derive_key(0))], alice.address),)
     async with cluster.nodes["val0"].client as client:
         account = await client.get_account(alice.address)
-        window = account.height, account.height + 1_000
+        window = account.height, 2**40
         bundle = Bundle(genesis.network_id, alice.address, 0, account.sequences[0], *window, 0, (), legs)
         await client.send(sign_bundle(bundle, [alice]))
         with trio.fail_after(120):

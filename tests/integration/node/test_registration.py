@@ -7,7 +7,6 @@ from contextlib import aclosing
 from functools import partial
 from pathlib import Path
 from typing import Any
-from unittest.mock import Mock
 
 import pytest
 import trio
@@ -16,7 +15,6 @@ from msgspec import structs
 from sequencer.api import methods
 from sequencer.cli.main import main
 from sequencer.node.home.home import change_setting
-from sequencer.ordering.consensus.core import Consensus
 from sequencer.protocol.chain.directory import RollupRequest, decode_directory
 from sequencer.protocol.codec import encode
 from sequencer.protocol.errors import VerificationError
@@ -89,13 +87,11 @@ async def test_A50_bundle_methods_are_served_before_an_ethereum_rollup_registers
 
 @pytest.mark.slow
 async def test_A52_registered_rollups_survive_a_new_key_a_restart_and_a_continuation(
-    tmp_path: Path, nursery: trio.Nursery, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, nursery: trio.Nursery, capsys: pytest.CaptureFixture[str]
 ) -> None:
     cluster = NodeCluster(tmp_path, nursery, ("val0",), epoch_ms=EPOCH_MS, is_development=True)
     alice = cluster.accounts["alice"]
-    monkeypatch.setattr("sequencer.replica.epoch_components.Consensus", consensus := Mock(wraps=Consensus))
     await cluster.start()
-    assert consensus.call_args.kwargs["is_interactive"]
 
     async def run(*arguments: str) -> Any:
         addresses = cluster.nodes["val0"].addresses
@@ -106,7 +102,6 @@ async def test_A52_registered_rollups_survive_a_new_key_a_restart_and_a_continua
     async def add_executor(name: str) -> None:
         options = "--home", str(cluster.get_home(name)), "--listen", "127.0.0.1:0", "--key", "bob", "--wait"
         assert (await run("rollup", "set-executor", "ledger", *options))["in_force"] == "now"
-        assert not consensus.call_args.kwargs["is_interactive"]  # An executor needs the full pace (P4).
         await cluster.start(name)
 
     with trio.fail_after(240):

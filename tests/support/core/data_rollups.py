@@ -25,7 +25,11 @@ DATA_GENESIS = replace(
     EXTERNAL_GENESIS,
     rollups=(*EXTERNAL_GENESIS.rollups, *DATA_ROLLUPS),
     parameters=Parameters(
-        fee_per_byte=3, fee_per_state_byte=0, max_joint_bundles_per_rollup=16, max_pending_items_per_rollup=16
+        idle_ms=40,
+        fee_per_byte=3,
+        fee_per_state_byte=0,
+        max_joint_bundles_per_rollup=16,
+        max_pending_items_per_rollup=16,
     ),
 )
 """A rollup's waiting bundles reach their limit at 32 KiB of entries."""

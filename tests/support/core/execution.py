@@ -25,7 +25,7 @@ ALPHA, BETA, GAMMA = 1, 2, 3
 BALANCE = 100_000
 RESERVE = 1_000_000
 FEE_BALANCE = 10**9
-FLAT_FEES = Parameters(fee_per_byte=0, fee_per_work=0, fee_per_state_byte=0)
+FLAT_FEES = Parameters(fee_per_byte=0, fee_per_work=0, fee_per_state_byte=0, idle_ms=40)
 """Keeps expected fees simple. `test_fees.py` and the simulator use the default prices."""
 
 SIGNERS = tuple(Ed25519Signer(bytes([number]) * 32) for number in range(1, 13))

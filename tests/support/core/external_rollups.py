@@ -69,7 +69,7 @@ def check(item: bytes, verifier: Verifier = verify_ed25519) -> CheckedItem:
 
 def check_legs(*legs: Leg, decide_within: int = 0) -> CheckedItem:
     """Apply the stateless checks to a bundle with these legs."""
-    bundle = Bundle(EXTERNAL_GENESIS.network_id, ALICE, 0, 0, 0, 9, decide_within, (), legs)
+    bundle = Bundle(EXTERNAL_GENESIS.network_id, ALICE, 0, 0, 0, 2**40, decide_within, (), legs)
     signatures = tuple(sign_token(signer, bundle.signing_bytes) for signer in bundle.signers)
     return check(SignedBundle(bundle, signatures).item_bytes, verify_token)
 

@@ -138,6 +138,7 @@ class MempoolHarness:
         `own` are the block's bundles from this node's lane, and `rejected` those that hit a pending limit.
         """
         self.accounts.height += 1
+        self.accounts.time_ms = 1_000 * (self.accounts.height + 1)
         for bundle in consumed:
             key = (bundle.bundle.payer, bundle.bundle.nonce_key)
             self.accounts.sequences[key] = bundle.bundle.sequence + 1

@@ -30,6 +30,7 @@ from sequencer.protocol.host.peer_messages import (
 from sequencer.protocol.host.recovery import RecordKind, RecoveredState, VoteRecord
 from sequencer.protocol.host.stored_data import StoredBlocks
 from sequencer.protocol.items.bundle import Bundle, Leg, Operation
+from sequencer.protocol.items.evm_bundle import EvmBundle
 from sequencer.protocol.items.item import SignedBundle, check_items
 from sequencer.protocol.primitives import Digest
 from sequencer.protocol.private_keys import PrivateKeys
@@ -341,3 +342,9 @@ def is_executed(cluster: ReplicaCluster, *ids: bytes) -> bool:
         set(ids) <= {r.item_id for e in cluster.find(index, out.StoreExecution) for r in e.block.results}
         for index in cluster.replicas
     )
+
+
+def is_running_evm(replica: Replica) -> bool:
+    """Return whether the replica is in the middle of a block with Ethereum transactions."""
+    items = (item for batch in replica._epoch.pipeline._checked for _, item in batch)
+    return replica.engine.is_busy and any(isinstance(item, EvmBundle) for item in items)

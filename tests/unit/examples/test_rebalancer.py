@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from examples.markets.rebalancer import Policy, Progress, open_agent
-from examples.markets.routing import VALID_HEIGHTS, Holding, Pool
+from examples.markets.routing import VALID_SECONDS, Holding, Pool
 from sequencer.api import methods
 from sequencer.api.encoding import to_hex
 from sequencer.execution.proofs import build_state_proof_file
@@ -45,12 +45,13 @@ class EngineClient(Client):
         self.market.harness.execute()
         self.sent: list[SignedBundle] = []
         self.lie = ""
-        self.blocks_per_call = 0
+        self.ms_per_call = 0
         super().__init__("http://unused", self.market.genesis, max_age_seconds=math.inf)
 
     async def call(self, method: str, parameters: Params, path: str = "") -> Any:
         harness, request = self.market.harness, methods.GET_PROOF.read_params(parameters)
-        harness.execute_empty(self.blocks_per_call)
+        if self.ms_per_call:
+            harness.execute(step_ms=self.ms_per_call)
         height, signers = getattr(request, "height", None) or harness.engine.header.height, [0, 1, 2]
         if isinstance(request, methods.SequenceProofParams):
             proof = harness.engine.prove_sequence(height, request.address, request.nonce_key)
@@ -90,7 +91,7 @@ async def test_restarted_agent_resends_the_same_bytes_and_moves_once(tmp_path: P
 async def test_lost_bundle_is_replaced_only_once_it_cannot_be_included(tmp_path: Path) -> None:
     client = EngineClient()
     await client.step(tmp_path)
-    client.market.harness.execute_empty(VALID_HEIGHTS - 1)
+    client.market.harness.execute(step_ms=1_000 * VALID_SECONDS + 920)
     await client.step(tmp_path)
     client.market.harness.execute()
     await client.step(tmp_path)
@@ -101,7 +102,7 @@ async def test_lost_bundle_is_replaced_only_once_it_cannot_be_included(tmp_path:
 
 async def test_bundle_has_not_expired_after_slow_proofs(tmp_path: Path) -> None:
     client = EngineClient()
-    client.blocks_per_call = VALID_HEIGHTS // 4
+    client.ms_per_call = 1_000 * VALID_SECONDS // 4
     await client.step(tmp_path)
     assert client.market.submit(client.sent[0]).status is Status.COMMIT
 

@@ -11,7 +11,7 @@ import pytest
 from msgspec.structs import replace
 
 from examples.markets.routing import (
-    VALID_HEIGHTS,
+    VALID_SECONDS,
     Holding,
     Order,
     Pool,
@@ -37,7 +37,7 @@ from tests.support.core.external_rollups import (
     no_verdict,
     yes_verdict,
 )
-from tests.support.markets import ASSETS, RIVAL, ROLLUPS, SOLVER, TRADER, Market
+from tests.support.markets import ASSETS, NOW, RIVAL, ROLLUPS, SOLVER, TRADER, Market
 
 SOURCE, TARGET = Holding("alpha", "A"), Holding("gamma", "C")
 ORDER = Order(SOURCE, TARGET, 1_000)
@@ -112,13 +112,13 @@ def make_solver(market: Market, limit: int = 10**6) -> Solver:
 
 def sign_best_fill(market: Market, has_solver: bool) -> SignedBundle:
     solver = make_solver(market)
-    quote = solver.quote(ORDER, 0)
+    quote = solver.quote(ORDER, NOW)
     fill = find_best_fill(ORDER, POOLS, [quote] if quote and has_solver else [])
     assert fill is not None
     if not has_solver:
         return market.sign_fill(fill)
     bundle = market.build_fill(fill)
-    return solver.sign(bundle, TRADER.sign(bundle), 0)
+    return solver.sign(bundle, TRADER.sign(bundle), NOW)
 
 
 @pytest.mark.parametrize("has_solver", [False, True])
@@ -133,7 +133,7 @@ def test_repeated_fill_is_inadmissible(has_solver: bool) -> None:
 def test_late_fill_is_inadmissible(has_solver: bool) -> None:
     market = Market(POOLS)
     signed = sign_best_fill(market, has_solver)
-    market.harness.execute_empty(VALID_HEIGHTS)
+    market.harness.execute(step_ms=1_000 * (VALID_SECONDS + 1))
     assert market.submit(signed).reason == "EXPIRED"
     assert market.get_changes(ALICE) == {}
 
@@ -188,8 +188,8 @@ def make_unfair_bundles() -> dict[str, Bundle]:
     return {name: replace(fair, legs=value) for name, value in legs.items()} | {
         "solver pays the fee": replace(fair, payer=BOB),
         "expired": replace(fair, valid_until=0),
-        "valid for too long": replace(fair, valid_until=2 * VALID_HEIGHTS),
-        "valid only later": replace(fair, valid_from=VALID_HEIGHTS),
+        "valid for too long": replace(fair, valid_until=NOW + 2 * VALID_SECONDS),
+        "valid only later": replace(fair, valid_from=1),
         "may wait for another bundle": replace(fair, no_wait=False),
         "may wait too long for a verdict": replace(fair, decide_within=DEFAULT_DECIDE_WITHIN + 1),
         "other network": replace(fair, network_id=bytes(32)),
@@ -203,26 +203,26 @@ UNFAIR_BUNDLES = make_unfair_bundles()
 def test_solver_declines_an_unfair_bundle(name: str) -> None:
     bundle = UNFAIR_BUNDLES[name]
     with pytest.raises(DeclinedError):
-        make_solver(Market([])).sign(bundle, TRADER.sign(bundle), 0)
+        make_solver(Market([])).sign(bundle, TRADER.sign(bundle), NOW)
 
 
 def test_solver_signs_only_after_the_trader_and_within_its_limit_per_window() -> None:
     market = Market([])
     solver, first = make_solver(market, limit=3_000), market.build_fill(Quote(ORDER, BOB, 2_000))
     with pytest.raises(DeclinedError, match="signature"):
-        solver.sign(first, RIVAL.sign(first), 0)
-    assert solver.sign(first, TRADER.sign(first), 0) == solver.sign(first, TRADER.sign(first), 1)
+        solver.sign(first, RIVAL.sign(first), NOW)
+    assert solver.sign(first, TRADER.sign(first), NOW) == solver.sign(first, TRADER.sign(first), NOW + 1)
     second = replace(first, sequence=1)
     with pytest.raises(DeclinedError, match="new quote"):
-        solver.sign(second, TRADER.sign(second), 0)
-    assert solver.quote(ORDER, VALID_HEIGHTS + 100) is None
-    assert solver.quote(ORDER, VALID_HEIGHTS + 101) == Quote(ORDER, BOB, 2_000)
+        solver.sign(second, TRADER.sign(second), NOW)
+    assert solver.quote(ORDER, NOW + VALID_SECONDS + 100) is None
+    assert solver.quote(ORDER, NOW + VALID_SECONDS + 101) == Quote(ORDER, BOB, 2_000)
 
 
 def test_solver_whose_node_lags_a_few_blocks_signs() -> None:
     market = Market([])
-    bundle = market.build_fill(Quote(ORDER, BOB, 2_000), height=103)
-    assert make_solver(market).sign(bundle, TRADER.sign(bundle), 100).bundle == bundle
+    bundle = market.build_fill(Quote(ORDER, BOB, 2_000), timestamp=NOW + 103)
+    assert make_solver(market).sign(bundle, TRADER.sign(bundle), NOW + 100).bundle == bundle
 
 
 def test_quote_that_names_the_trader_as_its_solver_is_refused() -> None:
@@ -242,10 +242,10 @@ def test_fill_on_an_external_rollup_pays_both_sides_or_neither(is_exit: bool, ve
     embedded, external = Holding("alpha", "USD"), Holding("delta", "USD")
     order = Order(external, embedded, 1_000) if is_exit else Order(embedded, external, 1_000)
     solver = Solver(EXTERNAL_GENESIS, SOLVER, {(order.source, order.target): Fraction(99, 100)}, {order.target: 1_000})
-    quote = solver.quote(order, 0)
+    quote = solver.quote(order, NOW)
     assert quote is not None
-    bundle = solver.sign(fill := build_fill(EXTERNAL_GENESIS, ALICE, quote, 990, 0, 0), TRADER.sign(fill), 0).bundle
-    assert solver.quote(order, 0) is None
+    bundle = solver.sign(fill := build_fill(EXTERNAL_GENESIS, ALICE, quote, 990, 0, NOW), TRADER.sign(fill), NOW).bundle
+    assert solver.quote(order, NOW) is None
     nodes = NodePair()
     nodes.run(bundle)
     assert nodes.validator.get_balance(ALPHA, ALICE) == BALANCE
@@ -267,5 +267,5 @@ def test_fill_aborts_rather_than_wait_for_another_bundle_and_execute_late(has_so
     fill = Quote(order, BOB, 990) if has_solver else Route(order, ())
     harness = ExternalHarness()
     blocker = BundleBuilder(EXTERNAL_GENESIS).add_leg("alpha", ALICE, [transfer(CAROL, 1)]).add_leg("delta", ALICE, [])
-    block = harness.run(blocker.build(ALICE, 0, 0), build_fill(EXTERNAL_GENESIS, ALICE, fill, 990, 1, 0))
+    block = harness.run(blocker.build(ALICE, 0, 0), build_fill(EXTERNAL_GENESIS, ALICE, fill, 990, 1, NOW))
     assert [result.reason or result.status.name for result in block.results] == ["PENDING", "CONTENDED"]

@@ -170,7 +170,7 @@ def test_A44_restored_engine_reverts_to_a_snapshot_from_before_the_restart(harne
 def test_A44_transaction_that_runs_again_after_a_revert_leaves_the_outcome_window_twice(
     harness: Harness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(decisions, "DEPENDENCY_HEIGHTS", 3)
+    monkeypatch.setattr(decisions, "MAX_DEPENDENCY_HEIGHTS", 3)
     harness.apply(controls.TakeSnapshot(1))
     (first,) = harness.run(item := encode_plain(harness.make())).results
     harness.apply(controls.RevertToSnapshot(1))

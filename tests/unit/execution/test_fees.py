@@ -65,7 +65,7 @@ def test_A28_new_balance_or_nonce_key_is_paid_for_once(to: bytes, nonce_key: int
 
 def test_O8_header_check_includes_the_price_of_a_new_nonce_key() -> None:
     chain = make_chain(fee_balance=20_000)
-    used, new = (BundleHeader(chain.genesis.network_id, ALICE, *place, 0, 9) for place in ((0, 1), (1, 0)))
+    used, new = (BundleHeader(chain.genesis.network_id, ALICE, *place, 0, 2**40) for place in ((0, 1), (1, 0)))
     assert chain.engine.check_header(used, 250, 0) is None
     rejection = chain.engine.check_header(new, 250, 0)
     assert rejection is not None

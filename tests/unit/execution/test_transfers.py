@@ -79,7 +79,7 @@ def test_A25_sends_that_wait_for_a_dead_rollup_exclude_others_only_for_the_block
     chain.run(dep, *(declare_access(each, EXTERNAL_GENESIS) for each in bundles))
     victim = chain.bundle(send(BETA), make_leg(DELTA))
     assert chain.engine.dry_run(victim).reason == "TRANSFERS_FULL"
-    chain.run_until(2 + EXTERNAL_GENESIS.blocking_heights)
+    chain.run_until(2 + EXTERNAL_GENESIS.blocking_ticks)
     assert chain.engine.dry_run(victim).status is Status.PENDING
 
 

@@ -68,7 +68,7 @@ class Network:
         self.payment = Legs(genesis).make_plain(self.rollup, self.account.address, b"\x77" * 32, 0)
 
     def make_bundle(self, *legs: Leg) -> Bundle:
-        return Bundle(self.genesis.network_id, self.account.address, 0, 0, 0, 100, 0, (), legs)
+        return Bundle(self.genesis.network_id, self.account.address, 0, 0, 0, 2**40, 0, (), legs)
 
     def commits(self, item: bytes | Bundle) -> bool:
         """Execute a block with one item, and return whether everything in it has committed."""

@@ -11,10 +11,10 @@ from sequencer.protocol.host import events
 from sequencer.protocol.host.recovery import RecordKind
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.outcome import Status
-from tests.support.core import committee
 from tests.support.core.evm import CHAIN_A, CHAIN_B, MAX_ITEM_GAS, EvmHarness, encode_plain, make_evm_genesis
 from tests.support.core.executor_cluster import ExecutorCluster
 from tests.support.core.executors import GAMMA, GENESIS, put
+from tests.support.core.replicas import is_running_evm
 
 LOOP = bytes.fromhex("5b5f56")
 """JUMPDEST, PUSH0, JUMP."""
@@ -23,7 +23,7 @@ SLICE_MS = 700
 
 
 class SlowCluster(ExecutorCluster):
-    """A cluster whose `slow` nodes need `SLICE_MS` for each slice of execution."""
+    """A cluster whose `slow` nodes need `SLICE_MS` for each slice of the EVM."""
 
     def __init__(self, genesis: Genesis, slow: Iterable[int] | None = None) -> None:
         self.slow = slow
@@ -31,7 +31,7 @@ class SlowCluster(ExecutorCluster):
 
     def _post(self, index: int, delay_ms: int, event: events.Event) -> None:
         is_slow = isinstance(event, events.Continued) and (self.slow is None or index in self.slow)
-        super()._post(index, SLICE_MS if is_slow else delay_ms, event)
+        super()._post(index, SLICE_MS if is_slow and is_running_evm(self.replicas[index]) else delay_ms, event)
 
     def submit_loop(self, chain_id: int = CHAIN_A) -> None:
         """Submit a transaction that loops, and run until its block is final."""
@@ -98,8 +98,8 @@ def test_O1_one_slow_validator_keeps_proposing_and_does_not_hold_up_the_others(g
     assert cluster.count_nullify_votes() == 0
 
 
-def test_O1_network_without_external_rollups_keeps_ordering_during_a_slow_transaction() -> None:
-    cluster = SlowCluster(make_evm_genesis(base=committee.make_genesis()))
+def test_O1_network_with_executors_keeps_ordering_during_a_slow_transaction(genesis: Genesis) -> None:
+    cluster = SlowCluster(genesis)
     cluster.submit_loop()
     cluster.run(10_000)
     assert cluster.count_proposals() > cluster.heights[0] + 15

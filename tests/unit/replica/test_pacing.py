@@ -12,7 +12,6 @@ from sequencer.protocol.host import effects as out
 from sequencer.protocol.host.events import Event, ItemsChecked, LoadMeasured
 from sequencer.protocol.host.peer_messages import GetBatches, Have
 from sequencer.protocol.parameters import Parameters
-from sequencer.replica.pacing import Pacer
 from tests.support.core.committee import make_genesis
 from tests.support.core.replicas import HOP_MS, ReplicaCluster, is_executed, make_bundle
 
@@ -152,12 +151,3 @@ def test_L4_deferred_have_is_sent_when_its_batch_stays_unfinalized() -> None:
     assert cluster.count_sent(1)[Have] == haves
     cluster.run(cluster.now_ms + DEFAULTS.have_interval_ms // 2)
     assert cluster.count_sent(1)[Have] == haves + 1
-
-
-def test_P4_network_with_executors_has_no_pace_limit() -> None:
-    pacer = Pacer(DEFAULTS)
-    pacer.on_load(0)
-    pacer.update(0, has_executors=False)
-    assert (pacer.max_pace_ms, pacer.batch_interval_ms) == (DEFAULTS.pace_ms // 2, DEFAULTS.batch_interval_ms // 2)
-    pacer.update(0, has_executors=True)
-    assert (pacer.max_pace_ms, pacer.batch_interval_ms) == (DEFAULTS.pace_ms, DEFAULTS.batch_interval_ms)

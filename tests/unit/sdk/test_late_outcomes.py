@@ -38,7 +38,7 @@ GENESIS = replace(
 def make_external_bundle() -> SignedBundle:
     """Return a bundle that sets a key on the external rollup."""
     leg = Leg(DELTA, ALICE.public_key, (), (Operation("set", ("kv/x", 1)),), None)
-    bundle = Bundle(GENESIS.network_id, ALICE.public_key, 0, 0, 0, 1_000, WITHIN, (), (leg,))
+    bundle = Bundle(GENESIS.network_id, ALICE.public_key, 0, 0, 0, 2**40, WITHIN, (), (leg,))
     return SignedBundle(bundle, (ALICE.sign(bundle.signing_bytes),))
 
 

@@ -12,9 +12,7 @@ import {
 import { check } from "./codec.js";
 import { getNamespace, type Genesis } from "./genesis.js";
 
-const DEFAULT_VALID_HEIGHTS = 1000n;
-/** A development network can make hundreds of blocks per second (P4). */
-const DEVELOPMENT_VALID_HEIGHTS = 10_000n;
+const DEFAULT_VALID_SECONDS = 600n;
 const DEFAULT_DECIDE_WITHIN = 64;
 const BUILT_IN_VMS = ["key_value", "transfer", "amm", "data"];
 
@@ -38,6 +36,7 @@ export interface BundleRequest {
   sequence: bigint;
   /** The first and last heights that may include the bundle. The window defaults to 1,000, or 10,000 on a devnet. */
   validFrom: bigint;
+  /** The last block timestamp, in Unix seconds. The default is ten minutes from now. */
   validUntil?: bigint;
   /** The timeout in blocks. For a bundle that touches an external rollup, it defaults to 64 or the minimum (A21). */
   decideWithin?: number;
@@ -81,8 +80,7 @@ export function buildBundle(genesis: Genesis, request: BundleRequest): Bundle {
     check(access || !needsAccess, `bundle.legs[${i}].access`, "given, because the bundle touches an external rollup");
     return { rollup, signer, conditions, operations, access: access && mergeAccess(access), entries };
   });
-  const validHeights = genesis.isDevelopment ? DEVELOPMENT_VALID_HEIGHTS : DEFAULT_VALID_HEIGHTS;
-  const validUntil = request.validUntil ?? validFrom + validHeights;
+  const validUntil = request.validUntil ?? BigInt(Date.now()) / 1000n + DEFAULT_VALID_SECONDS;
   const decideWithin =
     request.decideWithin ?? (touchesExternal ? Math.max(DEFAULT_DECIDE_WITHIN, genesis.minDecideWithin) : 0);
   const bundle = {

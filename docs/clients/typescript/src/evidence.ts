@@ -24,7 +24,7 @@ const blockHeader = c.struct({
   parentView: c.u64,
   parentDigest: c.digest,
   timeMs: c.u64,
-  flags: c.uint(7),
+  flags: c.uint(15),
   cut: c.list(c.struct({ position: c.u64, digest: c.digest }), 128, 1),
 });
 const batchHeader = c.struct({

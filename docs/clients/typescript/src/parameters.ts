@@ -34,7 +34,7 @@ export const parameters = c.refine(
     systemStateQuota: range(1, 2 ** 40),
     maxJointBundlesPerRollup: range(1, 65_535),
     maxPendingItemsPerRollup: range(1, 65_535),
-    maxBlockingHeights: range(1, 256),
+    maxBlockingTicks: range(1, 256),
     maxPriceExponent: range(0, 22),
     evmGasPerSecond: range(1, 1_000_000_000),
     evmGasBurst: range(1, 1_000_000_000),

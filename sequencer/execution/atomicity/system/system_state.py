@@ -25,7 +25,7 @@ HELD_KEY = "held"
 
 
 def check_admission(
-    bundle: Bundle | BundleHeader, height: Height, expected_sequence: int, balance: int, fee: int
+    bundle: Bundle | BundleHeader, height: Height, time_ms: int, expected_sequence: int, balance: int, fee: int
 ) -> Rejection | None:
     """Check the sequence number, the validity window and the fee balance, and return the first failure."""
     # mutant: replay_accepted, sequence_reused
@@ -37,8 +37,8 @@ def check_admission(
         return Rejection(Reason.SEQUENCE_GAP, "item.body.sequence", f"is too high; the next is {expected_sequence}")
     if height < bundle.valid_from:
         return Rejection(Reason.NOT_YET_VALID, "item.body.valid_from", f"is above height {height}")
-    if height > bundle.valid_until:
-        return Rejection(Reason.EXPIRED, "item.body.valid_until", f"is below height {height}")
+    if (timestamp := time_ms // 1_000) > bundle.valid_until:
+        return Rejection(Reason.EXPIRED, "item.body.valid_until", f"is below the block timestamp {timestamp} (seconds)")
     if balance < fee:
         remedy = "fund it with `sequencer account pay` or, on a devnet, `sequencer account faucet`"
         return Rejection(
@@ -48,13 +48,15 @@ def check_admission(
 
 
 def check_payer(
-    system: Journal, bundle: Bundle, height: Height, fee: int, origin: Origin = Origin.BATCH
+    system: Journal, bundle: Bundle, height: Height, time_ms: int, fee: int, origin: Origin = Origin.BATCH
 ) -> Rejection | None:
     """Run `check_admission` with the payer's current sequence number and fee balance."""
     sequence = bundle.sequence
     if origin is not Origin.DECRYPTED:
         sequence = system.get_amount(make_sequence_key(bundle.payer, bundle.nonce_key))
-    return check_admission(bundle, height, sequence, system.get_amount(make_fee_balance_key(bundle.payer)), fee)
+    return check_admission(
+        bundle, height, time_ms, sequence, system.get_amount(make_fee_balance_key(bundle.payer)), fee
+    )
 
 
 def charge(system: Journal, bundle: Bundle, fee: int, origin: Origin = Origin.BATCH) -> None:

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from sequencer.api.encoding import read_hex, state_value_to_json, to_hex
 from sequencer.execution.engine.engine import ExecutionEngine
-from sequencer.protocol.chain.block import BlockHeader, compute_flags
+from sequencer.protocol.chain.block import FLAG_LAGGING, BlockHeader, compute_flags
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import decode
 from sequencer.protocol.crypto.signatures import verify_ed25519
@@ -62,7 +62,9 @@ class _Chain:
     def restart(self, header: BlockHeader) -> None:
         self.engine = ExecutionEngine.restore(self.genesis, self.engine.take_snapshot(), header, self.executes, _VMS)
 
-    def execute(self, items: list[bytes], shares: Sequence[str] = (), skipped_views: int = 0) -> ExecutedBlock:
+    def execute(
+        self, items: list[bytes], shares: Sequence[str] = (), skipped_views: int = 0, is_lagging: bool = False
+    ) -> ExecutedBlock:
         latest, height = self.engine.header, self.engine.height + 1
         epoch = latest.epoch + latest.is_closing
         parent = latest.get_base(self.engine.committees.get_committee(epoch).size)
@@ -74,7 +76,8 @@ class _Chain:
             parent_view=parent.view,
             parent_digest=parent.digest,
             time_ms=parent.time_ms + BLOCK_INTERVAL_MS,
-            flags=compute_flags(parent, parent.time_ms + BLOCK_INTERVAL_MS, closing_time_ms),
+            flags=compute_flags(parent, parent.time_ms + BLOCK_INTERVAL_MS, closing_time_ms)
+            | FLAG_LAGGING * is_lagging,
         )
         checked = [(item, check_item(item, self.engine.genesis.item_rules, verify_ed25519)) for item in items]
         bundles = [each.bundle for _, each in checked if isinstance(each, SignedBundle)]
@@ -118,7 +121,8 @@ def run_blocks(given: Json) -> Json:
 
 def _run_until(chain: _Chain, block: Json) -> Json:
     states, roots = chain.render_states(), chain.render_roots()
-    executed = [chain.execute([]) for _ in range(chain.engine.height + 1, block["height"])]
+    is_lagging = block.get("is_lagging", False)
+    executed = [chain.execute([], is_lagging=is_lagging) for _ in range(chain.engine.height + 1, block["height"])]
     if block.get("restart"):
         chain.restart(chain.engine.header)
     if "continuation" in block:
@@ -126,7 +130,7 @@ def _run_until(chain: _Chain, block: Json) -> Json:
         chain.restart(chain.genesis.header)
     items = [read_hex(item["bytes"], "bytes") for item in block["items"]]
     try:
-        executed.append(chain.execute(items, block.get("shares", ()), block.get("skipped_views", 0)))
+        executed.append(chain.execute(items, block.get("shares", ()), block.get("skipped_views", 0), is_lagging))
     except _LacksSharesError:
         return {"height": block["height"], "waiting": True}
     decisions = [(each.header.height, decision) for each in executed for decision in each.decisions]

@@ -39,9 +39,7 @@ class _Sender:
             Leg(self.rollups[1].id, self.address, conditions, (Operation("set", (key, self.value)),), None),
         )
         sequence, height = account["sequences"][NONCE_KEY], account["height"]
-        return Bundle(
-            self.client.genesis.network_id, self.address, NONCE_KEY, sequence, height, height + 1_000, 0, (), legs
-        )
+        return Bundle(self.client.genesis.network_id, self.address, NONCE_KEY, sequence, height, 2**40, 0, (), legs)
 
     def sign(self, bundle: Bundle) -> Json:
         """Return the parameters of `seq_sendTransaction`."""

@@ -22,9 +22,8 @@ from sequencer.sdk.evm import EvmClient, add_plaintext_marker, bind_and_sign
 from sequencer.sdk.evm.wrappers import draft_wrapper
 from sequencer.testing.devnet.traffic.legs import Draft
 
-VALID_HEIGHTS = 10_000_000
-"""Transactions may be signed before a run starts, so their validity window must outlast it."""
 NO_EXPIRY = 2**40
+"""Transactions may be signed before a run starts, so their validity window must outlast it."""
 MAX_FEE_PER_GAS = 4 * MIN_BASE_FEE
 """A transaction waits while the base fee is higher. Small balances must cover this fee."""
 
@@ -82,7 +81,7 @@ class Signer:
     """Signs items that are valid from `height`."""
 
     def __init__(self, genesis: Genesis, height: Height = 0) -> None:
-        self._genesis, self._window = genesis, (height, height + VALID_HEIGHTS)
+        self._genesis, self._window = genesis, (height, NO_EXPIRY)
 
     def make_header(self, payer: Payer) -> BundleHeader:
         """Return the header of the payer's next encrypted bundle."""

@@ -12,7 +12,7 @@ from enum import Enum
 from typing import TYPE_CHECKING, Protocol
 
 from sequencer.protocol.chain.batch import Batch, BatchHeader
-from sequencer.protocol.chain.block import FLAG_CLOSING, FLAG_SUFFIX, BlockHeader, FinalizedBlock
+from sequencer.protocol.chain.block import FLAG_CLOSING, FLAG_LAGGING, FLAG_SUFFIX, BlockHeader, FinalizedBlock
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.vote import Certificate, Vote, VoteKind
 from sequencer.protocol.committee import Committee
@@ -122,9 +122,10 @@ class EpochHistory(Observer):
 
     def get_flags(self, header: BlockHeader, parent: BlockHeader) -> int:
         """Return the flags that a block must have (E3, E4)."""
-        if parent.flags:
-            return FLAG_SUFFIX
-        return FLAG_CLOSING if header.time_ms - self.base.time_ms >= self.genesis.parameters.epoch_ms else 0
+        chosen = header.flags & FLAG_LAGGING
+        if parent.is_closing or parent.is_suffix:
+            return chosen | FLAG_SUFFIX
+        return chosen | (FLAG_CLOSING if header.time_ms - self.base.time_ms >= self.genesis.parameters.epoch_ms else 0)
 
     def listen(self, listener: CertificateListener) -> None:
         """Call `listener` whenever a set of votes reaches a quorum."""

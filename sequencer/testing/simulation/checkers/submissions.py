@@ -100,7 +100,7 @@ class SubmissionChecker(Observer):
             case Reason.NOT_YET_VALID:  # The workload uses only distant or past heights, so no margin is needed.
                 return bundle.valid_from > engine.height
             case Reason.EXPIRED:
-                return bundle.valid_until <= engine.height
+                return bundle.valid_until < engine.time_ms // 1_000
             case Reason.UNFUNDED:
                 return bundle.payer not in self._funded
             case _:

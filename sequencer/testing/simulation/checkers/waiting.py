@@ -12,7 +12,7 @@ from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.item import CheckedItem
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.items.transfer import Transfer
-from sequencer.protocol.primitives import Digest, Height, RollupId
+from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.checkers.log import LogObserver
@@ -36,10 +36,10 @@ class WaitChecker(LogObserver):
         super().__init__(history, check)
         genesis = history.genesis
         self._reference = reference
-        self._max_blocked = max(genesis.parameters.max_blocking_heights, genesis.item_rules.min_decide_within)
+        self._max_blocked = max(genesis.parameters.max_blocking_ticks, genesis.item_rules.min_decide_within)
         self._waits: dict[Digest, _Wait] = {}
         self._undecided: set[Digest] = set()
-        self._deadlines: dict[Digest, Height] = {}
+        self._deadlines: dict[Digest, int] = {}
 
     def on_block(self, block: ExecutedBlock) -> None:
         for result in block.results:
@@ -50,7 +50,7 @@ class WaitChecker(LogObserver):
         for item_id in sorted(self._undecided):
             if item_id not in self._waits:
                 self._report(item_id, "waits although no related bundle does")
-            elif item_id in self._deadlines and self._deadlines[item_id] <= self._height:
+            elif item_id in self._deadlines and self._deadlines[item_id] <= self._reference.tick:
                 self._report(item_id, "outlived its deadline")
 
     def _add(self, item: Bundle | Transfer) -> None:
@@ -59,12 +59,12 @@ class WaitChecker(LogObserver):
             access, deps = read_access(translate(item, spec_bundle.Bundle), self._reference.rollups), item.deps
             if item.decide_within:
                 causes.add(item.id)
-                self._deadlines[item.id] = self._height + item.decide_within
+                self._deadlines[item.id] = self._reference.tick + item.decide_within
             elif item.no_wait:
                 self._report(item.id, "waits despite no_wait")
             elif not deps and self._reference.network.item_rules.executor_sets.keys().isdisjoint(access):
                 # An escape or a plain wrapper has an external leg, and waits for the deadlines of its ancestors.
-                self._deadlines[item.id] = self._height + self._max_blocked
+                self._deadlines[item.id] = self._reference.tick + self._max_blocked
         else:
             access, deps = {item.destination: {f"balance/{item.asset}/{item.to.hex()}": True}}, ()
         access |= dict.fromkeys(secured & access.keys())

@@ -65,7 +65,7 @@ def compute_proposal_time(state: ValidatorState, parent: BlockHeader, cut: Cut) 
     """Return when the leader proposes this cut (P4)."""
     times = [state.view.entered_ms + state.parameters.idle_ms]
     genesis, grandparent = state.host.genesis, state.headers.get(parent.parent_digest)
-    is_interactive = genesis.is_development and not any(rollup.executors for rollup in genesis.rollups)
+    is_interactive = genesis.is_development
     if is_interactive and parent.height == 0:
         times.append(state.view.entered_ms)
     if cut != parent.cut:

@@ -16,7 +16,7 @@ from sequencer_spec.consensus.validator.timers import compute_deadline
 from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE, NULLIFY, PROPOSAL
 from sequencer_spec.encoding import require
 from sequencer_spec.hashing import ZERO_DIGEST
-from sequencer_spec.types.block import FLAG_RESERVED, BlockHeader, Proposal, compute_flags
+from sequencer_spec.types.block import FLAG_LAGGING, FLAG_RESERVED, BlockHeader, Proposal, compute_flags
 
 
 class Validity(enum.Enum):
@@ -151,7 +151,7 @@ def omits_overdue_lane(state: ValidatorState, header: BlockHeader, parent: Block
 
 def check_flags(state: ValidatorState, header: BlockHeader, parent: BlockHeader) -> Validity | None:
     """Check the closing and suffix flags, and that a suffix block keeps the cut (E3, E4)."""
-    if header.flags != compute_flags(parent, header.time_ms, state.closing_time_ms):
+    if header.flags & ~FLAG_LAGGING != compute_flags(parent, header.time_ms, state.closing_time_ms):
         return Validity.INVALID
     return Validity.INVALID if header.is_suffix and header.cut != parent.cut else None
 

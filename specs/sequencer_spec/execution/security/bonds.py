@@ -7,6 +7,7 @@ from collections.abc import Iterable, Sequence
 from sequencer_spec.execution.staking import Stake
 from sequencer_spec.execution.state import ChainState
 from sequencer_spec.types.attestation import ExecutorCertificate, Verdict, VerdictAttestation
+from sequencer_spec.types.bundle import MAX_BLOCKS_PER_TICK, MAX_DECIDE_WITHIN
 from sequencer_spec.types.primitives import Address, RollupId
 
 
@@ -38,7 +39,9 @@ def record_signers(state: ChainState, verdict: VerdictAttestation, seats: Sequen
     """Make the signers of a YES on a secured rollup liable for it (W5)."""
     if verdict.rollup in state.secured and verdict.verdict is Verdict.YES:
         state.signers[verdict.digest] = sum(1 << seat for seat in seats)
-        state.secured[verdict.rollup].make_liable(list_accounts(state, verdict.rollup, seats), state.height)
+        state.secured[verdict.rollup].make_liable(
+            list_accounts(state, verdict.rollup, seats), state.height, MAX_DECIDE_WITHIN * MAX_BLOCKS_PER_TICK
+        )
 
 
 def slash(state: ChainState, accounts: Iterable[Address], rule: str, accuser: Address | None) -> None:

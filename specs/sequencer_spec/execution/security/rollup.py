@@ -137,9 +137,9 @@ class SecuredRollup:
         if len(self.assertions) == self.closed < len(self.segments):
             self.closed += block.time_ms >= self.segments[-1].opened.time_ms + SEGMENT_MS
 
-    def make_liable(self, accounts: Sequence[Address], height: Height) -> None:
+    def make_liable(self, accounts: Sequence[Address], height: Height, heights: int = MAX_DECIDE_WITHIN) -> None:
         """W5."""
-        self.liable |= dict.fromkeys(accounts, height + MAX_DECIDE_WITHIN)
+        self.liable |= {account: max(self.liable.get(account, 0), height + heights) for account in accounts}
 
     def list_liable(self, height: Height) -> list[Address]:
         """Return the accounts whose stake the block at this height must not release (W5)."""

@@ -126,12 +126,11 @@ def _add_times(suite: Suite) -> None:
     s.push(*(lane := s.chain(s.a, 2))).propose(block := s.block(1, None, lane[0])).certify(NOTARIZE, block)
     s.wait(10).certify(FINALIZE, block).expect(PROPOSES).expect_block(1, lane[1])
 
-    for name, count, is_development, has_executors in (
-        ("An interactive network keeps the pace after two final batches", 2, True, False),
-        ("A development network with executors keeps the pace after a lone final batch", 1, True, True),
-        ("A public network keeps the pace after a lone final batch", 1, False, False),
+    for name, count, is_development in (
+        ("An interactive network keeps the pace after two final batches", 2, True),
+        ("A public network keeps the pace after a lone final batch", 1, False),
     ):
-        s = suite.negative(name, "P4", leads=2, is_development=is_development, has_executors=has_executors)
+        s = suite.negative(name, "P4", leads=2, is_development=is_development)
         s.push(*(lane := s.chain(s.a, count + 1))).commit(lane[-2]).expect_after(50 * count, PROPOSES)
 
     s = suite.case("A leader that lacks a weakly held batch proposes after one view timeout", "P4", leads=1)

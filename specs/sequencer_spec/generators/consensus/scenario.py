@@ -30,14 +30,13 @@ def make_genesis(
     powers: Sequence[int] = (1, 1, 1, 1),
     has_l1: bool = False,
     is_development: bool = False,
-    has_executors: bool = False,
     **parameters: Any,
 ) -> Genesis:
-    """Return a genesis with one funded account, and with one rollup unless it `has_executors`."""
+    """Return a genesis with one funded account and one rollup."""
     genesis = replace(
         samples.GENESIS,
         validators=samples.list_validators(*powers),
-        rollups=samples.GENESIS.rollups[: None if has_executors else 1],
+        rollups=samples.GENESIS.rollups[:1],
         fee_balances=((samples.ALICE, 10**9),),
         parameters=Parameters(**parameters),
         is_development=is_development,

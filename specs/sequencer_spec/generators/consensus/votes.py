@@ -57,6 +57,9 @@ def _add_first_votes(suite: Suite) -> None:
     s = suite.negative("A block with the reserved flag is nullified", "V9.1 V10.3 V11.1 V11.2")
     s.propose(s.block(1, flags=1)).expect("nullify")
 
+    s = suite.case("A block with the lagging flag is valid", "V9")
+    s.propose(s.block(1, flags=8)).expect("notarize")
+
 
 def _add_parents(suite: Suite) -> None:
     s = suite.negative("The vote waits for the parent's notarization", "V3.1")

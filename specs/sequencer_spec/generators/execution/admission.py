@@ -159,7 +159,6 @@ def _(s: Scenario) -> None:
     unbalanced, forward = leg(ALPHA, op("burn", "usd", 1)), put(ALPHA, value=ref(9, "value"))
     cycle = leg(DELTA, op("read", "kv/n")), put(ALPHA, value=ref(0, "value")), put(DELTA, value=ref(1, "value"))
     s.bundle(put(ALPHA), window=(2, 1), changes={"network_id": bytes(32)}, expect="WRONG_CHAIN")
-    s.bundle(leg(ALPHA, entries=[b"a"]), window=(2, 1), expect="BAD_WINDOW")
     s.bundle(leg(0, entries=[b"a"]), expect="UNKNOWN_ROLLUP")
     s.bundle(leg(0), put(99), expect="MALFORMED")
     s.bundle(put(99), within=1, expect="UNKNOWN_ROLLUP")

@@ -69,7 +69,9 @@ class Blocks:
 
     def bundle(self, *legs: Leg, **changes: Any) -> Bundle:
         """Return an ordinary bundle of Alice."""
-        return replace(Bundle(self.genesis.network_id, ALICE, 0, 0, 1, 9999, 0, (), legs or (put(ALPHA),)), **changes)
+        return replace(
+            Bundle(self.genesis.network_id, ALICE, 0, 0, 1, 2**32 - 1, 0, (), legs or (put(ALPHA),)), **changes
+        )
 
     def outer(self, **changes: Any) -> Bundle:
         return make_outer(self.genesis, **changes)

@@ -26,7 +26,7 @@ from sequencer_spec.generators.plugins import PLUGIN_VMS
 from sequencer_spec.hashing import ZERO_DIGEST
 from sequencer_spec.item_checks import check_item
 from sequencer_spec.types.attestation import ExecutorCertificate, VerdictAttestation
-from sequencer_spec.types.block import compute_flags, make_base_header
+from sequencer_spec.types.block import FLAG_LAGGING, compute_flags, make_base_header
 from sequencer_spec.types.commitment import ExecutionEntry
 from sequencer_spec.types.genesis import Genesis
 from sequencer_spec.types.outcome import ItemResult, Status
@@ -40,6 +40,7 @@ DESCRIPTION = """
     and the view is further increased by the block's `skipped_views` if it has that field. Its parent_view is
     the parent's view, parent_digest is the parent's digest, time_ms is 1000 more than the parent's, and flags marks a
     closing block (E3). The parent of the block after a closing one is the base header of the next epoch (E5).
+    With `is_lagging`, the block and the unlisted ones before it also have the lagging flag (O1).
     `restart` asks a node to restart from its stored state just before the block, which must change no result.
     Fields named `text` are comments.
     Output: `blocks` has one element for each listed block. "Since" below means since the previous listed block, or
@@ -91,7 +92,12 @@ class Chain:
         return {SYSTEM_NAMESPACE: SYSTEM_NAME, **self.state.rollups.names}
 
     def execute(
-        self, items: list[bytes], get_shares: ShareSource, skipped_views: int = 0, interval_ms: int = BLOCK_INTERVAL_MS
+        self,
+        items: list[bytes],
+        get_shares: ShareSource,
+        skipped_views: int = 0,
+        is_lagging: bool = False,
+        interval_ms: int = BLOCK_INTERVAL_MS,
     ) -> list[ItemResult]:
         """Execute the next block, or raise `InvalidError` if it lacks decryption shares."""
         parent, height, epochs = self.header, self.header.height + 1, self.state.epochs
@@ -104,11 +110,14 @@ class Chain:
             parent_digest=parent.digest,
             parent_view=parent.view,
             time_ms=parent.time_ms + interval_ms,
-            flags=compute_flags(parent, parent.time_ms + interval_ms, epochs.closing_time_ms),
+            flags=compute_flags(parent, parent.time_ms + interval_ms, epochs.closing_time_ms)
+            | FLAG_LAGGING * is_lagging,
         )
         checked = [(item, check_item(item, self.state.genesis)) for item in items]
         header = self.header
-        begin_block(self.state, BlockPosition(height, header.time_ms, header.is_closing, header.view, parent.view))
+        begin_block(
+            self.state, BlockPosition(height, header.time_ms, header.is_closing, header.view, parent.view, is_lagging)
+        )
         decryption = admit_encrypted_bundles(self.state, checked)
         results = apply_items(self.state, checked, decryption, get_shares(decryption))
         results += end_block(self.state)
@@ -166,7 +175,10 @@ def run_until(chain: Chain, block: Json) -> Json:
             chain.header = state.genesis.header
         try:
             results = chain.execute(
-                items, read_shares(block), block.get("skipped_views", 0) if height == block["height"] else 0
+                items,
+                read_shares(block),
+                block.get("skipped_views", 0) if height == block["height"] else 0,
+                block.get("is_lagging", False),
             )
         except InvalidError:
             return {"height": height, "waiting": True}

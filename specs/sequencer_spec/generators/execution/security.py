@@ -294,9 +294,9 @@ def _(s: Scenario) -> None:
     _expect(s, frauds=1, slashed=FAULTY)
 
 
-@SECURITY.case("stake is released 256 heights after its last signature if all steps are final", "W5.5", **_SHORT_EPOCHS)
+@SECURITY.case("stake is released 256 heights after its last assertion if all steps are final", "W5.5", **_SHORT_EPOCHS)
 def _(s: Scenario) -> None:
-    s.yes(s.bundle(PAY))
+    _escape(s, PAY)
     s.advance(2)
     _assert(s, _get_truth(s))
     run(s, BOB, "unbond", BOND)

@@ -160,7 +160,7 @@ def _(s: Scenario) -> None:
     s.advance(10, restart=True)
 
 
-@BLOCKING.case("the blocking limit is at least the minimum decide_within", "A25.1", max_blocking_heights=1)
+@BLOCKING.case("the blocking limit is at least the minimum decide_within", "A25.1", max_blocking_ticks=1)
 def _(s: Scenario) -> None:
     s.hold(expect="TIMEOUT:delta", at=7)
     s.bundle(put(ALPHA, value=2), at=7)
@@ -273,3 +273,17 @@ def _(s: Scenario) -> None:
 def _(s: Scenario) -> None:
     s.bundle(put(ALPHA), put(DELTA), payer=BOB, expect="DEPOSIT_UNFUNDED")
     s.hold(expect="PENDING")
+
+
+@TIMEOUTS.case("blocks that take a quarter of a tick do not shorten a deadline", "A55.1", idle_ms=4_000)
+def _(s: Scenario) -> None:
+    s.bundle(put(DELTA), within=6, expect="TIMEOUT:delta", at=22)
+    s.advance(10, restart=True)
+    s.advance(12)
+
+
+@TIMEOUTS.case("lagging blocks hardly count", "A55.1")
+def _(s: Scenario) -> None:
+    s.bundle(put(DELTA), within=6, expect="TIMEOUT:delta", at=56)
+    s.advance(50, is_lagging=True)
+    s.advance(5)

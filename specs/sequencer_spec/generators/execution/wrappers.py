@@ -192,7 +192,7 @@ def _(s: Scenario) -> None:
     _add(s, [replace(first, operations=(op("transact", 100_000),)), second], expect="PENDING")
 
 
-@WRAPPERS.case("a timeout suspends a geth rollup that has had its assumption for 2 s", "A13.1")
+@WRAPPERS.case("a timeout suspends a geth rollup that has had its assumption for the grace period", "A13.1")
 def _(s: Scenario) -> None:
     wrap(s, pay(GETH), within=6, expect="TIMEOUT:geth")
     s.advance(7)

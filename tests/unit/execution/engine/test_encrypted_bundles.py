@@ -160,7 +160,7 @@ def encrypt_other(harness: DecryptingHarness, bundle: Bundle, **fields: Any) -> 
 MALFORMED: list[tuple[str, Callable[[DecryptingHarness, Bundle], Bundle]]] = [
     ("WRONG_RECIPIENTS", lambda _, b: make_encrypted_bundle(b"", b, [OTHER_RECIPIENTS], SEED)),
     ("BAD_CIPHERTEXT", lambda h, b: replace_leg(h.encrypt(b), entries=(h.recipients.digest,))),
-    ("BAD_CIPHERTEXT", lambda h, b: structs.replace(h.encrypt(b), valid_until=99)),
+    ("BAD_CIPHERTEXT", lambda h, b: structs.replace(h.encrypt(b), valid_until=2**39)),
     ("BAD_CIPHERTEXT", make_bad_body),
     ("BAD_CIPHERTEXT", lambda h, b: encrypt_raw(h, b, b"no padding")),
     ("BAD_PLAINTEXT:UNKNOWN_KIND", lambda h, b: encrypt_raw(h, b, pad(b""))),

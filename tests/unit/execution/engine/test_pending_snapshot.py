@@ -60,8 +60,8 @@ def test_R2_pending_bundle_with_a_forged_field_is_rejected(field: str) -> None:
     index = PendingRecord.__struct_fields__.index(field)
     entry = list(elements[PENDING][0][1])
     if field == "participants":
-        rollup, horizon, ancestors, known_height, known_ms, _ = entry[index][0]
-        entry[index] = ((rollup, horizon, ancestors, known_height, known_ms, ()), *entry[index][1:])
+        rollup, horizon, ancestors, known_tick, _ = entry[index][0]
+        entry[index] = ((rollup, horizon, ancestors, known_tick, ()), *entry[index][1:])
     else:
         entry[index] = 2 if field == "status" else entry[index] + 1
     elements[PENDING] = ((elements[PENDING][0][0], tuple(entry), *elements[PENDING][0][2:]),)

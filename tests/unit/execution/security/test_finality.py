@@ -139,7 +139,7 @@ def test_W3_user_leaves_despite_false_noes_and_silence() -> None:
     log.run(log.bundle(send(USER, 7), within=8))
     assert log.run(log.bundle(send(USER, FUNDS)))[0].status is Status.PENDING
     for _ in range(8):
-        log.run()
+        log.run(step_ms=500)
     assert log.validator.is_suspended(GAMMA)
     assertion = log.make_assertion()
     assert log.upload(AccountAssertion(assertion), SEATS[2]) == "UPLOAD_NOT_ALLOWED"
@@ -219,11 +219,11 @@ def test_W5_unbonded_seat_does_not_count_and_its_stake_waits_for_finality() -> N
     assert (log.attest(assertion), log.validator.lacks_bond(GAMMA, 0)) == ("UNBONDED", True)
 
     def release() -> int:
-        """Return the stake that is still held after its unbonding period, a thousand blocks from now."""
+        """Return the stake that is still held after its unbonding period, 100,000 blocks from now."""
         system, account = Journal(log.validator.get_state(SYSTEM_NAMESPACE)), SEATS[0].public_key
         system.set("epoch", 100)
         for time_ms in (1, 10):
-            block = BlockContext(log.validator.height + 1_000, log.validator.time_ms + time_ms)
+            block = BlockContext(log.validator.height + 100_000, log.validator.time_ms + time_ms)
             pay_out_unbonded(system, block, get_staking_rules(log.genesis))
         return read_stake(system.get, account).unbonding
 

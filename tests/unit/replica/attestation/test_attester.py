@@ -176,7 +176,7 @@ def test_A11_idle_rollup_signs_its_roots_again_before_they_expire(gamma: Atteste
 def suspend(harness: AttesterHarness, rollup: RollupId) -> None:
     """Suspend a rollup by letting one of its bundles time out."""
     harness.on_block(harness.chain.order(harness.chain.sign(put(rollup, "x"), decide_within=6)))
-    harness.run_empty(6)
+    harness.run_empty(6, step_ms=500)
     assert harness.engine.is_suspended(rollup)
 
 

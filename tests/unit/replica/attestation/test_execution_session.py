@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections import Counter
 
+import pytest
+
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.transaction import Transaction, decode_transaction, sign_transaction
 from sequencer.protocol.host import execution_api as api
@@ -154,13 +156,14 @@ async def test_A38_state_does_not_grow_over_10_000_transactions() -> None:
     assert (client.nonces[ALICE], len(set(sizes))) == (10_000, 1)
 
 
-def test_A13_timeout_suspends_a_geth_rollup_only_after_two_seconds() -> None:
+@pytest.mark.parametrize(("step_ms", "blocks"), [(25, 101), (500, 6), (3_600_000, 6)])
+def test_A55_neither_fast_blocks_nor_a_halt_shorten_a_deadline(step_ms: int, blocks: int) -> None:
     network = Network()
-    for step_ms in (99, 100):
-        network.tick(bundle := network.bundle(make(), within=20))
-        for _ in range(20):
-            network.add(step_ms=step_ms)
-        assert (network.reasons[bundle.id], network.validator.is_suspended(GAMMA)) == ("TIMEOUT:gamma", step_ms == 100)
+    network.tick(bundle := network.bundle(make(), within=6))
+    for _ in range(blocks):
+        assert bundle.id not in network.reasons
+        network.add(step_ms=step_ms)
+    assert (network.reasons[bundle.id], network.validator.is_suspended(GAMMA)) == ("TIMEOUT:gamma", True)
 
 
 def test_A36_transaction_from_the_courier_is_rejected() -> None:

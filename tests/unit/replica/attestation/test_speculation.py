@@ -131,7 +131,7 @@ def test_A16_committed_dependency_stays_satisfied_beyond_the_lookback_window(har
     old = harness.chain.sign(put(ALPHA, "a"))
     harness.chain.order(old)
     for _ in range(DEPENDENCY_HEIGHTS - 1):
-        harness.chain.order()
+        harness.chain.add(step_ms=500)
     waiting = harness.chain.sign(put(GAMMA, "x"), put(DELTA, "z"), decide_within=100, deps=(old.id,))
     dependent = harness.chain.sign(put(GAMMA, "y", AtLeast("kv/x", 1)))
     harness.chain.order(waiting, dependent)
@@ -151,13 +151,13 @@ def test_A13_bundle_waiting_for_a_suspended_rollup_is_predicted_to_abort(harness
     stalled = harness.chain.sign(put(GAMMA, "x"), put(DELTA, "z1"), decide_within=6)
     harness.chain.order(stalled)
     for _ in range(3):
-        harness.chain.add()
+        harness.chain.add(step_ms=500)
     late = harness.chain.sign(put(GAMMA, "x"), put(DELTA, "z2"))
     dependent = harness.chain.sign(put(GAMMA, "y", AtLeast("kv/x", 1)))
     harness.chain.order(late, dependent)
     assert harness.predict()[dependent.id].verdict is Verdict.YES
-    harness.chain.add()
-    assert harness.chain.add().decisions[0].reason == "TIMEOUT:gamma,delta"
+    harness.chain.add(step_ms=500)
+    assert harness.chain.add(step_ms=500).decisions[0].reason == "TIMEOUT:gamma,delta"
     assert harness.gamma.is_suspended(DELTA)
     assert harness.predict()[dependent.id].verdict is Verdict.NO
 

@@ -18,7 +18,7 @@ from sequencer.replica.relays.inbox_relay import MAX_RANGES
 from tests.support.core import evm
 from tests.support.core.committee import PARAMETERS, TOKEN_SCHEME, VERIFY, at, make_genesis, make_payer, make_signer
 from tests.support.core.inbox import L1_KEYS, L1_SENDER, add_l1
-from tests.support.core.replicas import ReplicaCluster, assert_prefixes, is_executed, make_bundle
+from tests.support.core.replicas import ReplicaCluster, assert_prefixes, is_executed, is_running_evm, make_bundle
 
 GENESIS = add_l1(
     replace(
@@ -192,7 +192,7 @@ class SlowEvmCluster(BridgeCluster):
         self._blocks: list[InboxRange] = []
 
     def _post(self, index: int, delay_ms: int, event: events.Event) -> None:
-        is_slow = isinstance(event, events.Continued) and self.replicas[index].engine.is_running_evm
+        is_slow = isinstance(event, events.Continued) and is_running_evm(self.replicas[index])
         super()._post(index, SLICE_MS if is_slow else delay_ms, event)
 
     def submit_loop(self, gas: int) -> bytes:

@@ -21,7 +21,7 @@ from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.outcome import Reason, Status
 from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS
 from sequencer.protocol.primitives import Digest
-from sequencer.sdk.builder import DEFAULT_DECIDE_WITHIN, DEFAULT_VALID_HEIGHTS
+from sequencer.sdk.builder import DEFAULT_DECIDE_WITHIN, choose_valid_until
 
 PLAIN_NONCE_KEY = 0
 """Plain wrappers share a nonce key, which keeps them in order. Bundles use the others."""
@@ -70,7 +70,7 @@ class Payer:
         genesis, height = self._node.genesis, self._node.get_executed_state().height
         within = 0 if nonce_key == PLAIN_NONCE_KEY else max(DEFAULT_DECIDE_WITHIN, genesis.item_rules.min_decide_within)
         sequence = self._backend.get_pending_sequence(self.address, nonce_key)
-        window = height, height + DEFAULT_VALID_HEIGHTS
+        window = height, choose_valid_until()
         return Bundle(genesis.network_id, self.address, nonce_key, sequence, *window, within, (), legs)
 
     def check_funds(self, legs: tuple[Leg, ...], nonce_key: int) -> None:

@@ -183,7 +183,7 @@ class ProposalMonitor(DecisionMonitor):
         if header.time_ms != voting.compute_block_time(parent, now.wall_ms):
             report("P5", view, node.index, "block time does not follow from the clock and the parent's time")
         received_ms = model.proposals[parent.view][1] if parent.view in model.proposals else 0
-        if parent.flags:
+        if parent.is_closing or parent.is_suffix:
             due_ms = model.entered_ms  # A suffix block is not paced (E4).
         elif header.cut == parent.cut:
             due_ms = model.entered_ms + self._get_idle_ms(model, parent)

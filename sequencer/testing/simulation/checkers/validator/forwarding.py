@@ -85,7 +85,9 @@ class ForwardingMonitor(DecisionMonitor):
     def _is_voting(self, node: SimulatedNode, hello: Hello) -> bool:
         """Return false for an observer, and once the closing block is final or the epoch is over (E4, E6)."""
         finalized = self._history.headers.get(hello.finalized_digest)
-        is_over = hello.newest_epoch > hello.epoch or (finalized is not None and finalized.flags != 0)
+        is_over = hello.newest_epoch > hello.epoch or (
+            finalized is not None and (finalized.is_closing or finalized.is_suffix)
+        )
         return not is_over and node.replica is not None and node.replica.observer_reason is None
 
     def on_decided(
