@@ -463,7 +463,7 @@ class LegStep(StrictStruct, frozen=True):
     """A transaction to simulate after the previous ones. It names its nonce and its fees."""
 
     call: CallObject
-    inbox: Annotated[tuple[tuple[Hash, Payload], ...], Meta(max_length=MAX_MESSAGES)] = ()
+    inbox: Annotated[tuple[tuple[Hash, Payload], ...], Meta(max_length=MAX_MESSAGES + 1)] = ()
     """The key and the payload of each message that it can take."""
     is_admitted: bool = False
     """Whether the caller has checked the sender and the base fee. The sender then skips to the nonce of the call."""

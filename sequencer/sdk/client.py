@@ -532,7 +532,7 @@ class Client(RpcCaller):
             payer,
             self.genesis,
             await self.get_committees(),
-            0,
+            sum(signed.bundle.declared_gas.values()),
             signed.bundle.max_price,
         )
 

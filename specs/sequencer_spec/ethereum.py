@@ -17,7 +17,7 @@ from sequencer_spec.types.primitives import Digest
 
 MIN_BASE_FEE = 10**9
 MARKER_ADDRESS = (0xB0D1).to_bytes(20)
-PLAINTEXT_MARKER_ADDRESS = (0xE2C0).to_bytes(20)
+PAYER_MARKER_ADDRESS = (0xE2C0).to_bytes(20)
 DELEGATION_PREFIX = b"\xef\x01\x00"
 CURVE_ORDER = 0xFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFEBAAEDCE6AF48A03BBFD25E8CD0364141
 
@@ -128,9 +128,9 @@ class Transaction:
         return [keys for address, keys in self.access_list if address == MARKER_ADDRESS]
 
     @property
-    def plaintext_markers(self) -> list[tuple[bytes, ...]]:
-        """The storage keys of each plaintext marker (H5)."""
-        return [keys for address, keys in self.access_list if address == PLAINTEXT_MARKER_ADDRESS]
+    def payer_markers(self) -> list[tuple[bytes, ...]]:
+        """The storage keys of each payer marker (H5)."""
+        return [keys for address, keys in self.access_list if address == PAYER_MARKER_ADDRESS]
 
     def _encode(self, *suffix: int | None) -> bytes:
         body: bytes = rlp.encode([*(getattr(self, name) for name in _UNSIGNED_FIELDS[self.type]), *suffix])

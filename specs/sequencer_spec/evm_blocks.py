@@ -112,18 +112,9 @@ def make_header(
         gas_limit=parent.gas_limit,
         gas_used=gas_used,
         timestamp=timestamp,
-        extra_data=compute_excess(parent, gas_used, timestamp, parameters).to_bytes(32).lstrip(b"\0"),
         prev_randao=keccak(parent.hash),
         base_fee=compute_base_fee(parent, parameters),
     )
-
-
-def compute_excess(parent: Header, gas_used: int, timestamp: int, parameters: Parameters) -> int:
-    """Return the excess of the block after `parent` (A42)."""
-    target = (parameters.evm_gas_per_second + 1) // 2
-    tolerance = parameters.evm_gas_burst + target
-    excess = parent.excess + gas_used - target * (timestamp - parent.timestamp)
-    return min(max(0, excess), tolerance + parameters.max_price_exponent * 16 * target)
 
 
 def compute_base_fee(parent: Header, parameters: Parameters) -> int:

@@ -46,7 +46,7 @@ class Tag(bytes, enum.Enum):
     ACCOUNT_KEY = b"ssq-akey"
     RECIPIENTS = b"ssq-rcpt"
     ENCRYPTION_LABEL = b"ssq-labl"
-    PLAINTEXT_MARKER = b"ssq-mark"
+    PAYER_MARKER = b"ssq-mark"
     PVSS_DEALING = b"ssq-deal"
     PVSS_SHARE = b"ssq-shar"
     PVSS_KEY = b"ssq-ekey"

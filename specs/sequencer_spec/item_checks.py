@@ -30,7 +30,7 @@ from sequencer_spec.types.control import (
     read_control,
 )
 from sequencer_spec.types.directory import ExecutorKey, RollupRequest
-from sequencer_spec.types.encryption import compute_plaintext_marker, get_declared_gas
+from sequencer_spec.types.encryption import compute_payer_marker, get_declared_gas
 from sequencer_spec.types.genesis import DATA_VM, EVM_VM, GETH_VM, Genesis, Security
 from sequencer_spec.types.item import CertifiedRange, CheckedEntry, CheckedItem, EvmBundle, SignedBundle
 from sequencer_spec.types.outcome import Reason, Rejection
@@ -90,7 +90,7 @@ def _check_array(value: Any, genesis: Genesis, marker: Digest | None) -> Checked
             _, terms, raws = convert(value, tuple[U64, EvmTerms, Annotated[tuple[bytes, ...], Range(1, MAX_LEGS)]])
             bundle = check_transactions(raws, terms, genesis)
             markers = [(marker,)] if marker else []
-            check(all(leg.plaintext_markers == markers for leg in bundle.transactions), Reason.BAD_BINDING)
+            check(all(leg.payer_markers == markers for leg in bundle.transactions), Reason.BAD_BINDING)
             return bundle
 
 
@@ -170,14 +170,19 @@ def check_plaintext(item: bytes, encrypted: Bundle, genesis: Genesis) -> Checked
     """H5."""
     if item[:2] not in (b"\x93\x01", b"\x93\x07"):
         return Rejection(Reason.UNKNOWN_KIND)
-    checked = check_item(item, genesis, compute_plaintext_marker(encrypted))
+    checked = check_item(item, genesis, compute_payer_marker(encrypted))
     if isinstance(checked, EvmBundle) and sum(leg.gas for leg in checked.transactions) > get_declared_gas(encrypted):
         return Rejection(Reason.OVERSIZE)
     if isinstance(checked, SignedBundle):
         inner = checked.bundle
-        if inner.is_system or any(leg.gas for leg in inner.legs):
+        is_mixed = any(leg.gas and not genesis.get_rollup(leg.rollup).executors for leg in inner.legs)
+        if inner.is_system or (is_mixed and (inner.decide_within > 0 or not inner.no_wait)):
             return Rejection(Reason.UNKNOWN_ROLLUP)
         if (inner.payer, inner.nonce_key, inner.sequence) != (encrypted.payer, encrypted.nonce_key, encrypted.sequence):
+            return Rejection(Reason.BAD_BINDING)
+        if (gas := sum(leg.gas for leg in inner.legs)) > get_declared_gas(encrypted):
+            return Rejection(Reason.OVERSIZE)
+        if gas and not all(each.transaction.payer_markers for each in wrappers.list_transactions(inner, genesis)):
             return Rejection(Reason.BAD_BINDING)
     return checked
 
@@ -355,7 +360,8 @@ def _check_wrapper(bundle: Bundle, genesis: Genesis) -> None:
         check(leg.sender != wrappers.COURIER, Reason.BAD_SIGNATURE)
         has_own_fees = genesis.get_rollup(rollup).vm != EVM_VM or (genesis.is_development and rollup in embedded)
         check(leg.max_fee >= MIN_BASE_FEE or has_own_fees, Reason.UNDERPRICED)
-        check(not leg.plaintext_markers and inbox.FORCED_ONLY_ADDRESS not in dict(leg.access_list), Reason.BAD_BINDING)
+        check(leg.payer_markers in ([], [(compute_payer_marker(bundle),)]), Reason.BAD_BINDING)
+        check(inbox.FORCED_ONLY_ADDRESS not in dict(leg.access_list), Reason.BAD_BINDING)
         check(not leg.markers if is_plain else leg.type != 4, Reason.BAD_BINDING)
     if not is_plain:
         _check_bound_wrapper(bundle, wrapped, genesis)

@@ -68,7 +68,8 @@ def check_capacity(block: OpenBlock, item: PendingItem, bundle: Bundle, aborts_e
     """Require gas (A36, W4) and room for a step (W6), and for a bundle that runs, room to wait and to send (A19)."""
     if item.origin is Origin.FORCED:
         return None
-    if rejection := check_gas(block, bundle):
+    is_prepaid = item.origin is Origin.DECRYPTED and bundle.declared_gas  # Its encrypted bundle had this gas (H8).
+    if not is_prepaid and (rejection := check_gas(block, bundle)):
         return rejection
     for rollup, context in block.supervisor.contexts.items():
         if rollup in bundle.rollups and (rejection := segments.check_room(context, bundle)):

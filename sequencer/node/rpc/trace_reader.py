@@ -22,8 +22,8 @@ from sequencer.protocol.ethereum.transaction import (
 )
 from sequencer.protocol.items.attestation import ExecutorCertificate, VerdictAttestation
 from sequencer.protocol.items.bundle import Bundle
-from sequencer.protocol.items.encrypted_bundle import compute_plaintext_marker
-from sequencer.protocol.items.evm_bundle import PLAINTEXT_MARKER_ADDRESS, EvmBundle, EvmItem
+from sequencer.protocol.items.encrypted_bundle import compute_payer_marker
+from sequencer.protocol.items.evm_bundle import PAYER_MARKER_ADDRESS, EvmBundle, EvmItem, get_payer_markers
 from sequencer.protocol.items.item import (
     CheckedItem,
     ItemKind,
@@ -110,24 +110,23 @@ def _find_decision(decided: ExecutedBlock, bundle_id: Digest) -> Decision | None
 
 def _find_plaintext(block: ExecutedBlock, encrypted: Bundle) -> Digest | None:
     """Return the id of the plaintext that is bound to an admitted bundle, if that is an encrypted one (H5)."""
-    marker = compute_plaintext_marker(encrypted)
+    marker = compute_payer_marker(encrypted)
     for item, result in zip(block.plaintexts if encrypted.is_encrypted else (), block.results, strict=False):
         header = peek_bundle_header(item)
-        if marker == (_read_marker(item) if header is None else compute_plaintext_marker(header)):
+        if marker == (_read_marker(item) if header is None else compute_payer_marker(header)):
             return result.item_id
     return None
 
 
 def _read_marker(item: bytes) -> Digest | None:
-    """Return the plaintext marker of an item's first Ethereum transaction, if it has one."""
-    if PLAINTEXT_MARKER_ADDRESS not in item:
+    """Return the payer marker of an item's first Ethereum transaction, if it has one."""
+    if PAYER_MARKER_ADDRESS not in item:
         return None
     try:
         transaction = parse_transaction(decode(item, EvmItem, "item").transactions[0])
     except (DecodeError, InvalidTransactionError):
         return None
-    entries = (keys for address, keys in transaction.access_list if address == PLAINTEXT_MARKER_ADDRESS)
-    return next((keys[0] for keys in entries if keys), None)
+    return next((keys[0] for keys in get_payer_markers(transaction) if keys), None)
 
 
 def _find_certificates(
@@ -175,7 +174,7 @@ def _get_kind(leaf: bytes) -> int:
 
 
 def _check_item(item: bytes, genesis: Genesis) -> CheckedItem:
-    """Decode an item of the log. Its signatures and its plaintext marker are not verified again."""
+    """Decode an item of the log. Its signatures and its payer marker are not verified again."""
     if len(item) > MAX_ITEM_BYTES:
         return check_mined_item(item, genesis.item_rules)
     return check_item(item, genesis.item_rules, _accept_any_signature, _read_marker(item))

@@ -46,11 +46,10 @@ class Security(str, enum.Enum):
     """Value leaves only after validators have verified a proof of execution."""
 
 
-Feature: TypeAlias = Literal["registration", "encryption", "bridge", "calls", "controls", "escapes"]
+Feature: TypeAlias = Literal["registration", "bridge", "calls", "controls", "escapes"]
 
 REFUSALS: dict[Feature, str] = {
     "registration": "cannot register, because only the genesis can make validators run an EVM, a plug-in or proofs",
-    "encryption": "cannot take encrypted bundles, because anyone could resend their transactions after an abort",
     "bridge": "has no bridge to the L1, because it has no balances that validators can read or check",
     "calls": "cannot join a call group, because validators do not run Ethereum contracts for it",
     "controls": "has no test controls, because validators do not hold Ethereum accounts for it",
@@ -69,8 +68,6 @@ class Kind:
     """None if the rollup has no executors."""
     registration: bool = False
     """It can join a running network (A51)."""
-    encryption: bool = False
-    """Its legs can be in an encrypted bundle (H5)."""
     bridge: bool = False
     """It can hold L1 ether, if its VM has balances (B6, W14)."""
     calls: bool = False
@@ -170,18 +167,18 @@ class Kind:
 
 
 KINDS = (
-    Kind("embedded built-in", OPERATION_VMS, None, registration=True, encryption=True, bridge=True),
-    Kind("embedded plug-in", (PLUGIN,), None, encryption=True, bridge=True),
-    Kind("embedded EVM", (EVM_VM,), None, encryption=True, bridge=True, calls=True, controls=True),
-    Kind("data", (DATA_VM,), None, registration=True, encryption=True),
-    Kind("attested built-in", OPERATION_VMS, Security.ATTESTED, registration=True, encryption=True),
-    Kind("attested plug-in", (PLUGIN,), Security.ATTESTED, registration=True, encryption=True),
+    Kind("embedded built-in", OPERATION_VMS, None, registration=True, bridge=True),
+    Kind("embedded plug-in", (PLUGIN,), None, bridge=True),
+    Kind("embedded EVM", (EVM_VM,), None, bridge=True, calls=True, controls=True),
+    Kind("data", (DATA_VM,), None, registration=True),
+    Kind("attested built-in", OPERATION_VMS, Security.ATTESTED, registration=True),
+    Kind("attested plug-in", (PLUGIN,), Security.ATTESTED, registration=True),
     Kind("attested EVM", (EVM_VM,), Security.ATTESTED, registration=True),
     Kind("geth", (GETH_VM,), Security.ATTESTED, registration=True),
-    Kind("optimistic built-in", OPERATION_VMS, Security.OPTIMISTIC, encryption=True, bridge=True, escapes=True),
-    Kind("optimistic plug-in", (PLUGIN,), Security.OPTIMISTIC, encryption=True, bridge=True, escapes=True),
+    Kind("optimistic built-in", OPERATION_VMS, Security.OPTIMISTIC, bridge=True, escapes=True),
+    Kind("optimistic plug-in", (PLUGIN,), Security.OPTIMISTIC, bridge=True, escapes=True),
     Kind("optimistic EVM", (EVM_VM,), Security.OPTIMISTIC, bridge=True, escapes=True),
-    Kind("validity", (PAYMENT_VM,), Security.VALIDITY, encryption=True, bridge=True, escapes=True),
+    Kind("validity", (PAYMENT_VM,), Security.VALIDITY, bridge=True, escapes=True),
 )
 
 

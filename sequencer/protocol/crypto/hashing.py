@@ -53,7 +53,7 @@ class Tag(bytes, enum.Enum):
     RECIPIENTS = b"ssq-rcpt"
     ACCOUNT_KEY = b"ssq-akey"
     ENCRYPTION_LABEL = b"ssq-labl"
-    PLAINTEXT_MARKER = b"ssq-mark"
+    PAYER_MARKER = b"ssq-mark"
     PVSS_DEALING = b"ssq-deal"
     PVSS_SHARE = b"ssq-shar"
     PVSS_KEY = b"ssq-ekey"

@@ -1,7 +1,7 @@
 """The base fee of an EVM rollup, which is the price of its gas (A42).
 
 Each header holds the excess in its extra data, so the header determines the base fee of the next block. An embedded
-rollup copies the excess from the system state. An external one cannot read that state, and counts its own gas.
+rollup copies the excess from the system state. On an external one it stays zero, because wrappers pay for congestion.
 """
 
 from __future__ import annotations
@@ -16,8 +16,8 @@ def compute_next_base_fee(parent: Header, parameters: Parameters) -> int:
     return make_price_rule(Resource.GAS, parameters).compute_price(_read_excess(parent))
 
 
-def compute_excess(parent: Header, gas_used: int, timestamp: int, parameters: Parameters) -> int:
-    """Return the excess of the block after `parent` on an external rollup."""
+def predict_excess(parent: Header, gas_used: int, timestamp: int, parameters: Parameters) -> int:
+    """Return the excess of a simulated block after `parent` on an embedded rollup, from its gas alone."""
     rule = make_price_rule(Resource.GAS, parameters)
     return rule.limit_excess(_read_excess(parent) + gas_used - rule.target * (timestamp - parent.timestamp))
 

@@ -45,11 +45,9 @@ def compute_label(header: Bundle | BundleHeader, gas: int) -> Digest:
     return hash_tagged(Tag.ENCRYPTION_LABEL, header.network_id, encode(fields))
 
 
-def compute_plaintext_marker(header: Bundle | BundleHeader) -> Digest:
-    """Return the access list key that binds an Ethereum transaction to an encrypted bundle's sequence number (H5)."""
-    return hash_tagged(
-        Tag.PLAINTEXT_MARKER, header.network_id, encode((header.payer, header.nonce_key, header.sequence))
-    )
+def compute_payer_marker(header: Bundle | BundleHeader) -> Digest:
+    """Return the access list key that binds an Ethereum transaction to a payer's sequence number (H5)."""
+    return hash_tagged(Tag.PAYER_MARKER, header.network_id, encode((header.payer, header.nonce_key, header.sequence)))
 
 
 def pad(item: bytes) -> bytes:
@@ -70,7 +68,7 @@ def make_encrypted_bundle(
 
     Args:
         item: A signed bundle with the payer, nonce key and sequence number of `header`, or Ethereum transactions that
-            carry `compute_plaintext_marker(header)`.
+            carry `compute_payer_marker(header)`.
         header: The public fields.
         recipients: Those of one or two committees. Equal recipients get one ciphertext.
         seed: 32 secret random bytes, which may be reused for other items.

@@ -39,7 +39,7 @@ from sequencer.protocol.primitives import Digest, Height, Nonce, QueueKey, Rollu
 EVM_BUNDLE_KIND = 7
 MAX_CONDITIONS = 256
 EVM_ACCOUNT_BYTES = ADDRESS_BYTES + 4
-PLAINTEXT_MARKER_ADDRESS = (0xE2C0).to_bytes(ADDRESS_BYTES)
+PAYER_MARKER_ADDRESS = (0xE2C0).to_bytes(ADDRESS_BYTES)
 """An access list entry for this address makes a transaction valid only inside one encrypted bundle (H5)."""
 
 
@@ -294,12 +294,12 @@ def parse_evm_item(item: bytes, rules: ItemRules) -> ParsedEvmItem | Rejection:
 def check_parsed_item(
     parsed: ParsedEvmItem,
     rules: ItemRules,
-    plaintext_marker: Digest | None = None,
+    payer_marker: Digest | None = None,
     senders: Sequence[bytes | None] | None = None,
 ) -> EvmBundle | Rejection:
     """Run the rest of `check_evm_item`.
 
-    `plaintext_marker` is that of the encrypted bundle from which the item was decrypted, if any. `senders` is the
+    `payer_marker` is that of the encrypted bundle from which the item was decrypted, if any. `senders` is the
     result of `recover_addresses` for the item's signatures, if the caller has it.
     """
     transactions = list(parsed.transactions)
@@ -313,16 +313,16 @@ def check_parsed_item(
     bundle = make_evm_bundle(transactions, parsed.terms, rules, parsed.item_bytes)
     if isinstance(bundle, Rejection):
         return bundle
-    if rejection := check_binding(bundle, rules.network_id) or _check_plaintext_markers(bundle, plaintext_marker):
+    if rejection := check_binding(bundle, rules.network_id) or _check_payer_markers(bundle, payer_marker):
         return rejection
     # This comes last, because an item has room for over three times as many authorizations as the gas cap allows.
     is_delegating = bool(transactions[0].authorizations)
     return replace(bundle, transactions=(recover_authorities(transactions[0]),)) if is_delegating else bundle
 
 
-def _check_plaintext_markers(bundle: EvmBundle, marker: Digest | None) -> Rejection | None:
+def _check_payer_markers(bundle: EvmBundle, marker: Digest | None) -> Rejection | None:
     for index, transaction in enumerate(bundle.transactions):
-        found = [keys for address, keys in transaction.access_list if address == PLAINTEXT_MARKER_ADDRESS]
+        found = get_payer_markers(transaction)
         if found != ([] if marker is None else [(marker,)]):
             detail = "transaction is valid only in the encrypted bundle that its 0xe2c0 access list entry names"
             return Rejection(Reason.BAD_BINDING, f"item.transactions[{index}]", detail)
@@ -380,3 +380,8 @@ def check_binding(bundle: EvmBundle, network_id: Digest) -> Rejection | None:
     extra = hash_conditions(bundle.terms.conditions)
     binding = compute_binding(network_id, bundle.terms.valid_until, extra, bundle.transactions)
     return _reject_leg(check_markers(bundle.transactions, binding))
+
+
+def get_payer_markers(transaction: Transaction) -> list[tuple[bytes, ...]]:
+    """Return the storage keys of each entry that binds the transaction to a payer's sequence number (H5)."""
+    return [keys for address, keys in transaction.access_list if address == PAYER_MARKER_ADDRESS]

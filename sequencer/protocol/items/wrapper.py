@@ -34,10 +34,11 @@ from sequencer.protocol.ethereum.transaction import (
     recover_sender,
 )
 from sequencer.protocol.items.bundle import TRANSACT, Bundle, Leg, Operation, TimeWindow
-from sequencer.protocol.items.evm_bundle import PLAINTEXT_MARKER_ADDRESS
+from sequencer.protocol.items.encrypted_bundle import compute_payer_marker
+from sequencer.protocol.items.evm_bundle import get_payer_markers
 from sequencer.protocol.items.inbox import FORCED_ONLY_ADDRESS
 from sequencer.protocol.items.outcome import Reason, Rejection
-from sequencer.protocol.primitives import Address, RollupId
+from sequencer.protocol.primitives import Address, Digest, RollupId
 
 MAX_WRAPPER_GAS = 8_000_000
 """Limit on the gas that one wrapper declares. It fits in every block of an execution client."""
@@ -148,8 +149,9 @@ def check_wrapper(bundle: Bundle, rules: ItemRules) -> Wrapper | Rejection:
         wrapper = _decode(bundle, rules)
     except DecodeError as error:
         return Rejection(Reason.MALFORMED, error.path, error.reason)
+    marker = compute_payer_marker(bundle)
     for leg in wrapper.legs:
-        if rejection := check_transaction_rules(leg.transaction, leg.rollup, wrapper.is_plain, rules):
+        if rejection := check_transaction_rules(leg.transaction, leg.rollup, wrapper.is_plain, rules, marker):
             return Rejection(rejection.reason, f"item.body.legs[{leg.position}].entries", rejection.detail)
     if wrapper.is_plain:
         return _check_plain(bundle, wrapper) or wrapper
@@ -162,9 +164,12 @@ def get_fork(rollup: RollupId, rules: ItemRules) -> Fork:
 
 
 def check_transaction_rules(
-    transaction: Transaction, rollup: RollupId, is_plain: bool, rules: ItemRules
+    transaction: Transaction, rollup: RollupId, is_plain: bool, rules: ItemRules, marker: Digest | None = None
 ) -> Rejection | None:
-    """Apply the checks that concern one decoded transaction of a wrapper, with its sender."""
+    """Apply the checks that concern one decoded transaction of a wrapper, with its sender.
+
+    The transaction may have the wrapper's payer `marker`, which makes it invalid in any other wrapper.
+    """
     path, chain_id = "transaction", rules.chain_ids[rollup]
     if transaction.chain_id is None:
         return Rejection(Reason.WRONG_CHAIN, path, "only replay-protected (EIP-155) transactions allowed over RPC")
@@ -176,8 +181,12 @@ def check_transaction_rules(
     has_own_fees = rules.chains[chain_id].engine_api or (rules.is_development and rules.chains[chain_id].controls)
     if not has_own_fees and (problem := admission.check_fee(transaction.max_fee_per_gas, MIN_BASE_FEE)):
         return Rejection(Reason.UNDERPRICED, path, problem[1])
-    if any(address in (PLAINTEXT_MARKER_ADDRESS, FORCED_ONLY_ADDRESS) for address, _ in transaction.access_list):
-        return Rejection(Reason.BAD_BINDING, path, "transaction is marked as encrypted or forced; remove the marker")
+    if any(address == FORCED_ONLY_ADDRESS for address, _ in transaction.access_list):
+        return Rejection(Reason.BAD_BINDING, path, "transaction is marked as forced; remove the marker")
+    if get_payer_markers(transaction) not in ([], [(marker,)]):
+        return Rejection(
+            Reason.BAD_BINDING, path, "transaction is bound to another payer or sequence number; sign again"
+        )
     if is_plain and get_markers(transaction):
         detail = "transaction is a leg of a bundle; send the whole bundle with seq_sendRawBundle"
         return Rejection(Reason.BAD_BINDING, path, detail)

@@ -12,12 +12,11 @@ Transactions for an external rollup travel in a *wrapper* (A36), for which a gat
 the nodes must execute that rollup or relay to its executors, as every node of a devnet does.
 """
 
-from sequencer.sdk.evm.client import ENCRYPTED_FEE_HEADROOM, EvmClient, SyncEvmClient
-from sequencer.sdk.evm.signing import add_plaintext_marker, bind_and_sign, verify_proof
+from sequencer.sdk.evm.client import EvmClient, SyncEvmClient
+from sequencer.sdk.evm.signing import add_payer_marker, bind_and_sign, verify_proof
 from sequencer.sdk.evm.types import Call, LegResult, Outcome, RevertedError, SignedItem
 
 __all__ = [
-    "ENCRYPTED_FEE_HEADROOM",
     "Call",
     "EvmClient",
     "LegResult",
@@ -25,7 +24,7 @@ __all__ = [
     "RevertedError",
     "SignedItem",
     "SyncEvmClient",
-    "add_plaintext_marker",
+    "add_payer_marker",
     "bind_and_sign",
     "verify_proof",
 ]

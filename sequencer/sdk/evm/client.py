@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections import Counter
-from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
 from typing import Any, Self, TypeAlias
@@ -12,7 +12,7 @@ from weakref import WeakValueDictionary
 
 import anyio
 from anyio.abc import AsyncResource
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from sequencer.api.contracts import CREATE2_DEPLOYER, compute_create2_address
 from sequencer.api.encoding import Hex32, from_json, to_hex
@@ -23,9 +23,9 @@ from sequencer.api.results.submissions import DROPPED_STATUSES
 from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.errors import DecodeError, LocalError
 from sequencer.protocol.ethereum.binding import MARKER_GAS
-from sequencer.protocol.ethereum.chain_settings import CHAIN_SETTINGS_KEY, read_chain_settings
-from sequencer.protocol.ethereum.state import HEAD_KEY, make_account_key, read_account, read_head
+from sequencer.protocol.ethereum.block import MIN_BASE_FEE
 from sequencer.protocol.ethereum.state import Account as EvmAccount
+from sequencer.protocol.ethereum.state import make_account_key, read_account
 from sequencer.protocol.ethereum.transaction import (
     DYNAMIC_FEE,
     SET_CODE,
@@ -62,9 +62,9 @@ from sequencer.sdk.errors import (
     ResponseError,
     UnreachableError,
 )
-from sequencer.sdk.evm.signing import add_plaintext_marker, bind_and_sign, check_covers
+from sequencer.sdk.evm.signing import add_payer_marker, bind_and_sign, check_covers
 from sequencer.sdk.evm.types import BundleReport, Call, Conditions, LegReport, Outcome, RevertedError, SignedItem
-from sequencer.sdk.evm.wrappers import WrapperDraft, draft_wrapper, list_messages, open_wrapper
+from sequencer.sdk.evm.wrappers import draft_wrapper, list_messages, open_wrapper
 from sequencer.sdk.transport import Backoff, Endpoint
 
 DEFAULT_VALID_SECONDS = 120
@@ -74,8 +74,6 @@ GATEWAY_POLL_SECONDS = 0.1
 EXECUTOR_BLOCK_SECONDS = 15.0
 FEE_HEADROOM = 2
 """The default maximum fee as a multiple of the gas price. Congestion doubles the base fee in about 11 s (A42)."""
-ENCRYPTED_FEE_HEADROOM = 16
-"""The same for a plaintext, which would be revealed without running if the base fee exceeded its maximum fee."""
 
 _Sender: TypeAlias = tuple[int, bytes]
 """A chain id and an address."""
@@ -168,7 +166,7 @@ class EvmClient(AsyncResource):
         return read_quantity(await self.request(rollup, "eth_getTransactionCount", address, "pending"), "$")
 
     async def suggest_max_fee(self, rollup: str | int) -> int:
-        """Return a maximum fee per gas, without a tip, that still suffices after the base fee has risen."""
+        """Return a maximum fee per gas that still suffices after the base fee has risen."""
         return FEE_HEADROOM * read_quantity(await self.request(rollup, "eth_gasPrice"), "$")
 
     async def call(self, call: Call) -> bytes:
@@ -252,19 +250,36 @@ class EvmClient(AsyncResource):
             signers: The signers of the builders' legs, apart from the payer.
             valid_until: As for `sign_bundle`.
         """
-        draft = await self._draft_wrapper(parts, payer, valid_until)
-        return _sign_draft(draft, await self.client.get_account(payer.address), [payer, *signers])
+        sign = await self._prepare_wrapper(parts, [payer, *signers], valid_until)
+        return sign(await self.client.get_account(payer.address))
 
-    async def _draft_wrapper(
-        self, parts: Sequence[Call | BundleBuilder], payer: Account, valid_until: int | None
-    ) -> WrapperDraft:
-        calls = [part for part in parts if isinstance(part, Call)]
-        report = await self._simulate(calls)
-        transactions = iter(await self._complete(calls, _choose_limits(calls, report)))
+    async def _prepare_wrapper(
+        self,
+        parts: Sequence[Call | BundleBuilder],
+        signers: Sequence[Account],
+        valid_until: int | None,
+        is_secret: bool = False,
+    ) -> Callable[[AccountResponse], SignedItem]:
+        """Return a function that signs with the next sequence number of the first signer, who pays."""
+        genesis, calls = self.client.genesis, [part for part in parts if isinstance(part, Call)]
+        if is_secret:
+            limits, messages = _list_secret_limits(calls), []
+        else:
+            report = await self._simulate(calls)
+            limits, messages = _choose_limits(calls, report), list(map(list_messages, report.legs))
+        transactions, keys = iter(await self._complete(calls, limits)), list(map(_require_key, calls))
         completed = [next(transactions) if isinstance(part, Call) else part for part in parts]
-        keys, messages = list(map(_require_key, calls)), list(map(list_messages, report.legs))
-        valid_until = await self._choose_deadline(calls) if valid_until is None else valid_until
-        return draft_wrapper(self.client.genesis, payer.address, completed, keys, valid_until, messages)
+        deadline = await self._choose_deadline(calls) if valid_until is None else valid_until
+
+        def sign(payer: AccountResponse) -> SignedItem:
+            header = BundleHeader(genesis.network_id, signers[0].address, 0, payer.pending_sequences[0], 0, 0)
+            draft = draft_wrapper(genesis, header.payer, completed, keys, deadline, messages, header)
+            wrapper = structs.replace(draft.build(header.sequence, payer.height), no_wait=is_secret)
+            return replace(
+                draft.item, wrapper=sign_bundle(with_suggested_price(wrapper, genesis, payer.prices), signers)
+            )
+
+        return sign
 
     @asynccontextmanager
     async def _lock_senders(self, calls: Sequence[Call]) -> AsyncIterator[None]:
@@ -384,6 +399,9 @@ class EvmClient(AsyncResource):
     ) -> Outcome:
         """Sign and send a single transaction, and wait for it. `send_bundle` describes the options and errors."""
         check_payer_option(encrypt, payer)
+        if payer is not None and self._needs_wrapper([call.rollup]):
+            gas = call.gas and call.gas + MARKER_GAS  # It travels as a bundle of one.
+            return await self._send_wrapper([replace(call, gas=gas)], [payer], None, True, seconds)
         if payer is not None:
             return await self._send_encrypted([call], payer, seconds, is_bundle=False)
         async with self._lock_senders([call]):
@@ -409,18 +427,18 @@ class EvmClient(AsyncResource):
         With `encrypt`, no node learns the calls before their position is final (H11), and the sequencer account `payer`
         pays for the encrypted bundle. Each call needs a gas limit, to which the client adds the cost of the marker. A
         call without a nonce reveals its sender and rollup to the node. By default the calls are valid for as long as
-        the encrypted bundle (`choose_valid_until`). This may also raise `RejectedError` and `DecryptionError`.
+        the encrypted bundle (`choose_valid_until`). This may also raise `RejectedError` and `DecryptionError`. On
+        external rollups, encrypted calls cannot send mailbox messages, and abort instead of waiting behind another
+        bundle.
         """
         calls = [part for part in parts if isinstance(part, Call)]
         has_builders, is_external = len(calls) < len(parts), self._needs_wrapper(call.rollup for call in calls)
-        if has_builders and (payer is None or encrypt):
-            raise LocalError("payer: a bundle with legs on other rollups needs one, and cannot be encrypted")
-        for call in calls if encrypt else ():
-            self.get_rollup(call.rollup).require("encryption")
+        if has_builders and payer is None:
+            raise LocalError("payer: a bundle with legs on other rollups needs one")
         if (has_builders or is_external) and conditions:
             raise LocalError("conditions: only bundles on embedded EVM rollups have them; check them in a contract")
-        if (has_builders or is_external) and payer is not None and not encrypt:
-            return await self._send_wrapper(parts, [payer, *signers], valid_until, seconds)
+        if (has_builders or is_external) and payer is not None:
+            return await self._send_wrapper(parts, [payer, *signers], valid_until, encrypt, seconds)
         check_payer_option(encrypt, payer)
         if payer is not None:
             return await self._send_encrypted(calls, payer, seconds, valid_until, conditions)
@@ -431,19 +449,24 @@ class EvmClient(AsyncResource):
         return (await self.wait(item, seconds)).require_commit()
 
     async def _send_wrapper(
-        self, parts: Sequence[Call | BundleBuilder], signers: Sequence[Account], valid_until: int | None, seconds: float
+        self,
+        parts: Sequence[Call | BundleBuilder],
+        signers: Sequence[Account],
+        valid_until: int | None,
+        encrypt: bool,
+        seconds: float,
     ) -> Outcome:
         """The first signer pays."""
         sent: list[SignedItem] = []
 
-        async def sign(account: AccountResponse) -> SignedBundle:
-            sent.append(item := _sign_draft(draft, account, signers))
+        async def sign(account: AccountResponse) -> SignedBundle | EncryptedItem:
+            sent.append(item := sign_wrapper(account))
             assert item.wrapper is not None
-            return item.wrapper
+            return await self.client.encrypt(item.wrapper, signers[0]) if encrypt else item.wrapper
 
         async with self._lock_senders([part for part in parts if isinstance(part, Call)]):
-            draft = await self._draft_wrapper(parts, signers[0], valid_until)
-            receipt = await self.client.transact_with(sign, draft.payer, seconds=seconds)
+            sign_wrapper = await self._prepare_wrapper(parts, signers, valid_until, encrypt)
+            receipt = await self.client.transact_with(sign, signers[0].address, seconds=seconds)
             return (await self._describe_wrapper(sent[0], receipt)).require_commit()
 
     async def _send_encrypted(
@@ -456,7 +479,7 @@ class EvmClient(AsyncResource):
         *,
         is_bundle: bool = True,
     ) -> Outcome:
-        limits, keys = self._list_encrypted_limits(calls), [_require_key(call) for call in calls]
+        limits, keys = [gas + MARKER_GAS for gas in _list_secret_limits(calls)], list(map(_require_key, calls))
         network_id, sent = self.client.genesis.network_id, list[tuple[SignedItem, EncryptedItem]]()
         valid_until = ENCRYPTED_VALID_UNTIL if valid_until is None else valid_until
         if valid_until < (await self.client.get_committees()).time_ms // 1_000:
@@ -468,7 +491,7 @@ class EvmClient(AsyncResource):
             verified = await self.client.get_committees()
             window = (height, choose_valid_until())
             header = BundleHeader(network_id, payer.address, 0, account.pending_sequences[0], *window)
-            marked = [add_plaintext_marker(transaction, header) for transaction in transactions]
+            marked = [add_payer_marker(transaction, header) for transaction in transactions]
             if is_bundle:
                 item = bind_and_sign(network_id, marked, keys, valid_until, conditions)
             else:
@@ -490,45 +513,13 @@ class EvmClient(AsyncResource):
         # No node counts encrypted transactions in a pending nonce, so the next send must wait for this one.
         async with self._lock_senders(calls):
             senders = await self._prove_senders(calls, seconds)
-            priced = await self._price_encrypted(calls)
+            # The encrypted bundle pays for congestion, so the lowest base fee is always enough (H8).
+            fees = (call.max_fee_per_gas or MIN_BASE_FEE + call.max_priority_fee_per_gas for call in calls)
+            priced = [replace(call, max_fee_per_gas=fee) for call, fee in zip(calls, fees, strict=True)]
             transactions = await self._complete(priced, limits, {key: each.nonce for key, each in senders.items()})
             receipt = await self.client.transact_with(sign, payer.address, seconds=seconds)
             ((item, encrypted),) = sent
             return replace(await self._fetch_outcome(item, receipt), encrypted=encrypted).require_commit()
-
-    def _list_encrypted_limits(self, calls: Sequence[Call]) -> list[int]:
-        """Return the gas limits including the marker, or raise `LocalError` if the calls cannot be encrypted."""
-        if not calls:
-            raise LocalError("a bundle needs at least one call")
-        limits = []
-        for index, call in enumerate(calls):
-            if self.get_rollup(call.rollup).executors:
-                raise LocalError(f"calls[{index}].rollup: only calls on embedded EVM rollups can be encrypted")
-            if call.gas is None:
-                raise LocalError(f"calls[{index}].gas: set a limit, because an estimate would reveal the call")
-            limits.append(call.gas + MARKER_GAS)
-        return limits
-
-    async def _price_encrypted(self, calls: Sequence[Call]) -> list[Call]:
-        """Return the calls with maximum fees, or raise `LocalError` if a given one is already too low.
-
-        The base fees are proven, so that a node cannot understate them. Asking for all hides which rollups are used.
-        """
-        base_fees, priced = {}, []
-        for rollup in self.rollups:
-            has_controls, state = self.client.genesis.has_controls(rollup), {}
-            for key in (HEAD_KEY, CHAIN_SETTINGS_KEY) if has_controls else (HEAD_KEY,):
-                state[key] = (await self.client.get_state_proof("state", rollup=rollup.name, key=key)).value
-            settings = read_chain_settings(state, has_controls)
-            base_fees[rollup.id] = settings.compute_base_fee(read_head(state), self.client.genesis.parameters)
-        for index, call in enumerate(calls):
-            fee, base_fee = call.max_fee_per_gas, base_fees[self.get_rollup(call.rollup).id]
-            if fee is None:
-                fee = ENCRYPTED_FEE_HEADROOM * base_fee + call.max_priority_fee_per_gas
-            elif fee < base_fee:
-                raise LocalError(f"calls[{index}].max_fee_per_gas: the base fee is {base_fee} wei; raise or omit it")
-            priced.append(replace(call, max_fee_per_gas=fee))
-        return priced
 
     async def _prove_senders(self, calls: Sequence[Call], seconds: float) -> dict[_Sender, EvmAccount]:
         """Return the account of each sender whose first call has no nonce, after its pending transactions have run.
@@ -633,23 +624,27 @@ class EvmClient(AsyncResource):
     ) -> list[Transaction]:
         """Return unsigned transactions with consecutive nonces per sender, starting from `nonces` or the node's."""
         transactions: list[Transaction] = []
-        following, suggested = dict(nonces or {}), dict[int, int]()
+        following, suggested = dict(nonces or {}), dict[int, tuple[int, int]]()
         for call, gas in zip(calls, limits, strict=True):
             chain_id, sender = self._get_sender(call)
             nonce = following.get((chain_id, sender)) if call.nonce is None else call.nonce
             if nonce is None:
                 nonce = await self.get_nonce(chain_id, sender)
             following[chain_id, sender] = nonce + 1
-            if (fee := call.max_fee_per_gas) is None:
-                suggested[chain_id] = suggested.get(chain_id) or await self.suggest_max_fee(chain_id)
-                fee = suggested[chain_id] + call.max_priority_fee_per_gas
+            fee, tip = call.max_fee_per_gas, call.max_priority_fee_per_gas
+            if fee is None:
+                if chain_id not in suggested:
+                    priority_fee = read_quantity(await self.request(chain_id, "eth_maxPriorityFeePerGas"), "$")
+                    suggested[chain_id] = await self.suggest_max_fee(chain_id), priority_fee
+                fee = suggested[chain_id][0] + tip
+                tip = tip or min(fee, suggested[chain_id][1])
             transactions.append(
                 Transaction(
                     type=SET_CODE if call.authorizations else DYNAMIC_FEE,
                     chain_id=chain_id,
                     sender=sender,
                     nonce=nonce,
-                    max_priority_fee_per_gas=call.max_priority_fee_per_gas,
+                    max_priority_fee_per_gas=tip,
                     max_fee_per_gas=fee,
                     gas=gas,
                     to=call.to,
@@ -683,6 +678,11 @@ def _choose_limits(calls: Sequence[Call], simulation: BundleReport) -> list[int]
     return [(leg.gas_estimate or 0) if call.gas is None else call.gas for call, leg in pairs]
 
 
-def _sign_draft(draft: WrapperDraft, payer: AccountResponse, signers: Sequence[Account]) -> SignedItem:
-    wrapper = with_suggested_price(draft.build(payer.pending_sequences[0], payer.height), draft.genesis, payer.prices)
-    return replace(draft.item, wrapper=sign_bundle(wrapper, signers))
+def _list_secret_limits(calls: Sequence[Call]) -> list[int]:
+    """Return the gas limits of calls that will be encrypted, or raise `LocalError` if one is missing."""
+    if not calls:
+        raise LocalError("a bundle needs at least one call")
+    for index, call in enumerate(calls):
+        if call.gas is None:
+            raise LocalError(f"calls[{index}].gas: set a limit, because an estimate would reveal the call")
+    return [call.gas or 0 for call in calls]

@@ -15,9 +15,9 @@ from sequencer.protocol.ethereum.transaction import (
     sign_transaction,
 )
 from sequencer.protocol.items.bundle import BundleHeader
-from sequencer.protocol.items.encrypted_bundle import compute_plaintext_marker
+from sequencer.protocol.items.encrypted_bundle import compute_payer_marker
 from sequencer.protocol.items.evm_bundle import (
-    PLAINTEXT_MARKER_ADDRESS,
+    PAYER_MARKER_ADDRESS,
     hash_conditions,
 )
 from sequencer.protocol.light import LightClient, VerifiedReceipt, verify_receipt, verify_trusted
@@ -47,9 +47,9 @@ def bind_and_sign(
     return SignedItem(signed, valid_until, conditions)
 
 
-def add_plaintext_marker(transaction: Transaction, header: BundleHeader) -> Transaction:
+def add_payer_marker(transaction: Transaction, header: BundleHeader) -> Transaction:
     """Return an unsigned transaction that is valid only in the encrypted bundle of `header`, for `MARKER_GAS` (H5)."""
-    entry = (PLAINTEXT_MARKER_ADDRESS, (compute_plaintext_marker(header),))
+    entry = (PAYER_MARKER_ADDRESS, (compute_payer_marker(header),))
     return structs.replace(transaction, access_list=(*transaction.access_list, entry))
 
 

@@ -10,14 +10,15 @@ from msgspec import structs
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import decode
 from sequencer.protocol.errors import VerificationError
+from sequencer.protocol.ethereum.binding import MARKER_GAS
 from sequencer.protocol.ethereum.block import Log
 from sequencer.protocol.ethereum.mailbox import Message, read_sent
 from sequencer.protocol.ethereum.transaction import Transaction
-from sequencer.protocol.items.bundle import Bundle, Leg, OutputReference
+from sequencer.protocol.items.bundle import Bundle, BundleHeader, Leg, OutputReference
 from sequencer.protocol.items.wrapper import compute_extra, make_legs
 from sequencer.protocol.primitives import Address, Digest, Height
 from sequencer.sdk.builder import DEFAULT_DECIDE_WITHIN, BundleBuilder, choose_valid_until, declare_access
-from sequencer.sdk.evm.signing import bind_and_sign
+from sequencer.sdk.evm.signing import add_payer_marker, bind_and_sign
 from sequencer.sdk.evm.types import LegReport, SignedItem
 
 
@@ -47,6 +48,7 @@ def draft_wrapper(
     keys: Sequence[bytes],
     valid_until: int,
     messages: Sequence[Sequence[Message]] = (),
+    header: BundleHeader | None = None,
 ) -> WrapperDraft:
     """Bind and sign the transactions among the parts of a bundle, without a node.
 
@@ -57,12 +59,15 @@ def draft_wrapper(
         keys: The key of each transaction's sender.
         valid_until: The last block timestamp, in seconds.
         messages: What each transaction sends through the mailbox. By default it sends nothing.
+        header: Binds the transactions to this sequence number of the payer, so that nobody can resend them after an
+            abort. That raises each gas limit by the cost of the marker.
     """
     rollups = {chain_id: rollup for rollup, chain_id in genesis.item_rules.chain_ids.items()}
     legs, deps, transactions = list[Leg](), list[Digest](), dict[int, Transaction]()
     for part in parts:
         if isinstance(part, Transaction):
-            transactions[len(legs)] = part
+            marked = header and add_payer_marker(structs.replace(part, gas=part.gas + MARKER_GAS), header)
+            transactions[len(legs)] = marked or part
             legs.append(Leg(rollups[part.chain_id or 0], payer, (), (), ()))
         else:
             legs += [_shift_references(leg, len(legs)) for leg in part.legs]

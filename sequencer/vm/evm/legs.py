@@ -7,6 +7,7 @@ from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from sequencer.protocol.ethereum import admission
 from sequencer.protocol.ethereum.admission import Problem
 from sequencer.protocol.ethereum.block import MAX_REVERT_DATA_BYTES, IncludedTransaction, Log
+from sequencer.protocol.ethereum.block_inputs import Messages
 from sequencer.protocol.ethereum.mailbox import read_sent, read_taken
 from sequencer.protocol.ethereum.revert import describe_revert
 from sequencer.protocol.ethereum.state import is_contract, read_account
@@ -14,7 +15,7 @@ from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.items.wrapper import EthereumLeg, Wrapper
 from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.vm.evm.execution import REVERTED, Execution, Sliced
-from sequencer.vm.evm.mailbox import Mailbox
+from sequencer.vm.evm.mailbox import PERMIT, Mailbox
 from sequencer.vm.evm.vm import ChainFinder, EvmVM
 from sequencer.vm.interface import BlockContext, LegFailure
 
@@ -35,7 +36,8 @@ def run_legs(
     for index, (vm, transaction) in enumerate(legs):
         if index:
             yield
-        problem = yield from _run_leg(vm, transaction, mailbox, block, executions, find_chain)
+        inbox = mailbox.open if index == len(legs) - 1 else {**mailbox.open, **PERMIT}
+        problem = yield from _run_leg(vm, transaction, inbox, block, executions, find_chain)
         if problem := problem or mailbox.apply_logs(index, _list_logs(executions[-1])):
             return make_failure(vm.rollup.id, index, problem)
     for index, _ in mailbox.open.values():
@@ -56,8 +58,9 @@ def run_wrapper(
     for leg in wrapper.legs:
         if (vm := vms.get(leg.rollup)) is not None:
             yield
+            inbox = mailbox.open if leg is wrapper.legs[-1] else {**mailbox.open, **PERMIT}
             problem = check_sender(vm, leg.transaction)
-            problem = problem or (yield from _run_leg(vm, leg.transaction, mailbox, block, executions, find_chain))
+            problem = problem or (yield from _run_leg(vm, leg.transaction, inbox, block, executions, find_chain))
             if problem := problem or check_sent(leg, _list_logs(executions[-1])):
                 return make_failure(leg.rollup, leg.position, problem)
             for key in filter(None, map(read_taken, _list_logs(executions[-1]))):
@@ -97,7 +100,7 @@ def check_sender(vm: EvmVM, transaction: Transaction) -> Problem | None:
 def _run_leg(
     vm: EvmVM,
     transaction: Transaction,
-    mailbox: Mailbox,
+    inbox: Messages,
     block: BlockContext,
     executions: list[Execution],
     find_chain: ChainFinder | None,
@@ -105,9 +108,9 @@ def _run_leg(
     nonce, balance, _ = read_account(vm.state, transaction.sender)
     if problem := admission.check_account(transaction, nonce, balance):
         return problem
-    if mailbox.open:
-        vm.inputs.messages[transaction.hash] = dict(mailbox.open)
-    environment, messages = vm.get_environment(block), mailbox.make_transient_storage()
+    if inbox:
+        vm.inputs.messages[transaction.hash] = dict(inbox)
+    environment, messages = vm.get_environment(block), Mailbox(inbox).make_transient_storage()
     execution = yield from vm.execute_transaction(transaction, environment, messages, None, find_chain)
     executions.append(execution)
     if execution.console:

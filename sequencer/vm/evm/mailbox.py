@@ -13,6 +13,9 @@ from sequencer.protocol.ethereum.block_inputs import Messages
 from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS, MAX_MESSAGE_BYTES, MAX_MESSAGES, read_sent, read_taken
 from sequencer.vm.evm.execution import TransientStorage
 
+PERMIT: Messages = {bytes(32): (0, b"")}
+"""Sets slot 0 as an empty message would. Without it, `send` reverts because no later leg could take the message."""
+
 
 class Mailbox:
     """The messages of one bundle."""

@@ -9,7 +9,7 @@ from typing import TypeAlias
 from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.ethereum import rlp
 from sequencer.protocol.ethereum import state as layout
-from sequencer.protocol.ethereum.base_fee import compute_excess, encode_excess
+from sequencer.protocol.ethereum.base_fee import encode_excess
 from sequencer.protocol.ethereum.block import (
     BLOOM_BYTES,
     EvmBlock,
@@ -88,7 +88,7 @@ class EvmVM(JournalVM):
         """The blocks that this VM has sealed. Only a test control seals more than one."""
         self.inputs = BlockInputs()
         """What a replay of the open block will need."""
-        self.get_excess: Callable[[], int] | None = None
+        self.get_excess: Callable[[], int] = lambda: 0
         """Returns the excess that an embedded rollup's next header records (A42)."""
         self._parameters = parameters
         self._engine = engine
@@ -213,10 +213,6 @@ class EvmVM(JournalVM):
         """Flush the journal, and return the block that `seal` would produce."""
         parent, timestamp = layout.read_head(self.state), self.get_environment(block).timestamp
         self.journal.flush()
-        if self.get_excess is None:
-            excess = compute_excess(parent, self._gas_used, timestamp, self._parameters)
-        else:
-            excess = self.get_excess()
         header = Header(
             parent_hash=parent.hash,
             coinbase=self.settings.coinbase,
@@ -228,7 +224,7 @@ class EvmVM(JournalVM):
             gas_limit=self.gas_limit,
             gas_used=self._gas_used,
             timestamp=timestamp,
-            extra_data=encode_excess(excess),
+            extra_data=encode_excess(self.get_excess()),
             prev_randao=self._open_block.prev_randao,
             base_fee_per_gas=self.base_fee,
         )

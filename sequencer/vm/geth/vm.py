@@ -30,8 +30,8 @@ VerdictCache: TypeAlias = dict[Digest, dict[bytes, LegFailure | None]]
 
 
 def get_block_gas_limit(rollup: Rollup) -> int:
-    """Return the gas limit of a geth rollup's blocks. Half of it is added to the rollup's gas budget per second."""
-    return 2 * rollup.gas_per_second
+    """Return the gas limit of a geth rollup's blocks. Items fill at most half, so that the base fee never rises."""
+    return 4 * rollup.gas_per_second
 
 
 def read_history(state: State) -> bytes:
@@ -90,4 +90,4 @@ class GethVM(JournalVM):
         blocks.certify(self.journal, roots.height, roots.receipt_root)
 
     def end_block(self, block: BlockContext) -> None:
-        blocks.advance(self.journal, block.height, block.time_ms // 1_000, get_block_gas_limit(self._rollup))
+        blocks.advance(self.journal, block.height, block.time_ms // 1_000, get_block_gas_limit(self._rollup) // 2)

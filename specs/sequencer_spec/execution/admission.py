@@ -84,7 +84,7 @@ def check_admission(state: ChainState, entry: LogEntry, bundle: Bundle) -> str:
         )
     if rejection := check_payer(state, bundle, entry.is_decrypted):
         return rejection
-    if lacks_gas(state, bundle):
+    if lacks_gas(state, bundle) and not (entry.is_decrypted and any(leg.gas for leg in bundle.legs)):
         return "GAS_FULL"
     is_escape = bundle.decide_within == 0
     if any(state.secured[rollup].refuses(is_escape) for rollup in bundle.rollups if rollup in state.secured):

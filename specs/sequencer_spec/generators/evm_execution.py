@@ -11,7 +11,7 @@ from sequencer_spec.encoding import encode
 from sequencer_spec.ethereum import (
     CURVE_ORDER,
     MIN_BASE_FEE,
-    PLAINTEXT_MARKER_ADDRESS,
+    PAYER_MARKER_ADDRESS,
     EvmCondition,
     EvmTerms,
     Transaction,
@@ -30,7 +30,7 @@ from sequencer_spec.generators.execution.run import Chain
 from sequencer_spec.generators.inbox import add_l1, certify, deposit, force
 from sequencer_spec.generators.samples import authorize, fill, make_delegation, make_transaction, to_wire
 from sequencer_spec.types.bundle import Bundle
-from sequencer_spec.types.encryption import compute_plaintext_marker
+from sequencer_spec.types.encryption import compute_payer_marker
 from sequencer_spec.types.genesis import EVM_VM, Genesis
 from sequencer_spec.types.inbox import FORCED_ONLY_ADDRESS, InboxBody
 from sequencer_spec.types.parameters import Parameters
@@ -169,8 +169,8 @@ def _list_encrypted_cases() -> list[Case]:
     recipients = encrypted_bundles.get_recipients(genesis.committee)
 
     def mark(sequence: int, **changes: Any) -> Transaction:
-        marker = compute_plaintext_marker(encrypted_bundles.make_outer(genesis, sequence=sequence))
-        return make_transaction(access_list=((PLAINTEXT_MARKER_ADDRESS, (marker,)),), **changes)
+        marker = compute_payer_marker(encrypted_bundles.make_outer(genesis, sequence=sequence))
+        return make_transaction(access_list=((PAYER_MARKER_ADDRESS, (marker,)),), **changes)
 
     def send(leg: Transaction) -> bytes:
         return encode((7, EvmTerms(0), [samples.sign_as_sender(leg).raw]))

@@ -80,10 +80,10 @@ def compute_label(encrypted: Bundle) -> Digest:
     )
 
 
-def compute_plaintext_marker(encrypted: Bundle) -> Digest:
+def compute_payer_marker(encrypted: Bundle) -> Digest:
     """Return the storage key that binds an Ethereum transaction to the encrypted bundle (H5)."""
     slot = (encrypted.payer, encrypted.nonce_key, encrypted.sequence)
-    return hash_tagged(Tag.PLAINTEXT_MARKER, encrypted.network_id, encode(slot))
+    return hash_tagged(Tag.PAYER_MARKER, encrypted.network_id, encode(slot))
 
 
 def pad(item: bytes) -> bytes:

@@ -68,7 +68,7 @@ async def test_calls_and_estimates_reach_the_other_chain_and_leave_nothing_there
     assert [await read_count(node, counter, tag) for tag in ("latest", "pending")] == [0, 0]
     assert await node.fail("eth_call", remote(reverter, NO_WAY)) == (3, "execution reverted: no way")
     send = encode_call("send(uint256,address,bytes32,bytes)", CHAIN_A, ALICE, bytes(32), b"hello")
-    assert (await node.fail("eth_call", remote(MAILBOX_ADDRESS, send)))[1].startswith("untaken message")
+    assert (await node.fail("eth_call", remote(MAILBOX_ADDRESS, send)))[1].startswith("execution reverted")
 
     request = {"blockStateCalls": [{"calls": [call]}, {"calls": [call]}], "traceTransfers": True}
     results = [block["calls"][0] for block in await node.call("eth_simulateV1", request)]

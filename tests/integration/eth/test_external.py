@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import AsyncIterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -104,3 +105,28 @@ async def test_A39_plain_transactions_beyond_the_gas_budget_all_run_and_are_arch
     courier = Transaction(chain_id=evm.get_rollup("left").chain_id, gas=21_000, to=RECIPIENT, max_fee_per_gas=10**10)
     with pytest.raises(ResponseError, match="courier"):
         await evm.request("left", "eth_sendRawTransaction", sign_transaction(courier, COURIER_KEY).raw)
+
+
+async def test_H5_encrypted_calls_run_on_external_rollups(cluster: NodeCluster, evm: EvmClient) -> None:
+    calls = [Call(name, RECIPIENT, key=KEY, value=5, gas=25_300) for name in ("left", "right")]
+    await evm.send_bundle(calls, encrypt=True, payer=cluster.accounts["alice"], seconds=SECONDS)
+    outcome = await evm.transact(calls[0], encrypt=True, payer=cluster.accounts["alice"], seconds=SECONDS)
+    assert len(outcome.legs) == 1
+    assert [await evm.get_balance(name, RECIPIENT) for name in ("left", "right")] == [10, 5]
+
+
+async def test_A39_gateway_passes_a_raised_price_on_and_accepts_the_tip_that_it_suggests(
+    evm: EvmClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(
+        "sequencer.protocol.pricing.PriceRule.compute_price",
+        lambda rule, _: 10**9 * (1 + 9 * (rule.target == 7_500_000)),
+    )
+    monkeypatch.setattr("sequencer.protocol.ethereum.chain_settings.compute_next_base_fee", lambda *_: 10**9)
+    call = Call("left", RECIPIENT, key=KEY, gas=100_000)
+    for underpriced in (replace(call, max_fee_per_gas=10**10), replace(call, gas=8_000_000)):
+        with pytest.raises(ResponseError, match="transaction underpriced: left is congested"):
+            await evm.transact(underpriced)
+    with pytest.raises(ResponseError, match="pay for the wrapper yourself"):
+        await evm.send_bundle([call, replace(call, rollup="right")])
+    assert (await evm.transact(call, seconds=SECONDS)).is_committed

@@ -8,11 +8,10 @@ import httpx
 import pytest
 import trio
 
-from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.authorization import Authorization
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE
 from sequencer.sdk.builder import Account
-from sequencer.sdk.evm import ENCRYPTED_FEE_HEADROOM, Call, EvmClient
+from sequencer.sdk.evm import Call, EvmClient
 from tests.integration.eth.conftest import LOGGER, ROLLUPS, EthNode, start_node
 from tests.support.core.evm import ALICE, BOB, CAROL, CHAIN_A, KEYS
 from tests.support.node_cluster import NodeCluster
@@ -66,17 +65,13 @@ async def test_estimate_accepts_every_fee_that_a_submission_accepts(congested: E
     assert message.startswith("max fee per gas less than block base fee")
 
 
-async def test_plaintext_gets_headroom_and_is_not_sent_below_the_base_fee(congested: EthNode) -> None:
+async def test_plaintext_runs_at_the_lowest_fee_on_a_congested_chain(congested: EthNode) -> None:
     async with EvmClient(congested.url) as client:
         payer = Account((await client.client.get_dev_accounts())[0].seed)
-        cheap = Call("evm-a", BOB, key=KEYS[ALICE], gas=21_000, max_fee_per_gas=MIN_BASE_FEE)
-        with pytest.raises(LocalError, match="the base fee is"):
-            await client.transact(cheap, encrypt=True, payer=payer)
-
         outcome = await client.transact(Call("evm-a", BOB, key=KEYS[ALICE], gas=21_000), encrypt=True, payer=payer)
 
     assert outcome.item is not None
-    assert outcome.item.transactions[0].max_fee_per_gas > ENCRYPTED_FEE_HEADROOM * MIN_BASE_FEE
+    assert outcome.item.transactions[0].max_fee_per_gas == MIN_BASE_FEE
 
 
 async def test_sdk_estimates_and_sends_an_authorization(node: EthNode) -> None:

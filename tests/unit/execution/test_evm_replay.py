@@ -92,7 +92,6 @@ def replay(chain: ClaimsHarness, *rollups: int, **changes: object) -> tuple[list
     for vm, environment, transactions, _ in parts:
         for included in transactions:
             run_to_end(vm.include(included))
-        vm.get_excess = lambda: 0
         vm.end_block(BlockContext(0, 1_000 * environment.timestamp))
     return [part.vm.sealed[0] for part in parts], has_run
 

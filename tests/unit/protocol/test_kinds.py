@@ -96,7 +96,9 @@ def try_registration(example: str) -> bool:
     return decode(listing, Listing, "listing").to_entry(3).rollup.security is model.security
 
 
-def try_encryption(example: str) -> bool:
+@pytest.mark.parametrize("kind", KINDS, ids=lambda kind: kind.name)
+def test_H5_every_kind_takes_encrypted_bundles(kind: Kind) -> None:
+    example = kind.example
     network = Network(example)
     genesis = network.genesis
     signer, rules = Signer(genesis), genesis.item_rules
@@ -104,8 +106,8 @@ def try_encryption(example: str) -> bool:
     allocation = allocate_shares(genesis.committee)
     assert allocation is not None
     header = signer.make_header(network.payer)
-    encrypted = make_encrypted_bundle(item.item_bytes, header, [allocation.recipients], bytes(32), gas=100_000)
-    return not isinstance(check_plaintext(item.item_bytes, encrypted, rules, accept_signature), Rejection)
+    encrypted = make_encrypted_bundle(item.item_bytes, header, [allocation.recipients], bytes(32), gas=200_000)
+    assert not isinstance(check_plaintext(item.item_bytes, encrypted, rules, accept_signature), Rejection)
 
 
 def try_bridge(example: str) -> bool:
@@ -142,7 +144,6 @@ def try_escapes(example: str) -> bool:
 
 ATTEMPTS: dict[Feature, Callable[[str], bool]] = {
     "registration": try_registration,
-    "encryption": try_encryption,
     "bridge": try_bridge,
     "calls": try_calls,
     "controls": try_controls,

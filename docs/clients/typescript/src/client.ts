@@ -186,8 +186,9 @@ export class Client {
     const wrapped = legs.map((leg, i) => ({ ...leg, messages: readMessages(simulation.legs[i]!.logs) }));
     const merged = request.legs.map((leg) => (isTransaction<EvmLegRequest>(leg) ? wrapped.shift()! : leg));
     const { payer } = request;
-    const { sequence, validFrom } = await this.prepareBundle({ payer, legs: [{ rollup: "system" }] });
-    return buildWrapper(this.genesis, { payer, legs: merged, deadline, sequence, validFrom });
+    const rollups = request.legs.map(({ rollup }) => ({ rollup, access: [] }));
+    const { sequence, validFrom, maxPrice } = await this.prepareBundle({ payer, legs: rollups });
+    return buildWrapper(this.genesis, { payer, legs: merged, deadline, sequence, validFrom, maxPrice });
   }
 
   /**
@@ -227,7 +228,11 @@ export class Client {
       const maxFeePerGas =
         leg.maxFeePerGas ??
         FEE_HEADROOM * BigInt(await post<Hex>(endpoint, "eth_gasPrice", [])) + (leg.maxPriorityFeePerGas ?? 0n);
-      legs.push({ ...leg, nonce, maxFeePerGas, gas: leg.gas ?? BigInt(simulation!.legs[i]!.gasEstimate) });
+      const maxPriorityFeePerGas =
+        leg.maxPriorityFeePerGas ??
+        (leg.maxFeePerGas === undefined ? BigInt(await post<Hex>(endpoint, "eth_maxPriorityFeePerGas", [])) : 0n);
+      const gas = leg.gas ?? BigInt(simulation!.legs[i]!.gasEstimate);
+      legs.push({ ...leg, nonce, maxFeePerGas, maxPriorityFeePerGas, gas });
     }
     // The deadline is compared with block time, and the user's clock may be wrong.
     validUntil ??=

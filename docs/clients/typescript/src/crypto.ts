@@ -33,7 +33,7 @@ const TAGS = {
   CLAIM: "ssq-clam",
   RECIPIENTS: "ssq-rcpt",
   ENCRYPTION_LABEL: "ssq-labl",
-  PLAINTEXT_MARKER: "ssq-mark",
+  PAYER_MARKER: "ssq-mark",
   PVSS_DEALING: "ssq-deal",
   PVSS_SHARE: "ssq-shar",
   PVSS_KEY: "ssq-ekey",

@@ -104,14 +104,24 @@ async function seal(
 export async function encryptBundle(genesis: Genesis, bundle: Bundle, accounts: Account[], committees: Committee[]) {
   bundle.legs.forEach(({ rollup }, i) => {
     // The network would charge for the encrypted bundle before it could find this fault.
-    const isAllowed = genesis.rollups.some(({ id, evmChainId }) => id === rollup && !evmChainId);
-    c.check(
-      isAllowed,
-      `bundle.legs[${i}].rollup`,
-      "neither system nor an Ethereum rollup; use encryptEvmBundle for those",
-    );
+    const target = genesis.rollups.find(({ id }) => id === rollup);
+    const runsLate = target?.evmChainId && target.kind === "embedded" && (bundle.decideWithin > 0 || !bundle.noWait);
+    c.check(target && !runsLate, `bundle.legs[${i}].rollup`, "neither system nor an embedded EVM rollup if it can wait");
   });
-  return seal(genesis.networkId, await signBundle(bundle, accounts), bundle, 0n, accounts, committees);
+  const operations = bundle.legs.flatMap((leg) => (leg.entries.length > 0 ? leg.operations : []));
+  const gas = operations.reduce((sum, each) => sum + (each.arguments[0] as bigint), 0n);
+  return seal(genesis.networkId, await signBundle(bundle, accounts), bundle, roundGas(genesis, gas), accounts, committees);
+}
+
+/** Returns the access list key that binds an Ethereum transaction to a payer's sequence number (H5). */
+export const payerMarker = (genesis: Genesis, fields: PublicFields) =>
+  hash("PAYER_MARKER", genesis.networkId, c.serialize(markerPreimage, fields, "bundle"));
+
+function roundGas(genesis: Genesis, needed: bigint): bigint {
+  const limit = BigInt(genesis.parameters.evmMaxItemGas);
+  let declared = needed && MIN_DECLARED_GAS;
+  while (declared < needed) declared *= 2n;
+  return declared < limit ? declared : limit;
 }
 
 /** Signs Ethereum transactions that are valid only inside the encrypted bundle with these fields, and encrypts them. */
@@ -122,13 +132,7 @@ export async function encryptEvmBundle(
   payer: Account,
   committees: Committee[],
 ) {
-  const marker = hash("PLAINTEXT_MARKER", genesis.networkId, c.serialize(markerPreimage, fields, "bundle"));
-  const signed = await signEvmBundle(genesis, bundle, marker);
-  const [needed, limit] = [
-    bundle.legs.reduce((sum, { gas }) => sum + gas, 0n),
-    BigInt(genesis.parameters.evmMaxItemGas),
-  ];
-  let declared = MIN_DECLARED_GAS;
-  while (declared < needed) declared *= 2n;
-  return seal(genesis.networkId, signed, fields, declared < limit ? declared : limit, [payer], committees);
+  const signed = await signEvmBundle(genesis, bundle, payerMarker(genesis, fields));
+  const needed = bundle.legs.reduce((sum, { gas }) => sum + gas, 0n);
+  return seal(genesis.networkId, signed, fields, roundGas(genesis, needed), [payer], committees);
 }

@@ -7,7 +7,7 @@ import type { Genesis, Rollup } from "./genesis.js";
 import { encodeItem, ItemKind, type SignedBundle } from "./item.js";
 
 export const MARKER = "0x000000000000000000000000000000000000b0d1";
-const PLAINTEXT_MARKER = "0x000000000000000000000000000000000000e2c0";
+const PAYER_MARKER = "0x000000000000000000000000000000000000e2c0";
 const MIN_BASE_FEE = 10n ** 9n;
 const BINDING = parseAbiParameters(
   "bytes32, uint64, bytes32, (uint256 chainId, address from, uint64 nonce, uint64 gas, bytes to, uint256 value, bytes32 dataHash)[]",
@@ -103,7 +103,7 @@ export function evmBinding(
 }
 
 /** Signs every leg offline. Throws a MalformedError that names the first invalid field. Only a plaintext has a marker (H5). */
-export async function signEvmBundle(genesis: Genesis, bundle: EvmBundle, plaintextMarker?: Hex): Promise<SignedBundle> {
+export async function signEvmBundle(genesis: Genesis, bundle: EvmBundle, payerMarker?: Hex): Promise<SignedBundle> {
   // A deadline of 0 would denote a plain transaction.
   c.bigUint(1n, MAX_U64).write(bundle.validUntil, "bundle.validUntil");
   c.check(bundle.legs.length >= 1 && bundle.legs.length <= 16, "bundle.legs", "a list of 1..16 elements");
@@ -124,7 +124,7 @@ export async function signEvmBundle(genesis: Genesis, bundle: EvmBundle, plainte
     return { ...leg, namespace: id, chainId: evmChainId, from: leg.account.address, nonce: BigInt(leg.nonce) };
   });
 
-  const signed = await signLegs(legs, evmBinding(genesis.networkId, fields, legs), plaintextMarker);
+  const signed = await signLegs(legs, evmBinding(genesis.networkId, fields, legs), payerMarker);
   const hashes = signed.map((transaction) => keccak256(transaction));
   return {
     id: keccak256(concat(hashes)),
@@ -138,10 +138,10 @@ export async function signEvmBundle(genesis: Genesis, bundle: EvmBundle, plainte
 export async function signLegs(
   legs: (Omit<EvmLeg, "nonce"> & BoundFields)[],
   binding: Hex,
-  plaintextMarker?: Hex,
+  payerMarker?: Hex,
 ): Promise<Hex[]> {
   const accessList = [{ address: MARKER as Address, storageKeys: [binding] }];
-  if (plaintextMarker) accessList.push({ address: PLAINTEXT_MARKER, storageKeys: [plaintextMarker] });
+  if (payerMarker) accessList.push({ address: PAYER_MARKER, storageKeys: [payerMarker] });
   const signed: Hex[] = [];
   for (const { account, chainId, nonce, gas, to, data, value, maxFeePerGas, maxPriorityFeePerGas = 0n } of legs) {
     signed.push(

@@ -4,6 +4,7 @@ import { buildBundle, operation, type BundleRequest, type LegRequest } from "./b
 import { legDigest, type Bundle } from "./bundle.js";
 import * as c from "./codec.js";
 import { hash } from "./crypto.js";
+import { payerMarker } from "./encryption.js";
 import { evmBinding, getEvmRollup, signLegs, type EvmLeg } from "./evm.js";
 import type { Genesis } from "./genesis.js";
 
@@ -19,6 +20,7 @@ const message = c.struct({
   payload: c.bytes(0, 4096),
 });
 export type Message = c.Decoded<typeof message>;
+const [MARKER_GAS, PERMIT_GAS] = [4_300n, 50_000n];
 const otherLegs = c.list(c.struct({ index: c.u8, digest: c.digest }));
 
 export interface WrappedLeg extends EvmLeg {
@@ -43,7 +45,7 @@ export function readMessages(logs: { address: Hex; topics: Hex[]; data: Hex }[])
     .map(([payload, sender, chainId, receiver, topic]) => ({ sender, chainId, receiver, topic, payload }));
 }
 
-/** Signs the transactions offline, and returns the wrapper for `signBundle`. */
+/** Signs the transactions offline, and returns the wrapper for `signBundle`. They are valid in no other wrapper. */
 export async function buildWrapper(genesis: Genesis, request: WrapperRequest): Promise<Bundle> {
   const { payer, deadline } = request;
   const placeholders = request.legs.map((leg) => (isTransaction<WrappedLeg>(leg) ? { rollup: leg.rollup, access: [] } : leg));
@@ -51,19 +53,21 @@ export async function buildWrapper(genesis: Genesis, request: WrapperRequest): P
   const transactions = request.legs.flatMap((leg, index) => {
     if (!isTransaction<WrappedLeg>(leg)) return [];
     const target = getEvmRollup(genesis, leg.rollup, `bundle.legs[${index}].rollup`, true);
-    return [{ ...leg, index, target, chainId: target.evmChainId, from: leg.account.address, nonce: BigInt(leg.nonce) }];
+    const fields = { from: leg.account.address, nonce: BigInt(leg.nonce), gas: leg.gas + MARKER_GAS };
+    return [{ ...leg, ...fields, index, target, chainId: target.evmChainId }];
   });
   const others = bundle.legs
     .map((leg, index) => ({ index, digest: legDigest(leg) }))
     .filter(({ index }) => !isTransaction(request.legs[index]!));
   const extra = others.length > 0 ? hash("OTHER_LEGS", c.serialize(otherLegs, others, "bundle.legs")) : zeroHash;
   const binding = evmBinding(genesis.networkId, { validUntil: deadline, conditions: [] }, transactions, extra);
-  const signed = await signLegs(transactions, binding);
+  const signed = await signLegs(transactions, binding, payerMarker(genesis, bundle));
 
   const deliveries = new Map<bigint, bigint>();
   for (const [i, { index, target, chainId, gas, messages = [] }] of transactions.entries()) {
     // An execution client receives each message in a transaction of its own, for which the next leg declares the gas.
-    const declared = gas + (target.vm === "geth" ? (deliveries.get(chainId) ?? 0n) : 0n);
+    const permit = messages.length > 0 ? PERMIT_GAS : 0n;
+    const declared = gas + (target.vm === "geth" ? permit + (deliveries.get(chainId) ?? 0n) : 0n);
     deliveries.delete(chainId);
     for (const { chainId: destination, payload } of messages) {
       const cost = 70_000n + 25_000n * BigInt(Math.ceil(size(payload) / 32));

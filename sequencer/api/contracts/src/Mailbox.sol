@@ -5,10 +5,16 @@ import {IMailbox} from "./IMailbox.sol";
 
 /// @notice The contract side of sequencer/vm/evm/mailbox.py.
 /// @dev The node reads this contract's logs after each leg, and fills its transient storage before the next one.
-/// Slot `key` holds the payload's length plus one, and the following slots hold the payload. A copy of this code at
-/// another address, or a delegatecall to it, has neither effect.
+/// Slot `key` holds the payload's length plus one, and the following slots hold the payload. Slot 0 is set unless this
+/// is the last leg. A copy of this code at another address, or a delegatecall to it, has neither effect.
 contract Mailbox is IMailbox {
     function send(uint256 chainId, address receiver, bytes32 topic, bytes calldata payload) external {
+        bool hasLaterLeg;
+        assembly ("memory-safe") {
+            hasLaterLeg := tload(0)
+        }
+        // The message would abort the whole transaction, whereas a caller can catch a revert.
+        require(hasLaterLeg, "Mailbox: no later leg can take the message; send it in a bundle");
         bytes32 key = keccak256(abi.encode(block.chainid, msg.sender, chainId, receiver, topic));
         emit Sent(key, payload, msg.sender, chainId, receiver, topic);
     }

@@ -36,17 +36,12 @@ from sequencer.protocol.ethereum.transaction import (
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.vm.evm.execution import REVERTED, Environment, Execution, Tracer
-from sequencer.vm.evm.mailbox import Mailbox
 from sequencer.vm.evm.vm import EvmVM
 from sequencer.vm.interface import BlockContext
 
 CALL_STIPEND = 2_300
 ESTIMATE_TOLERANCE = 0.015
 """The search for a gas limit stops within this fraction of the lowest one, as in geth."""
-UNTAKEN_MESSAGE = (
-    "untaken message: the transaction sends a mailbox message that no later leg takes; "
-    "send it in a bundle with a leg that does, and simulate that with seq_simulateRawBundle"
-)
 """The error of a transaction that succeeds in the EVM, but cannot take effect alone (A35)."""
 _PRESENT = None, "latest", "safe", "finalized", "pending"
 
@@ -168,18 +163,14 @@ class CallState:
         require(admission.check_funds(transaction.sender, balance, gas * fee + transaction.value))
 
     async def run(self, transaction: Transaction, tracer: Tracer | None = None) -> Execution:
-        """Apply a checked transaction as if it were sent alone.
-
-        If it sends a message or exceeds the `quotas`, it only pays (A28, A32, A35).
-        """
+        """Apply a checked transaction as if it were sent alone. If it exceeds the `quotas`, it only pays (A28)."""
         savepoint = self.savepoint()
         running = self.vm.execute_transaction(transaction, self.environment, {}, tracer, self._find_chain)
         execution = await run_sliced(running)
         if self._missing is not None:
             raise make_missing_peer_error(self._missing)
-        mailbox, remote_logs = Mailbox(), (log for _, logs in execution.remote_logs for log in logs)
-        error = UNTAKEN_MESSAGE if mailbox.apply_logs(0, (*execution.logs, *remote_logs)) or mailbox.open else None
-        if self.quotas is not None and not (error or execution.error):
+        error = None
+        if self.quotas is not None and not execution.error:
             starts = {vm: savepoint.get(vm.journal, 0) for vm in (self.vm, *self._peer_vms.values())}
             error = self.quotas.admit(starts, (self.vm, transaction.sender))
         if error is None:

@@ -143,6 +143,8 @@ class EthereumService:
             endpoint = Endpoint(node, client)
             endpoint.add_forwarded(geth.READ_METHODS, client.read)
         endpoint.add_pool(gateway, gateway.send_transaction, limits)
+        endpoint.add("eth_gasPrice", NoParams, gateway.get_gas_price)
+        endpoint.add("eth_maxPriorityFeePerGas", NoParams, gateway.get_priority_fee)
         endpoint.add(relay.SIMULATE_LEGS, api.StepsParams, lambda params: gateway.source.run_steps(params.steps))
         endpoint.add(relay.GET_ARRIVALS, api.ArrivalsParams, lambda params: gateway.source.list_arrivals(params.seen))
         endpoint.add(relay.GET_BUNDLE, api.HashParams, lambda params: self._find_wrapper(params.hash))

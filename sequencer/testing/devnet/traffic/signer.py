@@ -18,7 +18,7 @@ from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.wrapper import make_plain_leg
 from sequencer.protocol.primitives import Height
 from sequencer.sdk.builder import Account, BundleBuilder, sign_bundle
-from sequencer.sdk.evm import EvmClient, add_plaintext_marker, bind_and_sign
+from sequencer.sdk.evm import EvmClient, add_payer_marker, bind_and_sign
 from sequencer.sdk.evm.wrappers import draft_wrapper
 from sequencer.testing.devnet.traffic.legs import Draft
 
@@ -122,11 +122,11 @@ class Signer:
                 parts.append(transactions[-1])
         keys, embedded = [sender.key] * len(transactions), genesis.item_rules.evm_rollups
         if legs or any(each.chain_id not in embedded for each in transactions):
-            wrapper = draft_wrapper(genesis, account.address, parts, keys, NO_EXPIRY)
+            wrapper = draft_wrapper(genesis, account.address, parts, keys, NO_EXPIRY, (), self.make_header(payer))
             bundle = replace(wrapper.build(sequence, first, nonce_key), valid_until=last)
             return Signed(sign_bundle(bundle, [account, *cosigners]), wrapper.item.transactions)
         if is_encrypted:
-            transactions = [add_plaintext_marker(each, self.make_header(payer)) for each in transactions]
+            transactions = [add_payer_marker(each, self.make_header(payer)) for each in transactions]
         bound = bind_and_sign(genesis.network_id, transactions, keys, NO_EXPIRY)
         rollups = tuple(embedded[each.chain_id or 0] for each in transactions)
         item = EvmBundle(bound.transactions, rollups, EvmTerms(valid_until=NO_EXPIRY), bound.item_bytes)

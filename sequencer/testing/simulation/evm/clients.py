@@ -26,9 +26,9 @@ from sequencer.protocol.ethereum.transaction import (
     sign_transaction,
 )
 from sequencer.protocol.items.bundle import BundleHeader
-from sequencer.protocol.items.encrypted_bundle import compute_plaintext_marker
+from sequencer.protocol.items.encrypted_bundle import compute_payer_marker
 from sequencer.protocol.items.evm_bundle import (
-    PLAINTEXT_MARKER_ADDRESS,
+    PAYER_MARKER_ADDRESS,
     EvmCondition,
     EvmConditionKind,
     encode_evm_item,
@@ -236,7 +236,7 @@ class EvmClients:
         payer, nonce_key = encrypting.payer, FIRST_NONCE_KEY + user.index
         sequence = self._reference.sequences.get((payer, nonce_key), 0)
         outer = BundleHeader(self._history.genesis.network_id, payer, nonce_key, sequence, 0, FOREVER)
-        access_list = ((PLAINTEXT_MARKER_ADDRESS, (compute_plaintext_marker(outer),)),)
+        access_list = ((PAYER_MARKER_ADDRESS, (compute_payer_marker(outer),)),)
         legs = [structs.replace(leg, access_list=access_list) for leg in self._make_legs(user)]
         plaintext, gas = self._sign(user, legs).data, sum(leg.gas for leg in legs)
         return _PendingItem(encrypting.encrypt_transactions(plaintext, outer, gas).item_bytes, legs[0], outer)

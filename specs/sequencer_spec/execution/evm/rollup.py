@@ -148,13 +148,12 @@ def increment_nonce(evm: EvmRollup, address: bytes) -> None:
     set_account(evm, address, account._replace(nonce=account.nonce + 1))
 
 
-def seal_block(evm: EvmRollup, timestamp: int, excess: int | None = None) -> SealedBlock:
+def seal_block(evm: EvmRollup, timestamp: int, excess: int = 0) -> SealedBlock:
     """Seal the next block over the current state. An embedded rollup passes the excess of its meter (A33, A42)."""
     receipts, evm.included, evm.has_deposits = tuple(evm.included), [], False
     header = make_header(evm.head, receipts, timestamp, compute_state_root(evm.state), evm.parameters)
     header = header._replace(coinbase=evm.settings.coinbase, gas_limit=evm.gas_limit, base_fee=evm.base_fee)
-    if excess is not None:
-        header = header._replace(extra_data=excess.to_bytes(32).lstrip(b"\0"))
+    header = header._replace(extra_data=excess.to_bytes(32).lstrip(b"\0"))
     evm.state |= list_head_entries(header)
     return SealedBlock(header, receipts)
 

@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import Any
 
 from sequencer_spec.encoding import encode
-from sequencer_spec.ethereum import MIN_BASE_FEE, PLAINTEXT_MARKER_ADDRESS, EvmCondition, EvmTerms, Transaction
+from sequencer_spec.ethereum import MIN_BASE_FEE, PAYER_MARKER_ADDRESS, EvmCondition, EvmTerms, Transaction
 from sequencer_spec.generators.evm_programs import MARKER_CONTRACT
 from sequencer_spec.generators.execution.devnet import bind, make_devnet_genesis, mark, transact
 from sequencer_spec.generators.execution.network import ALICE, ALPHA, BOB
@@ -265,7 +265,7 @@ def _(s: Scenario) -> None:
 
 @DEVELOPMENT.case("mined items run last and in their order, and invalid ones are left out", "A44.8 A44.9")
 def _(s: Scenario) -> None:
-    marked = pay(ONE, 2, access_list=((PLAINTEXT_MARKER_ADDRESS, (fill(1),)),))
+    marked = pay(ONE, 2, access_list=((PAYER_MARKER_ADDRESS, (fill(1),)),))
     invalid = b"", b"junk", encode((1, (), ())), *_name(pay(ONE, chain_id=1), marked).items
     valid = _name(pay(ONE, 3), pay(ONE, 2), pay(ONE, 2), pay(ONE, 3)).items
     transact(s, pay(ONE))

@@ -243,6 +243,14 @@ def _(s: Scenario) -> None:
 # The mailbox
 
 
+@DEVNET.case("slot 0 of the mailbox is set in every leg but the last", "A35.2")
+def _(s: Scenario) -> None:
+    def peek(rollup: RollupId, value: int) -> Call:
+        return Call(rollup, bytes(64), 1_526, Log(MAILBOX_ADDRESS, (), value.to_bytes(32) + bytes(64)))
+
+    bind(s, _on(ONE, peek(ONE, 1), peek(TWO, 1)), _on(TWO, peek(TWO, 0)))
+
+
 @DEVNET.case("every message must be taken after it is sent, and the oldest one gives the path", "A35.1 A32.2")
 def _(s: Scenario) -> None:
     first, second = make_message(TWO, 1), make_message(TWO, 2)

@@ -12,6 +12,7 @@ from typing import Any, TypeAlias
 
 from sequencer_spec import pvss
 from sequencer_spec.encoding import InvalidError, encode
+from sequencer_spec.ethereum import PAYER_MARKER_ADDRESS
 from sequencer_spec.execution.decryption import Decryption
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Json, to_hex
@@ -33,7 +34,7 @@ from sequencer_spec.generators.execution.staking import UNIT, make_staking_genes
 from sequencer_spec.generators.inbox import certify, deposit, force
 from sequencer_spec.generators.samples import list_validators, sign_bundle
 from sequencer_spec.types.bundle import Bundle, Equals, Leg
-from sequencer_spec.types.encryption import ValidatorShares, compute_label, pad
+from sequencer_spec.types.encryption import ValidatorShares, compute_label, compute_payer_marker, pad
 from sequencer_spec.types.genesis import Genesis
 from sequencer_spec.types.inbox import InboxBody
 
@@ -230,14 +231,23 @@ def _make_geth_genesis() -> Genesis:
     return replace(_make_genesis(), rollups=(samples.GENESIS.get_rollup(samples.GETH),))
 
 
-@_case("a wrapper cannot be encrypted", "H5.2", _make_geth_genesis)
+@_case("an encrypted wrapper needs declared gas and the payer marker", "H5.2 H8.2 A36.2", _make_geth_genesis)
 def _(b: Blocks) -> None:
-    transaction = samples.sign_as_sender(samples.make_transaction(chain_id=903))
-    inner = b.bundle(leg(samples.GETH, op("transact", transaction.gas), entries=[transaction.raw]), decide_within=0)
+    def wrap(sequence: int, marked: int | None, gas: int = 50_000) -> Bundle:
+        marker = compute_payer_marker(b.outer(sequence=marked or 0))
+        access_list = () if marked is None else ((PAYER_MARKER_ADDRESS, (marker,)),)
+        signed = samples.sign_as_sender(samples.make_transaction(chain_id=903, access_list=access_list, gas=gas))
+        return b.bundle(leg(samples.GETH, op("transact", gas), entries=[signed.raw]), sequence=sequence)
+
     b.add(
-        ("encrypted", b.encrypt(inner)),
-        ("the same in the clear", replace(inner, sequence=1)),
-        expect="BAD_PLAINTEXT:UNKNOWN_ROLLUP COMMIT",
+        ("without the marker", b.encrypt(wrap(0, None), gas=50_000)),
+        ("with too little gas", b.encrypt(wrap(1, 1), gas=49_999)),
+        ("its transaction again in the clear", wrap(2, 1)),
+        expect="BAD_PLAINTEXT:BAD_BINDING BAD_PLAINTEXT:OVERSIZE BAD_BINDING",
+    )
+    b.add(
+        *(("with more gas than the rollup has", b.encrypt(wrap(n, n, 7_000_000), gas=7_000_000)) for n in (2, 3)),
+        expect="COMMIT COMMIT COMMIT COMMIT",
     )
 
 

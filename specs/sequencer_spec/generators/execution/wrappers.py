@@ -12,7 +12,7 @@ from sequencer_spec.encoding import encode
 from sequencer_spec.ethereum import (
     MARKER_ADDRESS,
     MIN_BASE_FEE,
-    PLAINTEXT_MARKER_ADDRESS,
+    PAYER_MARKER_ADDRESS,
     EvmTerms,
     Transaction,
     compute_binding,
@@ -147,7 +147,7 @@ def _(s: Scenario) -> None:
     publish(s, valid, sign_transaction(valid, COURIER_KEY), expect="BAD_SIGNATURE")
     cheap = {"max_fee": MIN_BASE_FEE - 1, "priority_fee": 0}
     publish(s, pay(REMOTE, **cheap), expect="UNDERPRICED")
-    for address in (MARKER_ADDRESS, PLAINTEXT_MARKER_ADDRESS, FORCED_ONLY_ADDRESS):
+    for address in (MARKER_ADDRESS, PAYER_MARKER_ADDRESS, FORCED_ONLY_ADDRESS):
         publish(s, valid, pay(REMOTE, access_list=((address, (fill(1),)),)), expect="BAD_BINDING")
     s.bundle(make_plain_leg(pay(GETH, **cheap), rollup=GETH))
 

@@ -16,6 +16,7 @@ from tests.support.core.contracts import COMMITTED, SALT, SUPPLY, make_bridged_t
 from tests.support.core.evm import ALICE, BOB, CAROL, CHAIN_A, CHAIN_B, make_evm_genesis
 
 EVERYTHING = 2**256 - 1
+NO_LATER_LEG = "Mailbox: no later leg can take the message; send it in a bundle"
 NO_MESSAGE = "Mailbox: no such message"
 SEND, TAKE = "send(uint256,address,bytes32,bytes)", "take(uint256,address,bytes32)"
 BRIDGE, CLAIM = "bridge(uint256,address,uint256)", "claim(uint256,address)"
@@ -72,7 +73,7 @@ def test_A35_message_cannot_be_taken_twice_in_one_leg(chains: Chains) -> None:
 
 def test_A35_untaken_message_aborts_and_does_not_reach_the_next_bundle(chains: Chains) -> None:
     assert chains.send(chains.send_message(), chains.make(CHAIN_B)) == "evm-a:UNTAKEN_MESSAGE"
-    assert chains.send(chains.send_message(), is_plain=True) == "evm-a:UNTAKEN_MESSAGE"
+    assert "no later leg" in chains.send(chains.send_message(), is_plain=True)
     assert chains.send(chains.take_message()) == NO_MESSAGE
 
 
@@ -92,7 +93,10 @@ def test_A35_bundle_may_send_only_the_maximum_number_of_messages(count: int, cod
     # The contract forwards its calldata once for each topic, which is the third argument.
     calls = "".join(f"60{topic:02x}604452" + "5f5f365f5f61b0d25af150" for topic in range(count))
     chains = Chains(make_evm_genesis({REPEATER: bytes.fromhex("365f5f37" + calls)}))
-    assert chains.send(chains.call(CHAIN_A, REPEATER, SEND, CHAIN_B, BOB, bytes(32), b"")) == f"evm-a:{code}"
+    assert (
+        chains.send(chains.call(CHAIN_A, REPEATER, SEND, CHAIN_B, BOB, bytes(32), b""), chains.make(CHAIN_B))
+        == f"evm-a:{code}"
+    )
 
 
 def test_A35_delegatecall_neither_forges_nor_takes_a_message(chains: Chains) -> None:
@@ -100,8 +104,7 @@ def test_A35_delegatecall_neither_forges_nor_takes_a_message(chains: Chains) -> 
     def forge() -> Transaction:
         return chains.call(CHAIN_A, DELEGATOR, SEND, CHAIN_B, ALICE, bytes(32), b"x")
 
-    assert chains.send(forge()) == COMMITTED
-    assert chains.send(forge(), chains.take_message()) == NO_MESSAGE
+    assert chains.send(forge(), chains.make(CHAIN_B)) == NO_LATER_LEG
     assert chains.send(chains.send_message(), chains.take_message(DELEGATOR)) == NO_MESSAGE
 
 
@@ -116,7 +119,7 @@ def test_bridging_moves_tokens_in_both_directions_and_conserves_the_supply(chain
 
 
 def test_double_mint_wrong_recipient_and_missing_claim_change_no_supply(chains: Chains, token: bytes) -> None:
-    for recipients, expected in (((BOB, BOB), NO_MESSAGE), ((CAROL,), NO_MESSAGE), ((), "evm-a:UNTAKEN_MESSAGE")):
+    for recipients, expected in (((BOB, BOB), NO_MESSAGE), ((CAROL,), NO_MESSAGE), ((), NO_LATER_LEG)):
         burn = chains.call(CHAIN_A, token, BRIDGE, CHAIN_B, BOB, 70)
         assert chains.send(burn, *(chains.call(CHAIN_B, token, CLAIM, CHAIN_A, to) for to in recipients)) == expected
     assert chains.send(chains.call(CHAIN_A, token, BRIDGE, CHAIN_B, BOB, SUPPLY + 1)) == "Token: insufficient balance"

@@ -230,7 +230,7 @@ def test_a_message_that_is_sent_remotely_must_be_taken_and_can_be_taken_remotely
         MAILBOX_ADDRESS, encode_call("send(uint256,address,bytes32,bytes)", CHAIN_C, alias, topic, b"")
     )
     take = encode_remote(MAILBOX_ADDRESS, encode_call("take(uint256,address,bytes32)", CHAIN_B, alias, topic), CHAIN_C)
-    assert chains.send(chains.call(send)) == "NO:evm-a:UNTAKEN_MESSAGE@legs[0]"
+    assert chains.send(chains.call(send)).startswith("Mailbox: no later leg")
     assert list(chains.included) == [CHAIN_A]
     assert chains.send(chains.call(send), chains.call(take)) == COMMITTED
     assert chains.send(chains.call(send), chains.call(take), chains.call(take)) == "Mailbox: no such message"

@@ -21,12 +21,12 @@ from sequencer.protocol.items.bundle import DECRYPT, PAY, Bundle, BundleHeader, 
 from sequencer.protocol.items.encrypted_bundle import (
     MAX_ENCRYPTED_PER_BLOCK,
     compute_label,
-    compute_plaintext_marker,
+    compute_payer_marker,
     make_encrypted_bundle,
     pad,
     unpad,
 )
-from sequencer.protocol.items.evm_bundle import PLAINTEXT_MARKER_ADDRESS
+from sequencer.protocol.items.evm_bundle import PAYER_MARKER_ADDRESS
 from sequencer.protocol.items.item import check_forced_item
 from sequencer.protocol.items.outcome import Reason, Rejection, Status
 from sequencer.protocol.light.receipts import verify_receipt
@@ -71,7 +71,7 @@ def replace_leg(bundle: Bundle, **fields: Any) -> Bundle:
 def encrypt_evm(harness: DecryptingHarness, sequence: int, gas: int = 200_000, **fields: Any) -> tuple[Bundle, bytes]:
     """Return an encrypted bundle with a transfer on each EVM rollup, and its plaintext."""
     header = BundleHeader(harness.genesis.network_id, ALICE, 0, sequence, 0, 2**40)
-    fields.setdefault("access_list", ((PLAINTEXT_MARKER_ADDRESS, (compute_plaintext_marker(header),)),))
+    fields.setdefault("access_list", ((PAYER_MARKER_ADDRESS, (compute_payer_marker(header),)),))
     item = harness.encode_bundle(*(harness.make(chain, value=1, **fields) for chain in evm.ROLLUPS))
     return make_encrypted_bundle(item, header, [harness.recipients], SEED, gas), item
 

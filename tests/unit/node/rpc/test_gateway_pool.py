@@ -26,7 +26,7 @@ def add(pool: TransactionPool, nonce: int, fee: int = 10, gas: int = 21_000) -> 
 
 
 def take(pool: TransactionPool, is_committed: bool, now: float = 0, base_fee: int = 1) -> list[int]:
-    pool.settle(entries := pool.take(base_fee, lambda _: True), is_committed, now)
+    pool.settle(entries := pool.take(base_fee), is_committed, now)
     return [each.transaction.nonce for each in entries]
 
 
@@ -42,7 +42,7 @@ def test_W3_single_wrappers_take_one_transaction_each_and_senders_take_turns() -
     pool = TransactionPool()
     first, second = add(pool, 0), add(pool, 1)
     pool.add(other := sign_transaction(first, bytes([2]) * 32), RICH, 1, 0)
-    wrappers = [[each.transaction for each in pool.take(1, lambda _: True, is_single=True)] for _ in range(4)]
+    wrappers = [[each.transaction for each in pool.take(1, is_single=True)] for _ in range(4)]
     assert wrappers == [[first], [other], [second], []]
 
 

@@ -11,8 +11,8 @@ from sequencer.ordering.mempool.mempool import Mempool
 from sequencer.ordering.mempool.queues import TransactionQueues
 from sequencer.ordering.mempool.tables import DropReason
 from sequencer.protocol.items.bundle import BundleHeader
-from sequencer.protocol.items.encrypted_bundle import compute_plaintext_marker, make_encrypted_bundle
-from sequencer.protocol.items.evm_bundle import PLAINTEXT_MARKER_ADDRESS
+from sequencer.protocol.items.encrypted_bundle import compute_payer_marker, make_encrypted_bundle
+from sequencer.protocol.items.evm_bundle import PAYER_MARKER_ADDRESS
 from sequencer.protocol.items.item import CheckedItem, ClientItem, check_plaintext
 from sequencer.protocol.primitives import Digest, Instant
 from sequencer.replica.pipeline import map_consumed_sequences
@@ -38,7 +38,7 @@ class Node(DecryptingHarness):
     def encrypt_transfer(self, sequence: int, gas: int) -> tuple[ClientItem, ClientItem]:
         """Return a checked encrypted bundle and its plaintext."""
         header = BundleHeader(self.genesis.network_id, ALICE, 0, sequence, 0, 2**40)
-        access_list = ((PLAINTEXT_MARKER_ADDRESS, (compute_plaintext_marker(header),)),)
+        access_list = ((PAYER_MARKER_ADDRESS, (compute_payer_marker(header),)),)
         item = evm.encode_plain(self.make(value=1, access_list=access_list))
         bundle = make_encrypted_bundle(item, header, [self.recipients], SEED, gas)
         outer, inner = self.check(bundle)[1], check_plaintext(item, bundle, self.genesis.item_rules, verify_token)

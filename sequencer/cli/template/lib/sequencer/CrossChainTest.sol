@@ -114,7 +114,7 @@ abstract contract CrossChainTest {
         outcome.outputs = new bytes[](legs.length);
         for (uint256 i = 0; i < legs.length && bytes(outcome.reason).length == 0; i++) {
             selectChain(legs[i].chainId);
-            TEST_MAILBOX.startLeg(i);
+            TEST_MAILBOX.startLeg(i, i == legs.length - 1);
             CHEATS.prank(legs[i].from, legs[i].from);
             bool success;
             (success, outcome.outputs[i]) = legs[i].to.call{value: legs[i].value}(legs[i].data);

@@ -1,8 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 pragma solidity ^0.8.24;
 
-import {failTest} from "./Cheatcodes.sol";
-
 /// @notice Replaces the mailbox in tests, and applies the rules by which a node aborts a bundle.
 /// @dev All forks share this contract's storage. A call that reverts takes its messages and its failure with it.
 contract TestMailbox {
@@ -20,14 +18,13 @@ contract TestMailbox {
 
     /// @notice The code of the first rule that the bundle broke, or an empty string.
     string public failure;
-    bool private isInBundle;
+    bool private hasLaterLeg;
     uint256 private leg;
     bytes32[] private keys;
     mapping(bytes32 => Message) private messages;
 
     function send(uint256 chainId, address receiver, bytes32 topic, bytes calldata payload) external {
-        // A node fails a transaction that sends a message alone, because no later leg can take it.
-        if (!isInBundle) failTest("a message outside a bundle stays untaken; use addLeg and sendBundle");
+        require(hasLaterLeg, "Mailbox: no later leg can take the message; send it in a bundle");
         bytes32 key = keccak256(abi.encode(block.chainid, msg.sender, chainId, receiver, topic));
         keys.push(key);
         if (bytes(failure).length == 0) {
@@ -46,8 +43,8 @@ contract TestMailbox {
         emit Taken(key);
     }
 
-    function startLeg(uint256 index) external {
-        (isInBundle, leg) = (true, index);
+    function startLeg(uint256 index, bool isLast) external {
+        (hasLaterLeg, leg) = (!isLast, index);
     }
 
     /// @notice Forgets the bundle. Returns whether a message was left untaken, and the first leg that sent one.
@@ -59,6 +56,6 @@ contract TestMailbox {
         }
         delete keys;
         delete failure;
-        (isInBundle, leg) = (false, 0);
+        (hasLaterLeg, leg) = (false, 0);
     }
 }

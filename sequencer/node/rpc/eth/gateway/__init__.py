@@ -3,7 +3,7 @@
 Every executor of such a rollup is a *gateway*: it puts transactions into wrappers (A36) and pays for those.
 
 service       accepts plain transactions, and runs the parts below
-payer         signs wrappers, and rations each sender
+payer         signs wrappers, and passes their price on to the senders
 transactions  the pool of plain transactions, which packs them into wrappers
 bundles       accepts bundles, and wraps them again if their messages have changed
 index         finds the decided wrapper of a transaction, whoever paid for it

@@ -129,9 +129,8 @@ class BundleTable:
         submission = self.submissions[bundle_hash]
         try:
             legs = self._make_legs(submission, simulation)
-            for transaction, leg in zip(submission.transactions, legs, strict=True):
-                self._payer.charge_bundle(transaction.sender, leg.gas)
-            with trio.CancelScope(shield=True):  # Every wrapper that is paid for must count against its senders.
+            self._payer.check_bundle(legs)
+            with trio.CancelScope(shield=True):  # A wrapper that is sent must keep its nonces reserved.
                 submission.wrapper_id = await self._payer.send(legs, next(self._nonce_keys))
         finally:
             if not submission.wrapper_id:
@@ -159,8 +158,6 @@ class BundleTable:
         """Send another wrapper if the last was dropped or declared outdated messages, and otherwise give up."""
         submission = self.submissions[bundle_hash]
         submission.resubmissions += 1
-        for sender in {each.sender for each in submission.transactions}:
-            self._payer.count_abort(sender)
         with suppress(SequencerError), trio.move_on_after(MAX_RETRY_SECONDS):
             record = await self._node.get_transaction(wrapper_id)
             is_outdated = bool(record and record.result and ":MESSAGE_MISMATCH@" in record.result.reason)

@@ -1,12 +1,12 @@
-"""The account with which a gateway pays for wrappers, and the rations that protect it from each sender (A39)."""
+"""The account with which a gateway pays for wrappers, and the price that it asks of senders (A39)."""
 
 from __future__ import annotations
 
 from collections import defaultdict
 
 import trio
+from msgspec import structs
 
-from p2p.rate_limit import RateLimiter
 from sequencer.api.encoding import to_hex
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.node.http.cpu_budget import without_cpu_waits
@@ -15,21 +15,20 @@ from sequencer.node.rpc.eth.backend import EvmBackend
 from sequencer.node.rpc.eth.chain import make_error
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.crypto.signatures import Signer
-from sequencer.protocol.items.bundle import Bundle, Leg
-from sequencer.protocol.items.fees import compute_fee
+from sequencer.protocol.items.bundle import ANY_PRICE, Bundle, Leg
+from sequencer.protocol.items.fees import compute_fee, list_usage
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.outcome import Reason, Status
-from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS
+from sequencer.protocol.pricing import MIN_PRICE, round_price
 from sequencer.protocol.primitives import Digest
 from sequencer.sdk.builder import DEFAULT_DECIDE_WITHIN, choose_valid_until
 
 PLAIN_NONCE_KEY = 0
 """Plain wrappers share a nonce key, which keeps them in order. Bundles use the others."""
-GAS_BURST, GAS_SHARE = 4 * MAX_WRAPPER_GAS, 8
-"""Each sender's bucket of declared gas, which refills by an eighth of the rollup's rate."""
-ABORT_BURST, ABORTS_PER_SECOND = 64, 0.5
-"""Each sender's bucket of wrappers that do not commit, for which it pays nothing."""
-MAX_SENDERS = 16_384
+PRICE_MARGIN = 4
+"""A wrapper accepts this multiple of the prices at which it was built, which bounds what a sender can make it cost."""
+SUGGESTED_LIMIT_FACTOR = 16
+"""The suggested tip suffices for a gas limit of this many times a transaction's minimum gas."""
 
 
 class UnfundedError(UnavailableError):
@@ -37,33 +36,29 @@ class UnfundedError(UnavailableError):
 
 
 class Payer:
-    """Signs and submits wrappers. A development network has no rations."""
+    """Signs and submits wrappers."""
 
     def __init__(self, node: RpcBackend, backend: EvmBackend, rollup: Rollup, signer: Signer) -> None:
         self.address = signer.public_key
         self._node, self._backend, self._signer = node, backend, signer
         self._locks: defaultdict[int, trio.Lock] = defaultdict(trio.Lock)
-        self._gas = RateLimiter(rollup.gas_per_second / GAS_SHARE, GAS_BURST, MAX_SENDERS)
-        self._aborts = RateLimiter(ABORTS_PER_SECOND, ABORT_BURST, MAX_SENDERS)
+        self._rollup = rollup
 
-    def spend_gas(self, sender: bytes, gas: int) -> float:
-        """Take gas from a sender's ration and return 0, or else return the seconds until the ration suffices."""
-        return 0 if self._node.genesis.is_development else self._gas.acquire(sender.hex(), gas, trio.current_time())
+    def get_surcharge(self) -> int:
+        """Return by how much the price of the rollup's gas exceeds the lowest, which is in wei per gas (A54)."""
+        return self._node.get_executed_state().get_gas_price(self._rollup.id) - MIN_PRICE
 
-    def count_abort(self, sender: bytes) -> None:
-        if not self._node.genesis.is_development:
-            self._aborts.get_bucket(sender.hex()).charge(1, trio.current_time())
+    def suggest_tip(self) -> int:
+        """Return a priority fee in wei that `compute_min_gas_price` accepts for most transactions."""
+        surcharge = self.get_surcharge()
+        return surcharge and SUGGESTED_LIMIT_FACTOR * surcharge + MIN_PRICE
 
-    def charge_bundle(self, sender: bytes, gas: int) -> None:
-        """Take the gas of a bundle's leg from its sender's ration, or raise `RpcError`."""
-        if delay := self._aborts.get_bucket(sender.hex()).get_delay(trio.current_time(), 1):
-            problem, limit = "has had too many aborts", "sender_aborts"
-        elif delay := self.spend_gas(sender, gas):
-            problem, limit = "has declared too much gas", "sender_gas"
-        else:
-            return
-        message = f"{to_hex(sender)} {problem}; retry in {delay:.1f} s, or pay for the wrapper yourself"
-        raise RpcError(ErrorCode.LIMIT_EXCEEDED, message, {"limit": limit, "retry_after_ms": int(1_000 * delay) + 1})
+    def check_bundle(self, legs: tuple[Leg, ...]) -> None:
+        """Raise `RpcError` if a leg's gas has a raised price. The senders would pay nothing for it after an abort."""
+        for rollup in (self._node.genesis.get_rollup(leg.rollup) for leg in legs):
+            if self._node.get_executed_state().get_gas_price(rollup.id) > MIN_PRICE:
+                message = f"the price of gas on {rollup.name} is raised; retry later, or pay for the wrapper yourself"
+                raise RpcError(ErrorCode.LIMIT_EXCEEDED, message, {"limit": "gateway"})
 
     def build(self, legs: tuple[Leg, ...], nonce_key: int) -> Bundle:
         """Return the wrapper that would be the nonce key's next."""
@@ -71,7 +66,10 @@ class Payer:
         within = 0 if nonce_key == PLAIN_NONCE_KEY else max(DEFAULT_DECIDE_WITHIN, genesis.item_rules.min_decide_within)
         sequence = self._backend.get_pending_sequence(self.address, nonce_key)
         window = height, choose_valid_until()
-        return Bundle(genesis.network_id, self.address, nonce_key, sequence, *window, within, (), legs)
+        wrapper = Bundle(genesis.network_id, self.address, nonce_key, sequence, *window, within, (), legs)
+        meters = self._node.get_executed_state().meters
+        price = max(meters.get_price(each.namespace, each.resource) for each in list_usage(wrapper, {}))
+        return structs.replace(wrapper, max_price=min(PRICE_MARGIN * round_price(price), ANY_PRICE))
 
     def check_funds(self, legs: tuple[Leg, ...], nonce_key: int) -> None:
         """Raise `RpcError` unless the fee balance covers a wrapper with these legs."""

@@ -8,6 +8,7 @@ import trio
 
 from sequencer.api import ethereum as api
 from sequencer.api.errors import RpcError
+from sequencer.api.methods import NoParams
 from sequencer.api.results.submissions import BundleStatus
 from sequencer.node.rpc.backend import RpcBackend
 from sequencer.node.rpc.eth.backend import EvmBackend
@@ -15,7 +16,13 @@ from sequencer.node.rpc.eth.chain import make_error, refuse_invalid, require
 from sequencer.node.rpc.eth.gateway.bundles import BundleTable
 from sequencer.node.rpc.eth.gateway.index import WrapperIndex
 from sequencer.node.rpc.eth.gateway.payer import PLAIN_NONCE_KEY, Payer, UnfundedError
-from sequencer.node.rpc.eth.gateway.transactions import ENTRY_HEADER_BYTES, MAX_PAYLOAD_BYTES, Entry, TransactionPool
+from sequencer.node.rpc.eth.gateway.transactions import (
+    ENTRY_HEADER_BYTES,
+    MAX_PAYLOAD_BYTES,
+    Entry,
+    TransactionPool,
+    compute_min_gas_price,
+)
 from sequencer.node.rpc.eth.scheduling import run_sliced
 from sequencer.node.rpc.eth.simulation.external import SourceFinder
 from sequencer.node.rpc.eth.sources.interface import ChainSource
@@ -90,6 +97,14 @@ class Gateway:
     def list_arrivals(self, seen: int | None) -> tuple[list[Digest], int]:
         return self._pool.list_arrivals(seen)
 
+    async def get_priority_fee(self, params: NoParams) -> str:
+        """Return a priority fee that this gateway accepts."""
+        return hex(self._payer.suggest_tip())
+
+    async def get_gas_price(self, params: NoParams) -> str:
+        """Return the base fee of the next block plus that priority fee."""
+        return hex(await self.source.get_base_fee() + self._payer.suggest_tip())
+
     async def send_transaction(self, params: api.DataParams) -> bytes:
         """Accept a signed transaction and return its hash."""
         raw, rules = params.data, self._node.genesis.item_rules
@@ -108,6 +123,11 @@ class Gateway:
         if self.rollup.supports.steps:
             await self._check_step(self._payer.build(legs, PLAIN_NONCE_KEY))
         base_fee, account = await self.source.get_base_fee(), await self.source.read_account(transaction.sender)
+        if transaction.get_gas_price(base_fee) < (
+            price := compute_min_gas_price(transaction, self._payer.get_surcharge())
+        ):
+            problem = f"transaction underpriced: {self.rollup.name} is congested, so this needs {price} wei per gas"
+            raise make_error(f"{problem}; raise the priority fee, lower the gas limit or retry later")
         self._pool.add(transaction, account, base_fee, trio.current_time())
         self._wakeup.set()
         return transaction.hash
@@ -170,7 +190,8 @@ class Gateway:
             with suppress(*_FAILURES):
                 for sender in self._pool.list_stale(trio.current_time(), seconds)[:MAX_ACCOUNT_READS]:
                     account = await self.source.read_account(sender)
-                    self._pool.update(sender, account.nonce, await self.source.get_base_fee(), trio.current_time())
+                    base_fee, surcharge = await self.source.get_base_fee(), self._payer.get_surcharge()
+                    self._pool.update(sender, account.nonce, base_fee, trio.current_time(), surcharge)
                     self._wakeup.set()
                     await trio.lowlevel.checkpoint()
 
@@ -193,7 +214,7 @@ class Gateway:
 
     async def _send_wrapper(self) -> bool:
         base_fee, is_single = await self.source.get_base_fee(), self.rollup.supports.steps
-        entries = self._pool.take(base_fee, lambda each: not self._payer.spend_gas(each.sender, each.gas), is_single)
+        entries = self._pool.take(base_fee, self._payer.get_surcharge(), is_single)
         if not entries:
             return False
         leg = make_plain_leg(self.rollup.id, [each.transaction for each in entries], self._payer.address)

@@ -7,7 +7,7 @@ executors skip, therefore loses nothing.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from itertools import count, islice, takewhile
 
@@ -34,6 +34,15 @@ MAX_PARKED_SECONDS = 120.0
 SKIP_SECONDS = 3.0
 """A transaction that is in no block this long after its wrapper's commit counts as skipped."""
 MAX_ATTEMPTS = 3
+
+
+def compute_min_gas_price(transaction: Transaction, surcharge: int) -> int:
+    """Return the wei per gas at which a transaction pays the surcharge on its whole limit, however little it uses."""
+    return surcharge * transaction.gas // transaction.min_gas
+
+
+def _is_payable(transaction: Transaction, base_fee: int, surcharge: int) -> bool:
+    return transaction.get_gas_price(base_fee) >= max(base_fee, compute_min_gas_price(transaction, surcharge))
 
 
 @dataclass(slots=True)
@@ -110,8 +119,8 @@ class TransactionPool:
         unseen = 0 if seen is None else max(0, self._arrivals - seen)
         return list(islice(reversed(self._recent), unseen))[::-1], self._arrivals
 
-    def take(self, base_fee: int, try_spend: Callable[[Transaction], bool], is_single: bool = False) -> list[Entry]:
-        """Mark and return the transactions of the next wrapper. Senders take turns, and `try_spend` rations them.
+    def take(self, base_fee: int, surcharge: int = 0, is_single: bool = False) -> list[Entry]:
+        """Mark and return the transactions of the next wrapper. Senders take turns.
 
         A wrapper for a secured rollup `is_single`, so it gets at most one transaction (W3).
         """
@@ -122,7 +131,7 @@ class TransactionPool:
                 added = len(transaction.raw) + ENTRY_HEADER_BYTES
                 if gas + transaction.gas > MAX_WRAPPER_GAS or size + added > MAX_PAYLOAD_BYTES:
                     return taken
-                if transaction.max_fee_per_gas < base_fee or not try_spend(transaction):
+                if not _is_payable(transaction, base_fee, surcharge):
                     break
                 entry.is_wrapped, gas, size = True, gas + transaction.gas, size + added
                 taken.append(entry)
@@ -146,7 +155,7 @@ class TransactionPool:
                 stale.append(sender)
         return sorted(stale, key=lambda sender: self._queues[sender].checked_at)
 
-    def update(self, sender: bytes, nonce: int, base_fee: int, now: float) -> None:
+    def update(self, sender: bytes, nonce: int, base_fee: int, now: float, surcharge: int = 0) -> None:
         """Apply a sender's nonce. Forget what has run or cannot run, and let skipped transactions be wrapped again."""
         self._advance(sender, nonce)
         if (queue := self._queues.get(sender)) is None:
@@ -157,7 +166,7 @@ class TransactionPool:
             first.attempts += 1
             if first.attempts >= MAX_ATTEMPTS:
                 self._remove(first, BundleStatus.INADMISSIBLE)
-        payable = takewhile(lambda each: each.transaction.max_fee_per_gas >= base_fee, queue.list_executable())
+        payable = takewhile(lambda each: _is_payable(each.transaction, base_fee, surcharge), queue.list_executable())
         end = queue.nonce + sum(1 for _ in payable)
         for entry in [each for key, each in queue.entries.items() if key >= end and not each.is_wrapped]:
             if now - entry.added_at > MAX_PARKED_SECONDS:

@@ -19,7 +19,7 @@ from sequencer.node.rpc.eth.tracing.recorder import Recorder
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.ethereum import admission
 from sequencer.protocol.ethereum import state as layout
-from sequencer.protocol.ethereum.base_fee import compute_excess, encode_excess
+from sequencer.protocol.ethereum.base_fee import encode_excess, predict_excess
 from sequencer.protocol.ethereum.block import BLOOM_BYTES, EvmBlock, Header, IncludedTransaction, Log, compute_bloom
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.revert import describe_revert
@@ -138,6 +138,7 @@ class _Simulation:
         """Return a block's header, whose state root is zero, and its result."""
         included = [_make_receipt(*call) for call in calls]
         gas_used = sum(each.gas_used for each in included)
+        excess = predict_excess(parent, gas_used, environment.timestamp, self._chain.parameters)
         header = Header(
             parent_hash=parent.hash,
             coinbase=environment.coinbase,
@@ -148,7 +149,7 @@ class _Simulation:
             gas_limit=environment.gas_limit,
             gas_used=gas_used,
             timestamp=environment.timestamp,
-            extra_data=encode_excess(compute_excess(parent, gas_used, environment.timestamp, self._chain.parameters)),
+            extra_data=encode_excess(excess if self._chain.rollup.supports.evm_bundles else 0),
             prev_randao=environment.prev_randao,
             base_fee_per_gas=environment.base_fee,
         )

@@ -25,7 +25,7 @@ from sequencer.protocol.ethereum.transaction import (
     Transaction,
 )
 from sequencer.vm.evm.legs import make_failure
-from sequencer.vm.evm.mailbox import Mailbox
+from sequencer.vm.evm.mailbox import PERMIT, Mailbox
 
 SourceFinder: TypeAlias = Callable[[int | None, str], ChainSource]
 """Returns the source for a chain id, or raises `DecodeError` at the given path."""
@@ -45,6 +45,8 @@ async def simulate(
         source = find_source(leg.chain_id, f"$.bundle.txs[{index}].chainId")
         earlier = steps.setdefault(source.rollup.id if source.rollup.supports.attestations else 0, [])
         inbox = tuple((key, each) for key, (_, each) in mailbox.open.items() if destinations[key] == leg.chain_id)
+        if index < len(legs) - 1 and not source.rollup.supports.engine_api:  # geth permits every simulated send.
+            inbox += tuple((key, payload) for key, (_, payload) in PERMIT.items())
         step = api.LegStep(_make_call(leg), inbox, is_admitted)
         result = await source.run_steps([*earlier, step])
         if index in open_legs:

@@ -7,7 +7,7 @@ from msgspec import Raw
 from sequencer.api import ethereum_traces as api
 from sequencer.api.encoding import encode_json, to_hex
 from sequencer.node.http.cpu_budget import run_metered_thread
-from sequencer.node.rpc.eth.calls import UNTAKEN_MESSAGE, open_state
+from sequencer.node.rpc.eth.calls import open_state
 from sequencer.node.rpc.eth.chain import Chain, make_error
 from sequencer.node.rpc.eth.tracing.chain_view import ALL_CHAINS
 from sequencer.node.rpc.eth.tracing.parity_traces import locate_calls, mark_undone
@@ -62,9 +62,7 @@ async def trace_call(chain: Chain, params: api.DebugCallParams) -> Raw:
         state = await open_state(chain, params.block, options.state_overrides, options.block_overrides)
         transaction = state.read(params.transaction, chain.limits.max_call_gas)
         execution = await Recorder(chain).trace_call(state, transaction, _make_tracer(chain, options))
-        if execution.error != UNTAKEN_MESSAGE:
-            return Raw(execution.trace)
-        return await run_metered_thread(lambda: _mark_undone(execution.trace, options))
+        return Raw(execution.trace)
 
 
 def _make_tracer(chain: Chain, options: api.TraceOptions) -> Tracer:

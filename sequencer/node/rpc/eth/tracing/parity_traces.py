@@ -12,7 +12,7 @@ from sequencer.api.encoding import encode_json, to_hex
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.ethereum import MAX_CALL_AUTHORIZATIONS, HashParams
 from sequencer.node.http.cpu_budget import cpu_checkpoint, run_metered_thread
-from sequencer.node.rpc.eth.calls import UNTAKEN_MESSAGE, open_state
+from sequencer.node.rpc.eth.calls import open_state
 from sequencer.node.rpc.eth.chain import Chain, make_error, refuse_invalid, require
 from sequencer.node.rpc.eth.tracing.recorder import (
     UNDONE,
@@ -145,7 +145,7 @@ async def trace_call(chain: Chain, params: api.TraceCallParams) -> Raw:
         state = await open_state(chain, params.block, params.overrides)
         transaction = state.read(params.transaction, chain.limits.max_call_gas)
         execution = await Recorder(chain).trace_call(state, transaction, _make_tracer(chain, params.types))
-        return await _format_call(execution, params.types)
+        return _format_call(execution, params.types)
 
 
 async def trace_calls(chain: Chain, params: api.TraceCallsParams) -> Raw:
@@ -155,7 +155,7 @@ async def trace_calls(chain: Chain, params: api.TraceCallsParams) -> Raw:
         for index, (call, types) in enumerate(params.calls):
             transaction = state.read(call, chain.limits.max_call_gas, f"$.calls[{index}][0]")
             execution = await recorder.trace_call(state, transaction, _make_tracer(chain, types))
-            traces.append(await _format_call(execution, types))
+            traces.append(_format_call(execution, types))
         return encode(traces)
 
 
@@ -174,7 +174,7 @@ async def trace_raw_transaction(chain: Chain, params: api.TraceRawParams) -> Raw
         require(admission.check_nonce(transaction.nonce, read_account(state.vm.state, transaction.sender).nonce))
         state.check(transaction, transaction.gas)
         execution = await Recorder(chain).trace_call(state, transaction, _make_tracer(chain, params.types))
-        return await _format_call(execution, params.types)
+        return _format_call(execution, params.types)
 
 
 def locate_calls(trace: TransactionTrace, calls: bytes | Raw) -> list[Raw]:
@@ -207,12 +207,9 @@ def _check_types(types: api.TraceTypes, has_crossed: bool) -> None:
         raise make_error(NO_VM_TRACE)
 
 
-async def _format_call(execution: Execution, types: api.TraceTypes) -> Raw:
+def _format_call(execution: Execution, types: api.TraceTypes) -> Raw:
     _check_types(types, bool(execution.called_chains))
-    if execution.error != UNTAKEN_MESSAGE:
-        return Raw(execution.trace)
-    json = execution.trace
-    return await run_metered_thread(lambda: set_members(json, {"trace": mark_undone(split_object(json)["trace"])}))
+    return Raw(execution.trace)
 
 
 def _list_calls(traces: list[TransactionTrace]) -> list[Raw]:
