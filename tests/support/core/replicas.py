@@ -16,6 +16,7 @@ from sequencer.protocol.chain.epoch_change import EpochChange
 from sequencer.protocol.chain.evidence import Evidence
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.vote import Certificate
+from sequencer.protocol.crypto.signatures import Verifier
 from sequencer.protocol.host import effects as out
 from sequencer.protocol.host import events
 from sequencer.protocol.host.peer_messages import (
@@ -32,7 +33,7 @@ from sequencer.protocol.host.stored_data import StoredBlocks
 from sequencer.protocol.items.bundle import Bundle, Leg, Operation
 from sequencer.protocol.items.evm_bundle import EvmBundle
 from sequencer.protocol.items.item import SignedBundle, check_items
-from sequencer.protocol.primitives import Digest
+from sequencer.protocol.primitives import Digest, Instant
 from sequencer.protocol.private_keys import PrivateKeys
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.replica import Replica
@@ -147,6 +148,10 @@ class ReplicaCluster:
     is_rollback_checked = False
     """Off by default, because scripts sign messages with the keys of running validators (D3)."""
 
+    verifier: Verifier = staticmethod(VERIFY)
+    clock_offset_ms = 0
+    """How far the wall clock is ahead of the test committee's."""
+
     def __init__(self, genesis: Genesis | None = None, indices: Sequence[int | None] | None = None) -> None:
         self.genesis = genesis or make_genesis()
         self.now_ms = 0
@@ -163,15 +168,19 @@ class ReplicaCluster:
             assert index is not None
             self.start(index)
 
+    @property
+    def now(self) -> Instant:
+        return Instant(self.now_ms, at(self.now_ms).wall_ms + self.clock_offset_ms)
+
     def start(self, index: int, recovery: RecoveredState | None = None, **changes: object) -> Replica:
         """Start a validator with config overrides from `changes`, and connect it to the running ones."""
         keys = PrivateKeys(make_signer(index), decryption_key=get_decryption_key(index))
-        config = ReplicaConfig(self.genesis, (keys,), VERIFY, is_rollback_checked=self.is_rollback_checked)
+        config = ReplicaConfig(self.genesis, (keys,), self.verifier, is_rollback_checked=self.is_rollback_checked)
         config = replace(config, **changes)  # type: ignore[arg-type] # any field
         self.disks.setdefault(index, FakeDisk())
         replica = Replica(config) if recovery is None else Replica(config, recovery)
         self.replicas[index] = replica
-        self._perform(index, None, replica.start(at(self.now_ms)))
+        self._perform(index, None, replica.start(self.now))
         for other in sorted(self.replicas):
             if other != index:
                 self.handle(index, events.PeerConnected(other))
@@ -215,7 +224,7 @@ class ReplicaCluster:
     def handle(self, index: int, event: events.Event) -> tuple[out.Effect, ...]:
         if index not in self.replicas:
             return ()
-        effects = self.replicas[index].handle(event, at(self.now_ms))
+        effects = self.replicas[index].handle(event, self.now)
         self._perform(index, event, effects)
         return effects
 
@@ -263,7 +272,7 @@ class ReplicaCluster:
                 case out.Broadcast(message):
                     self._carry(index, [other for other in sorted(self.replicas) if other != index], message)
                 case out.CheckItems(request, items):
-                    results = check_items(items, self.genesis.item_rules, VERIFY)
+                    results = check_items(items, self.genesis.item_rules, self.verifier)
                     self._post(index, 1, events.ItemsChecked(request, results))
                 case out.LoadForPeer(peer, SyncRequest(from_height, count) as sync):
                     blocks = self.disks[index].load_blocks(from_height, count)
