@@ -233,6 +233,6 @@ def sum_assets(states: Iterable[Mapping[str, str | int | bytes]]) -> Counter[str
 
 
 def sum_fees(system: Mapping[str, str | int | bytes]) -> int:
-    """Return the sum of fee balances (the `deposit/` keys), stakes, held fees, deposits and burned fees."""
-    prefixes = ("deposit", "staked", "held", "upload_deposits", "burned")
+    """Return the sum of fee balances (the `deposit/` keys), stakes, held fees, deposits, rewards and burned fees."""
+    prefixes = ("deposit", "staked", "held", "upload_deposits", "rewards", "burned")
     return sum(int(value) for key, value in system.items() if key.split("/")[0] in prefixes)

@@ -27,6 +27,7 @@ class Tag(bytes, enum.Enum):
     ASSUMPTION = b"ssq-asmp"
     STEP = b"ssq-step"
     STEP_CHAIN = b"ssq-schn"
+    UPLOAD = b"ssq-upld"
     TRANSFER = b"ssq-xfer"
     INBOX_ENTRY = b"ssq-inbx"
     PENDING = b"ssq-pend"

@@ -15,7 +15,7 @@ from typing import NamedTuple
 from eth_hash.auto import keccak
 
 from sequencer_spec.claims import ClaimKind, Sibling, SumNode
-from sequencer_spec.encoding import U64_MAX, require
+from sequencer_spec.encoding import require
 from sequencer_spec.hashing import ZERO_DIGEST
 from sequencer_spec.types.inbox import CHECKPOINT, DEPOSIT, FORCED_ITEM, FREEZE, extend_hash
 from sequencer_spec.types.l1 import recover_l1_signer
@@ -23,6 +23,7 @@ from sequencer_spec.types.primitives import Digest, L1Address
 
 GWEI = 10**9
 BASE_PRICE_WEI = 10_000 * GWEI
+MAX_SUPPLY = 2**62 - 1
 SIGNATURE_BYTES = 65
 
 
@@ -76,6 +77,7 @@ class Contract:
     tree: SumNode = field(default_factory=lambda: SumNode(ZERO_DIGEST, 0))
     entries: list[bytes] = field(default_factory=list)
     entry_times: list[int] = field(default_factory=list)
+    entry_fees_wei: list[int] = field(default_factory=list)
     backlog: int = 0
     backlog_time: int = 0
     paid: Counter[tuple[Digest, L1Address]] = field(default_factory=Counter)
@@ -102,10 +104,13 @@ def post_checkpoint(
     require(checkpoint.inbox_hash == extend_hash(ZERO_DIGEST, covered), "wrong inbox hash")
     require(checkpoint.ether_total == sum_deposits(covered), "wrong total")
     verify_quorum(contract, hash_checkpoint(contract, checkpoint), committee, signers, signatures)
+    fees_wei = sum(contract.entry_fees_wei[contract.consumed : len(covered)])
     contract.epochs, contract.height, contract.consumed = checkpoint.epoch + 1, checkpoint.height, len(covered)
     contract.tree = SumNode(checkpoint.ether_root, checkpoint.ether_total)
     contract.committee_hash = checkpoint.next_committee_hash
     _append(contract, call, CHECKPOINT, checkpoint.epoch.to_bytes(8) + checkpoint.height.to_bytes(8))
+    if fees_wei:
+        call.send(call.sender, fees_wei // 2)
 
 
 def verify_quorum(
@@ -127,9 +132,9 @@ def deposit(contract: Contract, call: Call, rollup: int, recipient: bytes, amoun
     """Append a deposit to the inbox ("Inbox entries and fees")."""
     require(not contract.is_frozen, "frozen")
     require(amount > 0, "empty deposit")
-    require(sum_deposits(contract.entries) + amount <= U64_MAX, "supply overflow")
-    fee = add_load(contract, call, 1) - BASE_PRICE_WEI
-    _append(contract, call, DEPOSIT, call.sender + rollup.to_bytes(4) + recipient + amount.to_bytes(8))
+    require(sum_deposits(contract.entries) + amount <= MAX_SUPPLY, "supply overflow")
+    fee = add_load(contract, call, 1)
+    _append(contract, call, DEPOSIT, call.sender + rollup.to_bytes(4) + recipient + amount.to_bytes(8), fee)
     _collect(call, amount * GWEI + fee)
 
 
@@ -137,15 +142,15 @@ def force(contract: Contract, call: Call, item: bytes) -> None:
     """Append a forced item to the inbox ("Inbox entries and fees")."""
     require(not contract.is_frozen, "frozen")
     require(1 <= len(item) <= 4_096, "wrong item size")
-    units = 4 + len(item) // 1_024
+    units = 16 + len(item) // 32
     fee = units * add_load(contract, call, units)
-    _append(contract, call, FORCED_ITEM, call.sender + item)
+    _append(contract, call, FORCED_ITEM, call.sender + item, fee)
     _collect(call, fee)
 
 
 def add_load(contract: Contract, call: Call, units: int) -> int:
     """Add an entry's units to the backlog, and return the price in wei that applied before."""
-    backlog = max(0, contract.backlog - 4 * (call.time - contract.backlog_time))
+    backlog = max(0, contract.backlog - (call.time - contract.backlog_time))
     contract.backlog, contract.backlog_time = backlog + units, call.time
     return BASE_PRICE_WEI << backlog // 256
 
@@ -233,9 +238,10 @@ def sum_deposits(entries: Sequence[bytes]) -> int:
     return sum(int.from_bytes(entry[57:]) for entry in entries if entry[0] == DEPOSIT)
 
 
-def _append(contract: Contract, call: Call, kind: int, body: bytes) -> None:
+def _append(contract: Contract, call: Call, kind: int, body: bytes, fee_wei: int = 0) -> None:
     contract.entries.append(bytes([kind]) + body)
     contract.entry_times.append(call.time)
+    contract.entry_fees_wei.append(fee_wei)
 
 
 def _collect(call: Call, cost_wei: int) -> None:

@@ -43,8 +43,8 @@ FOREVER, GWEI = 2**48, 10**9
 
 
 @cache
-def run_init(*options: str) -> tuple[Genesis, Mapping[str, Ed25519Signer]]:
-    """Return the genesis of one validator, and the keys of its accounts and executors by name."""
+def run_init(*options: str) -> tuple[Genesis, Mapping[str, Ed25519Signer], bytes]:
+    """Return the genesis of one validator, the keys of it, the accounts and the executors by name, and its L1 key."""
     with tempfile.TemporaryDirectory() as directory:
         home = Path(directory) / "network"
         command = [
@@ -61,8 +61,10 @@ def run_init(*options: str) -> tuple[Genesis, Mapping[str, Ed25519Signer]]:
         assert result.returncode == 0, result.stderr
         paths = {path.stem: path for path in home.glob("accounts/*.pem")}
         paths |= {path.parts[-3]: path for path in home.glob("*/keys/executor.pem")}
+        paths["val0"] = home / "val0/keys/consensus.pem"
+        l1_key = read_key(home / "val0/keys/l1.pem", key_type="secp256k1")
         keys = {name: Ed25519Signer(read_key(path)) for name, path in paths.items()}
-        return Genesis.from_bytes((home / "genesis.bin").read_bytes()), keys
+        return Genesis.from_bytes((home / "genesis.bin").read_bytes()), keys, l1_key
 
 
 def make_leg(
@@ -82,7 +84,7 @@ class InitNetwork:
 
     def __init__(self, *options: str, executes: Collection[RollupId] = (), has_ether: bool = True) -> None:
         funds = [f"--alloc=0x{each.hex()}" for each in (HONEST, ATTACKER, OTHER) if has_ether]
-        genesis, self.keys = run_init(*funds, *options)
+        genesis, self.keys, self.l1_key = run_init(*funds, *options)
         self.engine = ExecutionEngine(genesis, frozenset(executes))
         self.block: ExecutedBlock
         """The latest one."""

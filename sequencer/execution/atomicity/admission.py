@@ -32,7 +32,11 @@ def check_payer(block: OpenBlock, bundle: Bundle, origin: Origin, quote: Quote) 
     rejection = system_state.check_payer(
         system, bundle, height, block.context.time_ms, 0 if quote.refusal else quote.fee, origin
     )
-    return rejection or quote.refusal or check_prepaid_room(bundle, system.get_amount, block.config.state_quotas)
+    return (
+        rejection
+        or quote.refusal
+        or check_prepaid_room(bundle, system.get_amount, block.config.state_quotas, block.config.security.rollups)
+    )
 
 
 def find_early_abort(block: OpenBlock, item: PendingItem, bundle: Bundle) -> BundleOutcome | None:
@@ -72,7 +76,8 @@ def check_capacity(block: OpenBlock, item: PendingItem, bundle: Bundle, aborts_e
     if not is_prepaid and (rejection := check_gas(block, bundle)):
         return rejection
     for rollup, context in block.supervisor.contexts.items():
-        if rollup in bundle.rollups and (rejection := segments.check_room(context, bundle)):
+        adds_step = rollup in bundle.rollups or any(rollup == destination for _, destination in bundle.sends)
+        if adds_step and (rejection := segments.check_room(context, bundle)):
             return rejection
     if aborts_early:
         return None

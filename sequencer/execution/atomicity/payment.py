@@ -1,4 +1,4 @@
-"""What a bundle pays. All of it is burned, and a forced bundle pays nothing (B8).
+"""What a bundle pays. All but its step fees (W15) is burned, and a forced bundle pays nothing (B8).
 
 1. At admission, it pays for its size and work and for what it reserves, whatever its outcome (A17).
 2. If it waits, it pays for its slots, and for its keys once it is slow (A25).
@@ -21,6 +21,7 @@ from sequencer.execution.atomicity.pending_item import PendingItem
 from sequencer.execution.atomicity.pending_table import count_slots
 from sequencer.execution.atomicity.state_quota import Growth, sum_growth
 from sequencer.execution.atomicity.system import system_state
+from sequencer.execution.security import rewards
 from sequencer.protocol.items import fees
 from sequencer.protocol.items.bundle import MAX_ACCESS_KEYS_PER_LEG, Bundle
 from sequencer.protocol.items.fees import Usage
@@ -49,6 +50,8 @@ def quote_admission(meters: Meters, config: ExecutionConfig, bundle: Bundle, ori
     if origin is Origin.FORCED:
         return Quote()
     fee, usage = fees.compute_fee(bundle, config.parameters), fees.list_usage(bundle, config.security.settings)
+    for each in usage:
+        fee += fees.compute_step_fee(each, config.security.settings, config.parameters)
     return _add_surcharges(meters, config, bundle, fee, usage) if usage else Quote(fee)
 
 
@@ -85,6 +88,9 @@ def charge(block: OpenBlock, bundle: Bundle, fee: int, origin: Origin = Origin.B
     for usage in fees.list_usage(bundle, block.config.security.settings):
         if not usage.is_counted_later and block.meters.has(usage.namespace, usage.resource):
             block.meters.add(usage.namespace, usage.resource, usage.amount, origin)
+        step_fee = fees.compute_step_fee(usage, block.config.security.settings, block.config.parameters)
+        if step_fee and origin is not Origin.FORCED:
+            rewards.collect(block.system, usage.namespace, step_fee)
 
 
 def hold_deposit(block: OpenBlock, item: PendingItem, bundle: Bundle) -> None:

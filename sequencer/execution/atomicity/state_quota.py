@@ -9,7 +9,7 @@ exit either happens at most once per entry that the quota has admitted, or has a
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Container, Mapping
 from contextlib import suppress
 from operator import attrgetter
 from typing import NamedTuple, TypeAlias
@@ -33,7 +33,7 @@ from sequencer.protocol.items.bundle import (
     Argument,
     Bundle,
 )
-from sequencer.protocol.items.fees import NONCE_KEY_BYTES, compute_prepaid_bytes
+from sequencer.protocol.items.fees import DELIVERY_BYTES, NONCE_KEY_BYTES, compute_prepaid_bytes
 from sequencer.protocol.items.inbox import WEI_PER_GWEI
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId
@@ -132,7 +132,9 @@ def _is_first_change(system: Journal, arguments: tuple[Argument, ...]) -> bool:
     return False
 
 
-def check_prepaid_room(bundle: Bundle, read_amount: Callable[[str], int], quotas: Quotas) -> Rejection | None:
+def check_prepaid_room(
+    bundle: Bundle, read_amount: Callable[[str], int], quotas: Quotas, secured: Container[RollupId]
+) -> Rejection | None:
     """Return a rejection if the bundle opens a nonce key or sends a transfer for which the state has no room."""
     for _, destination in bundle.sends:
         if destination in quotas and read_amount(make_size_key(destination)) >= quotas[destination]:
@@ -140,11 +142,15 @@ def check_prepaid_room(bundle: Bundle, read_amount: Callable[[str], int], quotas
                 f"rollup {destination} has reached its quota; burn, and mint to an existing balance, instead of send"
             )
             return Rejection(Reason.STATE_FULL, "item.body.legs", detail)
-    prepaid = compute_prepaid_bytes(bundle)
+    if not (prepaid := compute_prepaid_bytes(bundle)):
+        return None
+    # A secured rollup cannot burn, so `send` is the exit from it.
+    exits = sum(count for (source, _), count in bundle.sends.items() if source in secured)
+    prepaid -= DELIVERY_BYTES * exits
     if not prepaid or read_amount(SYSTEM_SIZE_KEY) + prepaid <= quotas[SYSTEM_NAMESPACE]:
         return None
     is_first_nonce_key = prepaid == NONCE_KEY_BYTES and bundle.nonce_key == 0
-    has_exit = any(operation.name in EXIT_OPERATIONS for leg in bundle.legs for operation in leg.operations)
+    has_exit = exits or any(operation.name in EXIT_OPERATIONS for leg in bundle.legs for operation in leg.operations)
     if is_first_nonce_key and has_exit and read_amount(make_fee_balance_key(bundle.payer)):
         return None
     detail = "the system state has reached its quota; use an existing nonce key, and burn and mint instead of send"

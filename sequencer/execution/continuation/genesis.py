@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from sequencer.execution.atomicity.system.directory import make_executor_record_key
 from sequencer.execution.continuation.export import VerifiedExport
+from sequencer.execution.security.rewards import REWARDS_PREFIX
 from sequencer.execution.security.uploads import DEPOSITS_KEY
 from sequencer.execution.staking import ledger
 from sequencer.execution.staking.committees import read_committee
@@ -51,7 +52,8 @@ def verify_continuation(genesis: Genesis, export: VerifiedExport) -> None:
 
 def count_liquid_units(export: VerifiedExport) -> int:
     """Return the fee units of an export that are neither staked nor burned."""
-    balances = (int(value) for key, value in export.system.iterate_entries() if key.startswith(FEE_BALANCE_PREFIX))
+    prefixes = FEE_BALANCE_PREFIX, REWARDS_PREFIX
+    balances = (int(value) for key, value in export.system.iterate_entries() if key.startswith(prefixes))
     deposits = sum(each.deposit for each in export.snapshot.pending)
     return sum(balances) + deposits + ledger.read_amount(export.system.get, DEPOSITS_KEY)
 

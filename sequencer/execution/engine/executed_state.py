@@ -318,7 +318,13 @@ class ExecutedState:
         rejection = system_state.check_admission(
             bundle, height, self.time_ms, expected_sequence, self.get_fee_balance(bundle.payer), fee
         )
-        return rejection or refusal or check_prepaid_room(bundle, self._system.get_amount, self._config.state_quotas)
+        return (
+            rejection
+            or refusal
+            or check_prepaid_room(
+                bundle, self._system.get_amount, self._config.state_quotas, self._config.security.rollups
+            )
+        )
 
     def check_header(self, header: BundleHeader, size: int, pending_fees: int) -> Rejection | None:
         """Like `check_admission` for the next block, but with the lowest fee of an item of `size` bytes (O8)."""

@@ -24,8 +24,6 @@ from sequencer.protocol.security.records import (
 from sequencer.protocol.state.journal import Journal
 from sequencer.vm.evm.execution import Sliced
 
-MAX_OPEN_EFFECTS = 65_536
-"""Limit on a rollup's void steps and transfers that are asserted and not final."""
 MAX_EXCLUSIVE_MS = 60_000
 """Executors alone may assert a segment for this long, or for one window if that is shorter."""
 
@@ -42,8 +40,6 @@ def check_assertion(context: RollupContext, assertion: Assertion) -> Rejection |
         return Rejection(Reason.STALE, f"{path}.start_root", "is not the last root of the preceding assertion")
     if len(assertion.results) != len(context.get_segment(assertion.segment).steps):
         return Rejection(Reason.STALE, f"{path}.results", "must have one element for each step of the segment")
-    if progress.effects + sum(map(_has_effect, assertion.results)) > MAX_OPEN_EFFECTS:
-        return Rejection(Reason.PENDING_FULL, f"{path}.results", "must wait until earlier steps are final")
     return None
 
 
@@ -66,32 +62,29 @@ def may_assert(context: RollupContext, uploader: Address) -> bool:
 def admit_assertion(context: RollupContext, assertion: Assertion, accounts: Sequence[Address]) -> None:
     """Start the window of an assertion that has passed `check_assertion`, for which `accounts` are liable."""
     system, rollup, progress = context.system, context.rollup.id, context.progress
-    end_root, effects = assertion.get_root(len(assertion.results)), progress.effects
+    end_root = assertion.get_root(len(assertion.results))
     for step, result in zip(context.get_segment(assertion.segment).steps, assertion.results, strict=True):
         if _has_effect(result):
             # mutant: void_slashed_at_assertion
             system.set(make_effect_key(rollup, step), encode(result))
-            effects += 1
     record = AssertionRecord(assertion.digest, *context.block, end_root, tuple(accounts))
     system.set(make_assertion_key(rollup, assertion.segment), encode(record))
-    context.set_progress(replace(progress, asserted=progress.asserted + 1, asserted_root=end_root, effects=effects))
+    context.set_progress(replace(progress, asserted=progress.asserted + 1, asserted_root=end_root))
     bonds.make_liable(context, accounts)
 
 
 def drop_assertions(context: RollupContext, false: Assertion) -> Sliced[None]:
     """Remove a false assertion and all later ones. Their segments remain, and are asserted again."""
     system, rollup, progress = context.system, context.rollup.id, context.progress
-    effects = progress.effects
     # mutant: later_assertions_kept
     for number in range(false.segment, progress.asserted):
         system.set(make_assertion_key(rollup, number), None)
         for step in context.get_segment(number).steps:
             if system.get(key := make_effect_key(rollup, step)) is not None:
                 system.set(key, None)
-                effects -= 1
         yield
     progress = replace(progress, asserted=false.segment, asserted_root=false.start_root)
-    context.set_progress(replace(progress, effects=effects, frauds=progress.frauds + 1))
+    context.set_progress(replace(progress, frauds=progress.frauds + 1))
 
 
 def extend_windows(system: Journal, rollup: RollupId, duration_ms: int) -> None:
@@ -104,21 +97,35 @@ def extend_windows(system: Journal, rollup: RollupId, duration_ms: int) -> None:
             )
 
 
-def finalize_next(context: RollupContext) -> bool:
-    """Finalize the oldest assertion if its window has passed and no challenge waits. Return whether it has."""
-    progress, parameters, block = context.progress, context.parameters, context.block
-    record = read_assertion(context.system.get, context.rollup.id, progress.final)
-    # mutant: queued_challenge_ignored
-    if record is None or progress.queued_challenges:
-        return False
-    # mutant: window_ignored, window_ignores_time, window_ignores_heights
-    if (
+def hold(context: RollupContext, segment: int, position: int) -> None:
+    """Make an assertion wait for the challenge at this position of the queue, unless that has come too late."""
+    record = read_assertion(context.system.get, context.rollup.id, segment)
+    if record is not None and _is_in_window(context, record):
+        record = replace(record, held_until=max(record.held_until, position + 1))
+        context.system.set(make_assertion_key(context.rollup.id, segment), encode(record))
+
+
+def _is_in_window(context: RollupContext, record: AssertionRecord) -> bool:
+    parameters, block = context.parameters, context.block
+    # mutant: window_ignores_time, window_ignores_heights
+    return (
         block.time_ms < record.time_ms + parameters.challenge_ms
         or block.height < record.height + parameters.challenge_heights
-    ):
+    )
+
+
+def finalize_next(context: RollupContext, queue_head: int) -> bool:
+    """Finalize the oldest assertion if its window has passed and no challenge holds it. Return whether it has."""
+    progress = context.progress
+    record = read_assertion(context.system.get, context.rollup.id, progress.final)
+    # mutant: queued_challenge_ignored
+    if record is None or queue_head < record.held_until:
+        return False
+    # mutant: window_ignored
+    if _is_in_window(context, record):
         return False
     context.system.set(make_assertion_key(context.rollup.id, progress.final), None)
-    finalize_segment(context, record.end_root)
+    finalize_segment(context, record.end_root, record.accounts)
     return True
 
 

@@ -5,9 +5,10 @@ voids/<rollup>/<count mod 16384>   the item id and the last height of the segmen
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
 
-from sequencer.execution.security import bonds
+from sequencer.execution.security import bonds, rewards
 from sequencer.execution.security.context import RollupContext
 from sequencer.execution.security.segments import make_sender_key
 from sequencer.execution.transfers import queues, reserves
@@ -15,15 +16,15 @@ from sequencer.protocol.codec import decode
 from sequencer.protocol.items.inbox import ETHER
 from sequencer.protocol.items.steps import L1_DESTINATION, StepResult, Void
 from sequencer.protocol.items.transfer import Transfer
-from sequencer.protocol.primitives import Digest, Height, StateValue
+from sequencer.protocol.primitives import Address, Digest, Height, StateValue
 from sequencer.protocol.security.records import Progress, make_effect_key, make_segment_key, make_void_key
 
 VOID_SLOTS = 16_384
 """The number of a rollup's void steps that the state remembers. An escape can be made void for a small fee."""
 
 
-def finalize_segment(context: RollupContext, root: Digest) -> None:
-    """Make the oldest segment final with this state root. Its `effect/` entries are taken to be true."""
+def finalize_segment(context: RollupContext, root: Digest, accounts: Sequence[Address]) -> None:
+    """Make the oldest segment final with this state root, and pay `accounts`. Its effects are taken to be true."""
     system, rollup, progress = context.system, context.rollup, context.progress
     segment = context.get_segment(progress.final)
     for step in segment.steps:
@@ -32,7 +33,6 @@ def finalize_segment(context: RollupContext, root: Digest) -> None:
         if not isinstance(effect := system.get(key := make_effect_key(rollup.id, step)), bytes):
             continue
         system.set(key, None)
-        progress = replace(progress, effects=progress.effects - 1)
         result: StepResult = decode(effect, StepResult, key)
         if isinstance(result, Void):
             # Slashing any earlier would let a false root frame the signers of a correct YES.
@@ -41,8 +41,10 @@ def finalize_segment(context: RollupContext, root: Digest) -> None:
             progress = _mark_void(context, progress, result.item_id, segment.last_height)
         elif result.transfer is not None:
             _release(context, result.transfer, sender)
+    rewards.pay(context, segment, accounts)
     system.set(make_segment_key(rollup.id, progress.final), None)
-    context.set_progress(replace(progress, final=progress.final + 1, final_root=root))
+    escapes = progress.escapes - segment.escapes
+    context.set_progress(replace(progress, final=progress.final + 1, final_root=root, escapes=escapes))
 
 
 def _release(context: RollupContext, transfer: Transfer, sender: StateValue | None) -> None:

@@ -19,19 +19,20 @@ SEGMENT_MS = 1_000
 MAX_UNASSERTED_SEGMENTS = 1_024
 """This bounds the steps that a watcher must keep while nobody asserts them."""
 MAX_UNPROVEN_STEPS = 1_024
-"""A validity rollup with this many steps that are not final admits only escapes, up to the next limit (Z8)."""
-MAX_UNPROVEN_STEPS_FOR_ESCAPES = 4_096
+"""A validity rollup with this many steps that are not final admits only escapes (Z8)."""
+MAX_UNPROVEN_ESCAPES = 4_096
+"""Escapes are counted separately, so that no other step can take their room."""
 
 
 def check_room(context: RollupContext, bundle: Bundle) -> Rejection | None:
-    """Return a rejection if the rollup has no room for the bundle."""
+    """Return a rejection if the rollup has no room for a bundle that has a leg on it or sends to it."""
     if context.rollup.supports.validity_proofs:
         record = read_validity(context.system.get, context.rollup.id)
-        limit = MAX_UNPROVEN_STEPS_FOR_ESCAPES if is_escape(bundle, (context.rollup.id,)) else MAX_UNPROVEN_STEPS
-        detail = f"rollup {context.rollup.name} has {limit} steps without a proof; run `sequencer prove`"
-        return (
-            None if record.steps - record.proven_steps < limit else Rejection(Reason.PENDING_FULL, "item.body", detail)
-        )
+        count, limit, name = record.steps - record.proven_steps, MAX_UNPROVEN_STEPS, "steps"
+        if is_escape(bundle, (context.rollup.id,)):
+            count, limit, name = context.progress.escapes, MAX_UNPROVEN_ESCAPES, "escapes"
+        detail = f"rollup {context.rollup.name} has {limit} {name} without a proof; run `sequencer prove`"
+        return None if count < limit else Rejection(Reason.PENDING_FULL, "item.body", detail)
     progress = context.progress
     if progress.closed - progress.asserted < MAX_UNASSERTED_SEGMENTS:
         return None
@@ -50,6 +51,9 @@ def add_step(context: RollupContext, step: Step, signers: int) -> int:
         chain=extend_chain(segment.chain, step.digest),
         signers=segment.signers + signers.to_bytes(SIGNER_BYTES),
     )
+    if step.bundle and is_escape(step.bundle, (context.rollup.id,)):
+        segment = replace(segment, escapes=segment.escapes + 1)
+        context.set_progress(replace(progress, escapes=progress.escapes + 1))
     context.system.set(make_segment_key(context.rollup.id, progress.closed), encode(segment))
     if step.bundle and any(source == context.rollup.id for source, _ in step.bundle.sends):
         context.system.set(make_sender_key(context.rollup.id, segment.steps[-1]), step.bundle.id)

@@ -21,7 +21,7 @@ from sequencer.protocol.items.secured_bundle import read_part
 from sequencer.protocol.items.steps import Step
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import Address, RollupId
-from sequencer.protocol.security.uploads import AccountAssertion, Challenge, UploadContent, ValidityProof
+from sequencer.protocol.security.uploads import AccountAssertion, Announcement, Challenge, UploadContent, ValidityProof
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.vm.evm.execution import Sliced
@@ -63,7 +63,7 @@ class Supervisor:
     ) -> None:
         """`logs` are those of the rollups that this node executes."""
         self.contexts = {rollup: config.make_context(rollup, system, block) for rollup in config.rollups}
-        self._uploads = Uploads(system, block.height, config.parameters.upload_deposit)
+        self._uploads = Uploads(system, block, config.parameters.upload_deposit)
         self._vm_factories, self._logs = vm_factories, logs
 
     def check_assertion(self, assertion: Assertion) -> Rejection | None:
@@ -107,19 +107,23 @@ class Supervisor:
         reason = self._uploads.add_part(account, size, offset, part)
         if reason is not None or offset + len(part) < size:
             return reason
-        content = self._decode(account)
+        content, place = self._decode(account), self._uploads.take_place(account)
         if content is None:
             self._uploads.settle(account, is_refunded=False)
             return "UPLOAD_MALFORMED"
+        if isinstance(content, Announcement):
+            self._uploads.settle(account, is_refunded=True)
+            self._uploads.announce(content.digest)
+            return None
         if isinstance(content, ValidityProof):
             if validity.is_current(self.contexts, content):
-                self._uploads.enqueue(account, 0)
+                self._uploads.enqueue(account, place)
                 return None
             self._uploads.settle(account, is_refunded=True)
             return "UPLOAD_STALE"
         context = self.contexts.get(content.assertion.rollup)
         if context is not None and isinstance(content, Challenge) and challenges.find_target(context, content):
-            self._uploads.enqueue(account, context.rollup.id)
+            assertions.hold(context, content.assertion.segment, self._uploads.enqueue(account, place))
             _count_challenges(context, 1)
             return None
         self._uploads.settle(account, is_refunded=True)
@@ -143,7 +147,7 @@ class Supervisor:
         yield from self._verify_next()
         for rollup, context in self.contexts.items():
             for _ in range(MAX_FINALIZED_PER_BLOCK):
-                if not assertions.finalize_next(context):
+                if not assertions.finalize_next(context, self._uploads.queue_head):
                     break
                 yield
             segments.close_if_due(context)
@@ -152,24 +156,22 @@ class Supervisor:
                 self._logs[rollup].discard(context.progress.final)
 
     def _verify_next(self) -> Sliced[None]:
-        if (account := self._uploads.dequeue()) is None:
-            return
-        content = self._decode(account)
-        if isinstance(content, ValidityProof):
-            is_stale = not validity.is_current(self.contexts, content)  # An earlier proof may have overtaken it.
-            self._uploads.settle(account, is_stale or (yield from validity.decide_proof(self.contexts, content)))
-        else:
-            assert isinstance(content, Challenge)
-            yield from self._verify_challenge(account, content)
-
-    def _verify_challenge(self, account: Address, challenge: Challenge) -> Sliced[None]:
-        rollup = challenge.assertion.rollup
-        context = self.contexts[rollup]
-        _count_challenges(context, -1)
-        if challenges.find_target(context, challenge) is None:  # An earlier challenge has succeeded.
+        """Verify the first queued upload that no earlier one has made stale."""
+        while (account := self._uploads.dequeue()) is not None:
+            content = self._decode(account)
+            if isinstance(content, Challenge):
+                _count_challenges(context := self.contexts[content.assertion.rollup], -1)
+                if challenges.find_target(context, content) is not None:
+                    yield from self._verify_challenge(context, account, content)
+                    return
+            elif isinstance(content, ValidityProof) and validity.is_current(self.contexts, content):
+                self._uploads.settle(account, (yield from validity.decide_proof(self.contexts, content, account)))
+                return
             self._uploads.settle(account, is_refunded=True)
-            return
-        vm = self._vm_factories[rollup](StateTree())
+            yield
+
+    def _verify_challenge(self, context: RollupContext, account: Address, challenge: Challenge) -> Sliced[None]:
+        vm = self._vm_factories[context.rollup.id](StateTree())
         assert isinstance(vm, StepVM)
         is_fraud = yield from challenges.decide_challenge(context, challenge, account, vm)
         # mutant: failed_challenge_refunded

@@ -1,36 +1,44 @@
-"""Receive uploads in parts against a deposit, and queue the complete ones (W8).
+"""Receive uploads in parts against a deposit, and queue the complete ones (W8, W16).
 
 Each account has at most one upload. Besides its `upload/` keys, the system state holds:
 
     upload_deposits     the total of the deposits
-    started/...         a queue of the account and height of each first part, from which uploads expire
-    completed/...       a queue of the accounts whose uploads await verification
+    started/...         a queue of the account, height and time of each first part, from which uploads expire
+    completed/...       a queue of the accounts whose uploads await verification, and of the reserved places
+    announced/<digest>  the position after a reserved place
 
-Uploads do not count towards the quota of the system state, so a full state protects no fraud.
+Uploads do not count towards the quota of the system state, so a full state protects no fraud. Their price (A54) and
+their expiry bound them instead.
 """
 
 from __future__ import annotations
 
 from dataclasses import replace
+from struct import Struct
 
 from sequencer.protocol.codec import encode
 from sequencer.protocol.items.assets import BURNED_KEY, make_fee_balance_key
-from sequencer.protocol.primitives import MAX_VALUE_BYTES, Address, Height, RollupId
+from sequencer.protocol.primitives import MAX_VALUE_BYTES, Address, Digest
 from sequencer.protocol.security.records import Upload, make_upload_key, read_upload
+from sequencer.protocol.security.uploads import hash_upload
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.queue import StateQueue
 from sequencer.vm.evm.execution import Sliced
+from sequencer.vm.interface import BlockContext
 
-UPLOAD_HEIGHTS = 1_024
-"""An upload that is incomplete this many blocks after its first part loses its deposit."""
+UPLOAD_HEIGHTS, UPLOAD_MS = 256, 300_000
+"""An upload that is incomplete once both have passed since its first part loses its deposit."""
+ANNOUNCEMENT_HEIGHTS, ANNOUNCEMENT_MS = 16, 10_000
+"""A reserved place lapses once both have passed, so all announcements together delay no upload for longer."""
+_DATED = Struct(">32sQQ")
 DEPOSITS_KEY = "upload_deposits"
 
 
 class Uploads:
-    """The uploads in the system state of the block at `height`."""
+    """The uploads in the system state of one block."""
 
-    def __init__(self, system: Journal, height: Height, deposit: int) -> None:
-        self._system, self._height, self._deposit = system, height, deposit
+    def __init__(self, system: Journal, block: BlockContext, deposit: int) -> None:
+        self._system, self._block, self._deposit = system, block, deposit
         self._started, self._completed = StateQueue(system, "started"), StateQueue(system, "completed")
 
     def add_part(self, account: Address, size: int, offset: int, part: bytes) -> str | None:
@@ -49,8 +57,8 @@ class Uploads:
             else:
                 system.add(make_fee_balance_key(account), -self._deposit)
                 system.add(DEPOSITS_KEY, self._deposit)
-            upload = Upload(size, 0, self._height)
-            self._started.push(account + self._height.to_bytes(8))
+            upload = Upload(size, 0, self._block.height)
+            self._started.push(_DATED.pack(account, *self._block))
         elif upload is None or (upload.size, upload.received) != (size, offset):
             return "UPLOAD_GAP"
         for start in range(0, len(part), MAX_VALUE_BYTES):
@@ -64,16 +72,42 @@ class Uploads:
         chunks = (self._system.get(_make_chunk_key(account, offset)) for offset in offsets)
         return b"".join(chunk for chunk in chunks if isinstance(chunk, bytes))
 
-    def enqueue(self, account: Address, challenged: RollupId) -> None:
-        """Queue a complete upload. `challenged` is 0 unless it is a challenge."""
-        self._system.set(make_upload_key(account), encode(replace(self._get(account), challenged=challenged)))
-        self._completed.push(account)
+    @property
+    def queue_head(self) -> int:
+        """The number of places that have left the queue."""
+        return self._completed.head
+
+    def announce(self, digest: Digest) -> None:
+        """Reserve the last place in the queue, unless the digest has one."""
+        if not self._system.get(key := _make_announcement_key(digest)):
+            self._completed.push(_DATED.pack(digest, *self._block))
+            self._system.set(key, self._completed.tail)
+
+    def take_place(self, account: Address) -> int | None:
+        """End the reservation for a complete upload, and return its position if there was one."""
+        end = self._system.get_amount(key := _make_announcement_key(hash_upload(account, self.read(account))))
+        self._system.set(key, None)
+        return end - 1 if end else None
+
+    def enqueue(self, account: Address, place: int | None) -> int:
+        """Queue a complete upload at its reserved place or else last, and return its position."""
+        if place is None:
+            self._completed.push(account)
+            return self._completed.tail - 1
+        self._completed.set(place, account)
+        return place
 
     def dequeue(self) -> Address | None:
-        """Return the account of the oldest queued upload, which the caller must `settle`."""
-        if (account := self._completed.peek()) is not None:
+        """Return the account of the first queued upload, which the caller must `settle`, unless it has to wait."""
+        while (entry := self._completed.peek()) is not None and len(entry) == _DATED.size:
+            if self._system.get(key := _make_announcement_key(entry[:32])) == self._completed.head + 1:
+                if not self._has_age(entry, ANNOUNCEMENT_HEIGHTS, ANNOUNCEMENT_MS):
+                    return None
+                self._system.set(key, None)
             self._completed.pop()
-        return account
+        if entry is not None:
+            self._completed.pop()
+        return entry
 
     def settle(self, account: Address, is_refunded: bool) -> None:
         """Remove an upload, and return or burn its deposit."""
@@ -83,14 +117,17 @@ class Uploads:
 
     def expire(self) -> Sliced[None]:
         """Burn the deposits of the uploads that have been incomplete for too long."""
-        while (entry := self._started.peek()) and (
-            height := int.from_bytes(entry[32:])
-        ) + UPLOAD_HEIGHTS <= self._height:
+        while (entry := self._started.peek()) and self._has_age(entry, UPLOAD_HEIGHTS, UPLOAD_MS):
             self._started.pop()
-            upload = read_upload(self._system.get, entry[:32])
+            account, height, _ = _DATED.unpack(entry)
+            upload = read_upload(self._system.get, account)
             if upload is not None and upload.height == height and not upload.is_complete:
-                self.settle(entry[:32], is_refunded=False)
+                self.settle(account, is_refunded=False)
                 yield
+
+    def _has_age(self, entry: bytes, heights: int, duration_ms: int) -> bool:
+        start = BlockContext(*_DATED.unpack(entry)[1:])
+        return self._block.height >= start.height + heights and self._block.time_ms >= start.time_ms + duration_ms
 
     def _get(self, account: Address) -> Upload:
         upload = read_upload(self._system.get, account)
@@ -105,3 +142,7 @@ class Uploads:
 
 def _make_chunk_key(account: Address, offset: int) -> str:
     return f"{make_upload_key(account)}/{offset // MAX_VALUE_BYTES}"
+
+
+def _make_announcement_key(digest: Digest) -> str:
+    return f"announced/{digest.hex()}"

@@ -14,7 +14,7 @@ from sequencer.protocol.errors import VerificationError
 from sequencer.protocol.items.bundle import OutputReference
 from sequencer.protocol.items.payments import AMOUNT_LIMIT
 from sequencer.protocol.items.steps import Applied, Step, StepResult, Void
-from sequencer.protocol.primitives import Digest, RollupId
+from sequencer.protocol.primitives import Address, Digest, RollupId
 from sequencer.protocol.security.payments import (
     PaymentRecord,
     ValidityRecord,
@@ -76,9 +76,7 @@ def _make_payment(number: int, step: Step, rollup: RollupId, make_vm: VMFactory)
 
 
 def _set_effect(context: RollupContext, step: int, result: StepResult) -> None:
-    key, progress = make_effect_key(context.rollup.id, step), context.progress
-    context.set_progress(replace(progress, effects=progress.effects + (context.system.get(key) is None)))
-    context.system.set(key, encode(result))
+    context.system.set(make_effect_key(context.rollup.id, step), encode(result))
 
 
 def is_current(contexts: Mapping[RollupId, RollupContext], proof: ValidityProof) -> bool:
@@ -98,7 +96,7 @@ def _read_earlier_state(context: RollupContext, proven: ProvenSegments) -> Diges
     return read_earlier_state(context.system.get, proven.rollup, proven.first_segment)
 
 
-def decide_proof(contexts: Mapping[RollupId, RollupContext], proof: ValidityProof) -> Sliced[bool]:
+def decide_proof(contexts: Mapping[RollupId, RollupContext], proof: ValidityProof, prover: Address) -> Sliced[bool]:
     """Return whether a proof that `is_current` is valid. If so, make the segments that it covers final."""
     records, transitions = [], []
     for each in proof.rollups:
@@ -117,7 +115,7 @@ def decide_proof(contexts: Mapping[RollupId, RollupContext], proof: ValidityProo
     except VerificationError:
         return False
     for each, record in zip(proof.rollups, records, strict=True):
-        yield from _finalize(contexts[each.rollup], each, record)
+        yield from _finalize(contexts[each.rollup], each, record, prover)
     return True
 
 
@@ -132,7 +130,7 @@ def _advance(context: RollupContext, record: ValidityRecord, proven: ProvenSegme
     return replace(record, proven=ProvenState(proven.root, proven.size, step_chain, void_chain), proven_steps=end)
 
 
-def _finalize(context: RollupContext, proven: ProvenSegments, record: ValidityRecord) -> Sliced[None]:
+def _finalize(context: RollupContext, proven: ProvenSegments, record: ValidityRecord, prover: Address) -> Sliced[None]:
     system, rollup, void_steps = context.system, context.rollup.id, frozenset(proven.void_steps)
     if final := context.progress.final:  # Other provers may be working on longer folds from the replaced state.
         replaced = read_validity(system.get, rollup).proven.compute_digest(record.domain)
@@ -145,5 +143,5 @@ def _finalize(context: RollupContext, proven: ProvenSegments, record: ValidityRe
             if step in void_steps:
                 _set_effect(context, step, Void(read_payment(system.get, rollup, step).item_id))
             system.set(make_payment_key(rollup, step), None)
-        finalize_segment(context, proven.root)
+        finalize_segment(context, proven.root, [prover])
         yield

@@ -42,6 +42,7 @@ class StakingRules(NamedTuple):
     allowed_accounts: frozenset[Address] | None = None
     """The accounts that may bond stake and register keys, or None if all may."""
     secured_rollups: tuple[RollupId, ...] = ()
+    executor_bond: int = 1
 
 
 def get_staking_rules(genesis: Genesis) -> StakingRules:
@@ -49,7 +50,14 @@ def get_staking_rules(genesis: Genesis) -> StakingRules:
     parameters, others = genesis.parameters, genesis.allowed_validators
     allowed = None if others is None else frozenset((*others, *(each.account for each in genesis.committee.validators)))
     secured = tuple(genesis.item_rules.securities)
-    return StakingRules(parameters.stake_unit, parameters.unbonding_ms, genesis.l1 is not None, allowed, secured)
+    return StakingRules(
+        parameters.stake_unit,
+        parameters.unbonding_ms,
+        genesis.l1 is not None,
+        allowed,
+        secured,
+        parameters.executor_bond,
+    )
 
 
 class Release(NamedTuple):

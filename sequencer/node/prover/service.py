@@ -22,7 +22,7 @@ from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import SYSTEM_NAME, RollupId
 from sequencer.protocol.security.payments import Backlog
 from sequencer.protocol.security.records import make_upload_key
-from sequencer.protocol.security.uploads import ProvenSegments, ValidityProof, make_upload_legs
+from sequencer.protocol.security.uploads import ProvenSegments, ValidityProof, make_announced_legs, make_upload_legs
 from sequencer.protocol.validity.ledger import Ledger
 from sequencer.protocol.validity.proofs import AGGREGATE_SLOTS
 from sequencer.sdk.builder import Account, BundleBuilder
@@ -58,7 +58,7 @@ class ProverService:
     Args:
         client: Serves the backlogs and takes the uploads.
         executors: The URLs of nodes that may have the balances. Their answers are checked.
-        payer: Pays the fees of the uploads, and their deposit, which it gets back.
+        payer: Pays the fees of the uploads, and their deposit, which it gets back. It earns the step fees (W15).
         directory: Holds the saved folds of this network.
     """
 
@@ -183,7 +183,7 @@ class ProverService:
     async def _upload(self, proof: ValidityProof) -> None:
         """Return once validators have accepted the proof, or one that makes it unnecessary."""
         client, payer = self._client, self._payer
-        for leg in make_upload_legs(proof, payer.address):
+        for leg in make_announced_legs(proof, payer.address):
             receipt = await client.transact(BundleBuilder(client.genesis).add_legs([leg]), payer)
             if receipt.reason in ("UPLOAD_STALE", "UPLOAD_QUEUED"):
                 self._report("Another proof came first.", {"event": "stale"})

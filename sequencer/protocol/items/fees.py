@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from sequencer.protocol.chain.kinds import Kind
 from sequencer.protocol.items.bundle import Bundle, BundleHeader
-from sequencer.protocol.items.secured_bundle import compute_budgeted_gas, read_part
+from sequencer.protocol.items.secured_bundle import STEP_GAS_PER_WORK, compute_budgeted_gas, read_part
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.pricing import MIN_PRICE, Resource
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId
@@ -55,6 +55,12 @@ def list_usage(bundle: Bundle, secured: Mapping[RollupId, Kind]) -> list[Usage]:
         amount = len(part) + VERIFICATION_BYTES * (offset + len(part) == size)
         usage.append(Usage(SYSTEM_NAMESPACE, Resource.UPLOADS, amount))
     return usage
+
+
+def compute_step_fee(usage: Usage, secured: Mapping[RollupId, Kind], parameters: Parameters) -> int:
+    """Return what a use pays to those who make the steps of a secured rollup final (W15)."""
+    is_step = usage.resource is Resource.GAS and usage.namespace in secured
+    return parameters.fee_per_work * usage.amount // STEP_GAS_PER_WORK if is_step else 0
 
 
 def compute_surcharge(usage: Usage, price: int, parameters: Parameters) -> int:

@@ -38,10 +38,10 @@ class Progress(WireStruct, frozen=True):
     final: U64 = 0
     closed_steps: U64 = 0
     """The number of steps in the closed segments."""
-    effects: U64 = 0
-    """The number of `effect/` entries."""
+    escapes: U64 = 0
+    """The number of escapes among the steps that are not final."""
     queued_challenges: U64 = 0
-    """The challenges that await their replay. Nothing becomes final until there are none."""
+    """The challenges that await their replay."""
     frauds: U64 = 0
     """The number of challenges that have succeeded."""
     voids: U64 = 0
@@ -62,6 +62,8 @@ class Segment(WireStruct, frozen=True):
     """The hash chain over the steps."""
     signers: Annotated[bytes, Meta(max_length=SIGNER_BYTES * MAX_SEGMENT_STEPS)]
     """For each step, two big-endian bytes whose bit i is set if seat i signed its YES."""
+    escapes: U64 = 0
+    """The number of escapes among the steps."""
 
     @property
     def steps(self) -> range:
@@ -85,6 +87,8 @@ class AssertionRecord(WireStruct, frozen=True):
     end_root: Digest
     accounts: Annotated[tuple[Address, ...], Meta(max_length=MAX_EXECUTORS)]
     """Those that lose their stake if it is false."""
+    held_until: U64 = 0
+    """The position in the queue of uploads after the last challenge that arrived within the window."""
 
 
 class Upload(WireStruct, frozen=True):
@@ -94,8 +98,6 @@ class Upload(WireStruct, frozen=True):
     received: U64
     height: Height
     """The block of the first part."""
-    challenged: U64 = 0
-    """The rollup whose finality waits for this upload, or 0."""
 
     @property
     def is_complete(self) -> bool:

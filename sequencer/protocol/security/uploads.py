@@ -8,6 +8,7 @@ from typing import Annotated, TypeAlias
 from msgspec import Meta
 
 from sequencer.protocol.codec import MAX_ARRAY_LENGTH, U32, U64, WireStruct, encode
+from sequencer.protocol.crypto.hashing import Tag, hash_tagged
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.items.attestation import Assertion
 from sequencer.protocol.items.bundle import UPLOAD, Leg, Operation
@@ -71,7 +72,24 @@ class ValidityProof(WireStruct, frozen=True, tag=3, tag_field="kind"):
             raise DecodeError("rollups", "must be strictly ascending by id")
 
 
-UploadContent: TypeAlias = Challenge | AccountAssertion | ValidityProof
+class Announcement(WireStruct, frozen=True, tag=4, tag_field="kind"):
+    """Reserves a place in the queue for a challenge or a proof without revealing it, so that no copy comes first."""
+
+    digest: Digest
+
+
+UploadContent: TypeAlias = Challenge | AccountAssertion | ValidityProof | Announcement
+
+
+def hash_upload(account: Address, data: bytes) -> Digest:
+    """Return the digest by which an account announces the encoded content of an upload."""
+    return hash_tagged(Tag.UPLOAD, account + data)
+
+
+def make_announced_legs(content: UploadContent, account: Address) -> list[Leg]:
+    """Return an announcement and then the parts of the upload, which stay secret until the log has the former."""
+    announcement = Announcement(hash_upload(account, encode(content)))
+    return make_upload_legs(announcement, account) + make_upload_legs(content, account)
 
 
 def make_upload_legs(content: UploadContent, account: Address) -> list[Leg]:

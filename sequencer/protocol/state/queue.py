@@ -14,18 +14,28 @@ class StateQueue(NamedTuple):
     journal: Journal
     name: str
 
+    @property
+    def head(self) -> int:
+        return self.journal.get_amount(f"{self.name}/head")
+
+    @property
+    def tail(self) -> int:
+        return self.journal.get_amount(f"{self.name}/tail")
+
     def push(self, value: bytes) -> None:
-        self.journal.set(f"{self.name}/{self.journal.get_amount(f'{self.name}/tail')}", value)
+        self.set(self.tail, value)
         self.journal.add(f"{self.name}/tail", 1)
 
+    def set(self, position: int, value: bytes) -> None:
+        self.journal.set(f"{self.name}/{position}", value)
+
     def peek(self) -> bytes | None:
-        value = self.journal.get(f"{self.name}/{self.journal.get_amount(f'{self.name}/head')}")
+        value = self.journal.get(f"{self.name}/{self.head}")
         return value if isinstance(value, bytes) else None
 
     def iterate(self) -> Iterator[bytes]:
-        head, tail = (self.journal.get_amount(f"{self.name}/{end}") for end in ("head", "tail"))
-        return (bytes(self.journal.get(f"{self.name}/{position}") or b"") for position in range(head, tail))
+        return (bytes(self.journal.get(f"{self.name}/{position}") or b"") for position in range(self.head, self.tail))
 
     def pop(self) -> None:
-        self.journal.set(f"{self.name}/{self.journal.get_amount(f'{self.name}/head')}", None)
+        self.journal.set(f"{self.name}/{self.head}", None)
         self.journal.add(f"{self.name}/head", 1)

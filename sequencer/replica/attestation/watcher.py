@@ -10,6 +10,7 @@ from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.security.assertions import check_assertion, may_assert
 from sequencer.execution.security.context import RollupContext
 from sequencer.execution.security.step_log import StepLog
+from sequencer.execution.security.uploads import ANNOUNCEMENT_MS
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.crypto.signatures import Signer
 from sequencer.protocol.host.effects import PublishItems
@@ -20,8 +21,8 @@ from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.secured_bundle import MAX_PART_BYTES, MAX_UPLOAD_BYTES
 from sequencer.protocol.parameters import MAX_ITEM_BYTES, Parameters
 from sequencer.protocol.primitives import Height, RollupId
-from sequencer.protocol.security.records import Progress, read_upload
-from sequencer.protocol.security.uploads import AccountAssertion, UploadContent, make_upload_legs
+from sequencer.protocol.security.records import Progress, read_assertion, read_upload
+from sequencer.protocol.security.uploads import AccountAssertion, UploadContent, make_announced_legs, make_upload_legs
 from sequencer.vm.steps import StepVM
 
 ASSERTION_HEIGHTS = 4
@@ -36,7 +37,7 @@ NONCE_KEY = 0
 
 
 def compute_max_upload_fee(parameters: Parameters) -> int:
-    """Return an upper bound on the fees of all parts of one upload, without its deposit."""
+    """Return an upper bound on the fees of all parts of one upload at the lowest prices, without its deposit."""
     part_fee = parameters.fee_base + parameters.fee_per_byte * MAX_ITEM_BYTES
     return -(-MAX_UPLOAD_BYTES // MAX_PART_BYTES) * part_fee + parameters.fee_per_state_byte * NONCE_KEY_BYTES
 
@@ -50,6 +51,9 @@ class Watcher:
         """The segment that awaits an assertion, and the first height at which it did."""
         self._parts: list[SignedBundle] = []
         """Those of the current upload that the log has not admitted."""
+        self._announcement: SignedBundle | None = None
+        """The first of them, while the others are kept secret."""
+        self._executed_height: Height = 0
         self._next_publication: Height = 0
         self._false_segment: int | None = None
         """That of the false assertion which stood after the previous block."""
@@ -64,6 +68,7 @@ class Watcher:
     def on_executed(self, engine: ExecutionEngine) -> Assertion | None:
         """Start an upload if one is due, and return the assertion that the seats are to sign at this height, if any."""
         log, context = engine.get_step_log(self._rollup), engine.make_security_context(self._rollup)
+        self._executed_height = engine.height
         self._follow_fraud(log, context.progress)
         assertion = self._find_assertion(log, context, engine.height)
         fallback = assertion if assertion is not None and may_assert(context, self._account) else None
@@ -72,7 +77,11 @@ class Watcher:
             if log.fraud is not None:
                 vm = engine.create_vms()[self._rollup]
                 assert isinstance(vm, StepVM)
-                self._upload(engine, log.make_challenge(vm, engine.get_state(self._rollup)))
+                self._upload(
+                    engine,
+                    log.make_challenge(vm, engine.get_state(self._rollup)),
+                    _has_time_to_announce(context, log.fraud),
+                )
             elif fallback is not None:
                 self._upload(engine, AccountAssertion(fallback))
         return assertion if assertion is not None and self._is_due(assertion) else None
@@ -97,6 +106,8 @@ class Watcher:
         """Forget the parts that the log has admitted, and return whether another upload can start."""
         sequence = engine.get_sequence(self._account, NONCE_KEY)
         self._parts = [each for each in self._parts if each.bundle.sequence >= sequence]
+        if self._announcement is not None and self._announcement.bundle.sequence < sequence:
+            self._announcement, self._next_publication = None, 0
         upload = read_upload(engine.get_system_value, self._account)
         return not self._parts and (upload is None or not upload.is_complete)
 
@@ -119,20 +130,30 @@ class Watcher:
             return True
         return assertion.height % ASSERTION_HEIGHTS == 0 and assertion.height >= self._due_since[1] + ASSERTION_HEIGHTS
 
-    def _upload(self, engine: ExecutionEngine, content: UploadContent) -> None:
+    def _upload(self, engine: ExecutionEngine, content: UploadContent, announces: bool = False) -> None:
         """Sign the parts. They never expire, because this node may be far behind the block that will order them."""
         account, network_id = self._account, engine.genesis.network_id
-        legs = enumerate(make_upload_legs(content, account), engine.get_sequence(account, NONCE_KEY))
+        make_legs = make_announced_legs if announces else make_upload_legs
+        legs = enumerate(make_legs(content, account), engine.get_sequence(account, NONCE_KEY))
         bundles = [
             Bundle(network_id, account, NONCE_KEY, sequence, 0, U64_MAX, 0, (), (leg,), max_price=ANY_PRICE)
             for sequence, leg in legs
         ]
         self._parts = [SignedBundle(bundle, (self._signer.sign(bundle.signing_bytes),)) for bundle in bundles]
-        self._next_publication = 0
+        self._announcement, self._next_publication = self._parts[0] if announces else None, 0
 
     def poll(self, height: Height) -> list[PublishItems]:
         """Return the parts to gossip, each in a message of its own. `height` is the network's, not the executed one."""
         if not self._parts or height < self._next_publication:
             return []
         self._next_publication = height + RESEND_HEIGHTS
+        # A node that lags would see its announcement too late, and the challenge matters more than its reward.
+        if self._announcement is not None and height <= self._executed_height + RESEND_HEIGHTS:
+            return [PublishItems((self._announcement.item_bytes,))]
         return [PublishItems((each.item_bytes,)) for each in self._parts]
+
+
+def _has_time_to_announce(context: RollupContext, false: Assertion) -> bool:
+    record = read_assertion(context.system.get, false.rollup, false.segment)
+    end_ms = 0 if record is None else record.time_ms + context.parameters.challenge_ms
+    return context.block.time_ms + 2 * ANNOUNCEMENT_MS < end_ms

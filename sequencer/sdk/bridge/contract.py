@@ -207,7 +207,7 @@ class SettlementContract:
     async def prepare_deposit(self, key: bytes, rollup: RollupId, recipient: bytes, gwei: int) -> Transaction:
         """Run the checks of `deposit`, and return its signed transaction without sending it."""
         # This covers a doubling of the price before the transaction is mined. The contract returns the surplus.
-        fee = 2 * await self.read("depositFee()(uint256)") + await self.read("BASE_PRICE()(uint256)")
+        fee = 2 * await self.read("depositFee()(uint256)")
         data = encode_call("deposit(uint32,bytes32,uint64)", rollup, recipient.rjust(32, b"\0"), gwei)
         return await self._prepare(key, data, gwei * WEI_PER_GWEI + fee)
 

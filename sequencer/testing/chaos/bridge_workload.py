@@ -92,6 +92,8 @@ class BridgeWorkload:
         await bridge.start_withdrawal(owner, rollup.name, self.payee, _draw_gwei())
 
     async def _force_withdrawal(self, bridge: Bridge, rollup: Rollup) -> None:
+        if await bridge.contract.read("depositFee()(uint256)") > await bridge.contract.read("BASE_PRICE()(uint256)"):
+            return  # A long run would otherwise raise the contract's price without bound.
         if rollup.supports.evm_bundles:
             evm = EvmClient(bridge.client)
             signed = await evm.sign_transaction(await evm.make_withdrawal(rollup.name, _draw_gwei(), key=self._key))

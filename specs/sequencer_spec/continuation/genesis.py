@@ -44,8 +44,8 @@ def verify_genesis(genesis: Genesis, export: VerifiedExport) -> None:
 
 def verify_validators(genesis: Genesis, system: State) -> None:
     """Check that the validators can be registered in the exported system state."""
-    totals = ("staked", "held", "burned", "upload_deposits")
-    supply = sum(int(value) for key, value in system.items() if key in totals or key.startswith("deposit/"))
+    kinds = ("deposit", "staked", "held", "burned", "upload_deposits", "rewards")
+    supply = sum(int(value) for key, value in system.items() if key.split("/")[0] in kinds)
     for each in genesis.committee.validators:
         require(system.keys().isdisjoint([*list_keys(each), f"key/executor/{each.public_key.hex()}"]), "old key")
         require(system.get(f"name/{each.name}", each.account) == each.account, "name taken")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from sequencer_spec.encoding import U64_MAX
 from sequencer_spec.execution.charges import (
+    compute_step_fees,
     compute_surcharge,
     count_gas,
     is_underpriced,
@@ -62,7 +63,8 @@ def compute_fee(state: ChainState, entry: LogEntry, bundle: Bundle) -> int:
 
 def compute_admission_fee(state: ChainState, bundle: Bundle) -> int:
     """Return the lowest fee plus the surcharges (A17, A54)."""
-    return state.accounts.compute_fee(bundle) + compute_surcharge(state, bundle, list_paid_uses(state, bundle))
+    lowest = state.accounts.compute_fee(bundle) + sum(compute_step_fees(state, bundle).values())
+    return lowest + compute_surcharge(state, bundle, list_paid_uses(state, bundle))
 
 
 def check_payer(state: ChainState, bundle: Bundle, is_decrypted: bool = False) -> str:
@@ -86,8 +88,8 @@ def check_admission(state: ChainState, entry: LogEntry, bundle: Bundle) -> str:
         return rejection
     if lacks_gas(state, bundle) and not (entry.is_decrypted and any(leg.gas for leg in bundle.legs)):
         return "GAS_FULL"
-    is_escape = bundle.decide_within == 0
-    if any(state.secured[rollup].refuses(is_escape) for rollup in bundle.rollups if rollup in state.secured):
+    escaped = bundle.rollups[0] if bundle.decide_within == 0 else None
+    if any(state.secured[rollup].refuses(rollup == escaped) for rollup in compute_step_fees(state, bundle)):
         return "PENDING_FULL"
     return ""
 
@@ -96,6 +98,9 @@ def admit(state: ChainState, entry: LogEntry, bundle: Bundle) -> None:
     """Consume the sequence number, charge the payer, count the sends and the uses (A6, A17, A19, A54)."""
     state.quotas.sizes[SYSTEM] += state.accounts.admit(bundle, entry.fee, entry.is_decrypted)
     state.accounts.withhold(bundle.payer, entry.deposit)
+    for rollup, fee in () if entry.is_forced else compute_step_fees(state, bundle).items():
+        state.accounts.burned -= fee
+        state.secured[rollup].step_fees += fee
     state.transfers.in_flight += count_sends(bundle)
     for namespace, resource, amount in list_counted_uses(state, bundle):
         count_use(state, namespace, resource, amount, entry.is_forced)

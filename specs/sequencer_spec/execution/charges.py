@@ -78,7 +78,7 @@ def lacks_gas(state: ChainState, bundle: Bundle) -> bool:
     """Return whether a budget is too low for the bundle. Only a small escape may use its reserve (A34)."""
     for rollup, gas in count_gas(state, bundle).items():
         budget, burst = get_available_gas(state, rollup), get_budget_parameters(state, rollup).evm_gas_burst
-        if rollup in state.secured and bundle.rollups[0] == rollup and bundle.decide_within == 0 and gas <= 1_000_000:
+        if rollup in state.secured and bundle.rollups[0] == rollup and bundle.decide_within == 0 and gas <= PAYMENT_GAS:
             if budget + burst // 8 <= 0:
                 return True
         elif budget < min(gas + burst // 8, burst):
@@ -111,5 +111,12 @@ def count_step_gas(state: ChainState, bundle: Bundle, rollup: RollupId, declared
     elif declared > 0:
         execution = declared + min(160_000, 5 * max(0, declared - 21_000))
     else:
-        execution = GAS_PER_WORK * count_work(bundle)
+        names = [each.name for leg in bundle.legs if leg.rollup == rollup for each in leg.operations]
+        execution = GAS_PER_WORK * count_work(bundle) + (160_000 if "withdraw" in names else 0)
     return execution + GAS_PER_WORK * (count_bytes(bundle) // 1_024)
+
+
+def compute_step_fees(state: ChainState, bundle: Bundle) -> dict[RollupId, int]:
+    """Return the step fee for each secured rollup that the bundle touches or sends to (W15)."""
+    fee, gas = state.parameters.fee_per_work, count_gas(state, bundle)
+    return {rollup: fee * gas[rollup] // GAS_PER_WORK for rollup in gas if rollup in state.secured}

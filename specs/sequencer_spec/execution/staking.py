@@ -170,7 +170,8 @@ class Staking:
         require(not stake.is_slashed, "SLASHED")
         if operation.name == "bond":
             require(balances[payer] >= amount, "INSUFFICIENT")
-            require(stake.bonded + amount >= self.genesis.parameters.stake_unit, "BELOW_MINIMUM")
+            total, parameters = stake.bonded + amount, self.genesis.parameters
+            require(total >= parameters.stake_unit or (is_open and total >= parameters.executor_bond), "BELOW_MINIMUM")
             balances[payer] -= amount
             self.stakes[payer] = replace(stake, bonded=stake.bonded + amount)
         elif operation.name == "unbond":

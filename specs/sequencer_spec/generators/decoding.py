@@ -485,7 +485,7 @@ HANDLERS = [
     Handler(
         "node_object_decoding",
         """Like object_decoding, for objects that a client may never decode. Input: {type, bytes}, where type is
-        Attestation, UploadContent (Challenge, AccountAssertion or ValidityProof) or Offence (K3), each with its kind,
+        Attestation, UploadContent (W8) or Offence (K3), each with its kind,
         or BatchHeader, BlockHeader, Bundle, Transfer, Step, ListProof (a List file), InboxBody (B4),
         Registration (K2), RollupRequest (the argument of A51) or ExecutorKey (that of A52).
         Output: {valid: false}, or {valid: true} with the digest of an attestation or header.""",

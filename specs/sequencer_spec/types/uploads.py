@@ -61,4 +61,12 @@ class ValidityProof:
         require(all(left.rollup < right.rollup for left, right in pairwise(self.rollups)), "rollups are ascending")
 
 
-UploadContent: TypeAlias = Challenge | AccountAssertion | ValidityProof
+@dataclass(frozen=True)
+class Announcement:
+    """The digest of a later upload (W16)."""
+
+    KIND: ClassVar = 4
+    digest: Digest
+
+
+UploadContent: TypeAlias = Challenge | AccountAssertion | ValidityProof | Announcement

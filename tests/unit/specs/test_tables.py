@@ -54,6 +54,7 @@ OBJECTS = {
         steps.Step,
         uploads.Challenge,
         uploads.AccountAssertion,
+        uploads.Announcement,
         transfer.Transfer,
         evidence.SignedDigest,
         peer_messages.Hello,

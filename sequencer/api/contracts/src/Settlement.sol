@@ -34,11 +34,12 @@ contract Settlement {
         bool isLeft;
     }
 
-    /// @dev The hash chain and the deposited gwei up to and including one entry, and the time and block of that entry.
+    /// @dev The hash chain and the gwei of deposits and fees up to and including one entry, and its time and block.
     struct Prefix {
         bytes32 hash;
         uint64 deposited;
-        uint64 time;
+        uint64 fees;
+        uint56 time;
         uint64 blockNumber;
         bool isRefunded;
     }
@@ -49,15 +50,17 @@ contract Settlement {
     uint8 private constant FREEZE_ENTRY = 4;
     uint8 private constant WITHDRAWAL_CLAIM = 1;
     uint256 private constant SIGNATURE_BYTES = 65;
+    /// @dev The circuits of validity rollups cannot handle a greater balance (Z1).
+    uint64 private constant MAX_SUPPLY = 2 ** 62 - 1;
 
     /// @notice The size limit of a forced item.
     uint256 public constant MAX_ITEM_BYTES = 4096;
     /// @notice The load that the network is assumed to consume per second. Fees rise while more arrives. A deposit is
-    /// one unit of load.
-    uint256 public constant UNITS_PER_SECOND = 4;
+    /// one unit of load, which stands for one step to prove or 256 bytes of state.
+    uint256 public constant UNITS_PER_SECOND = 1;
     /// @notice The price of a unit doubles with every DOUBLING_UNITS of backlog.
     uint256 public constant DOUBLING_UNITS = 256;
-    /// @notice The price of a unit without a backlog, in wei. Deposits pay only the part of the price above it.
+    /// @notice The price of a unit without a backlog, in wei.
     uint256 public constant BASE_PRICE = 10_000 gwei;
 
     /// @notice The number of accepted checkpoints, which is also the epoch of the next one.
@@ -147,26 +150,26 @@ contract Settlement {
     /// @notice Send ether to an account on a rollup (B5). If the destination is invalid, the caller can withdraw it.
     /// @dev The value must cover the amount and `depositFee()`. The rest is returned.
     /// @param recipient The account's address. An Ethereum address is padded with zeros on the left.
-    /// @param amount In gwei. The sum of all deposits ever made must fit in 64 bits.
+    /// @param amount In gwei. The sum of all deposits ever made must fit in 62 bits.
     function deposit(uint32 rollup, bytes32 recipient, uint64 amount) external payable whileLive {
-        require(amount != 0 && amount <= type(uint64).max - prefixes[inboxCount].deposited, InvalidAmount());
-        uint256 cost = uint256(amount) * 1 gwei + depositFee();
+        require(amount != 0 && amount <= MAX_SUPPLY - prefixes[inboxCount].deposited, InvalidAmount());
+        uint256 fee = depositFee();
         _addLoad(1);
-        _append(abi.encodePacked(DEPOSIT_ENTRY, msg.sender, rollup, recipient, amount), amount);
-        _collect(cost);
+        _append(abi.encodePacked(DEPOSIT_ENTRY, msg.sender, rollup, recipient, amount), amount, fee);
+        _collect(uint256(amount) * 1 gwei + fee);
     }
 
     /// @notice Queue a signed item, which the network must execute or else let the contract freeze (B8).
-    /// @dev The value must cover `forceFee(item.length)`. The rest is returned. Nobody can withdraw fees.
+    /// @dev The value must cover `forceFee(item.length)`. The rest is returned.
     function force(bytes calldata item) external payable whileLive {
         require(item.length != 0 && item.length <= MAX_ITEM_BYTES, InvalidItemSize());
         uint256 cost = forceFee(item.length);
         _addLoad(_countUnits(item.length));
-        _append(abi.encodePacked(FORCED_ENTRY, msg.sender, item), 0);
+        _append(abi.encodePacked(FORCED_ENTRY, msg.sender, item), 0, cost);
         _collect(cost);
     }
 
-    /// @notice Accept the checkpoint of the next epoch from anyone (B1, B2).
+    /// @notice Accept the checkpoint of the next epoch from anyone, who gets half of the fees that it covers (B1, B2).
     /// @param committee The epoch's validators in index order, each as a 20-byte address and a 12-byte power.
     /// @param signers A bitmap in which bit i stands for validator i.
     /// @param signatures The signers' 65-byte signatures (r, s, v) in index order.
@@ -184,6 +187,7 @@ contract Settlement {
         require(keccak256(abi.encodePacked(committee)) == committeeHash, WrongCommittee());
         _verifyQuorum(keccak256(abi.encode(block.chainid, address(this), checkpoint)), committee, signers, signatures);
 
+        uint256 fees = prefixes[checkpoint.inboxCount].fees - prefixes[consumedCount].fees;
         anchoredEpochs = checkpoint.epoch + 1;
         anchoredHeight = checkpoint.height;
         consumedCount = checkpoint.inboxCount;
@@ -191,7 +195,9 @@ contract Settlement {
         treeHash = _hashTree(checkpoint.etherRoot, checkpoint.etherTotal);
         emit CheckpointAccepted(checkpoint.epoch, checkpoint.height, checkpoint.commitment);
         // No checkpoint covers its own entry, so a network that stops can always be frozen.
-        _append(abi.encodePacked(CHECKPOINT_ENTRY, checkpoint.epoch, checkpoint.height), 0);
+        _append(abi.encodePacked(CHECKPOINT_ENTRY, checkpoint.epoch, checkpoint.height), 0, 0);
+        // The other half stays here for good, so that a relayer cannot flood the inbox for free.
+        if (fees != 0) _send(msg.sender, fees * 1 gwei / 2);
     }
 
     /// @notice Give the contract to a continuation, whose validators resume from the certified state (U5).
@@ -225,7 +231,7 @@ contract Settlement {
     function freeze() external whileLive {
         require(block.timestamp >= freezableAt(), FreezeTooEarly(freezableAt()));
         isFrozen = true;
-        _append(abi.encodePacked(FREEZE_ENTRY), 0);
+        _append(abi.encodePacked(FREEZE_ENTRY), 0, 0);
     }
 
     /// @notice After the freeze, pay a leaf of any kind of the last checkpoint to its payee (B10).
@@ -272,9 +278,9 @@ contract Settlement {
         return uint256(prefixes[consumedCount + 1].time) + freezeDelay;
     }
 
-    /// @notice The current fee for a deposit in wei. It is zero unless the inbox is congested.
+    /// @notice The current fee for a deposit in wei.
     function depositFee() public view returns (uint256) {
-        return _getPrice() - BASE_PRICE;
+        return _getPrice();
     }
 
     /// @notice The current fee in wei for forcing an item of this size.
@@ -282,10 +288,10 @@ contract Settlement {
         return _countUnits(itemBytes) * _getPrice();
     }
 
-    /// @dev A unit is at least 1/64 of a segment, which holds 64 entries, 16 forced items or 48 KiB (B4). A forced
-    /// item has at most 500,000 gas (B8), so a unit also stands for at most 125,000 gas.
+    /// @dev The 500,000 gas of a forced item (B8) can add about 4 KiB of state. Its operations add state and steps in
+    /// proportion to their size, and no `send` is shorter than 32 bytes.
     function _countUnits(uint256 itemBytes) private pure returns (uint256) {
-        return 4 + itemBytes / 1024;
+        return 16 + itemBytes / 32;
     }
 
     /// @dev An exponential price, as in EIP-7002, bounds the backlog. A fixed quota would let an attacker lock others
@@ -305,11 +311,12 @@ contract Settlement {
         backlogTime = uint40(block.timestamp);
     }
 
-    function _append(bytes memory entry, uint64 amount) private {
+    function _append(bytes memory entry, uint64 amount, uint256 fee) private {
         uint64 index = inboxCount++;
         bytes32 hash = _link(prefixes[index].hash, entry);
         uint64 deposited = prefixes[index].deposited + amount;
-        prefixes[index + 1] = Prefix(hash, deposited, uint64(block.timestamp), uint64(block.number), false);
+        uint64 fees = prefixes[index].fees + uint64(fee / 1 gwei);
+        prefixes[index + 1] = Prefix(hash, deposited, fees, uint56(block.timestamp), uint64(block.number), false);
         emit InboxEntry(index, entry, hash);
     }
 

@@ -46,8 +46,9 @@ def _bond(rules: StakingRules, context: LegContext, arguments: tuple[Value, ...]
     stake, balance = _read_unslashed(context), system.get_amount(make_fee_balance_key(account))
     if balance < amount:
         raise Revert("INSUFFICIENT", f"a fee balance of at least {amount} after the fee", str(balance))
-    if stake.bonded + amount < rules.stake_unit:
-        raise Revert("BELOW_MINIMUM", f"a bonded stake of at least {rules.stake_unit}", str(stake.bonded + amount))
+    minimum = min(rules.stake_unit, rules.executor_bond) if rules.secured_rollups else rules.stake_unit
+    if stake.bonded + amount < minimum:
+        raise Revert("BELOW_MINIMUM", f"a bonded stake of at least {minimum}", str(stake.bonded + amount))
     system.add(make_fee_balance_key(account), -amount)
     system.add(ledger.STAKED_KEY, amount)
     system.set(ledger.make_stake_key(account), stake._replace(bonded=stake.bonded + amount).to_bytes())

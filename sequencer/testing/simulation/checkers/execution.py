@@ -163,7 +163,7 @@ class AtomicityChecker(Observer):
         counts: Counter[str],
         reference: ReferenceInterpreter,
     ) -> None:
-        self._uploads = reference.uploads
+        self._uploads, self._secured = reference.uploads, reference.secured
         self._history = history
         self._assets = assets
         self._bundles = bundles
@@ -226,6 +226,7 @@ class AtomicityChecker(Observer):
         fee_total = sum(map(engine.get_fee_balance, accounts)) + sum(each.bonded + each.unbonding for each in stakes)
         fee_total += sum(each.amount - each.reward for each in slashings)
         fee_total += read_amount(read, "upload_deposits") + self._uploads.forfeited
+        fee_total -= sum(each.paid_rewards for each in self._secured.values())
         genesis = self._history.genesis
         for rollup in count(genesis.rollups[-1].id + 1):
             if not isinstance(listing := read(make_listing_key(rollup)), bytes):

@@ -14,7 +14,7 @@ from sequencer.protocol.items.bundle import Argument, HeightWindow, Leg, Operati
 from sequencer.protocol.items.steps import MIN_WITHDRAWAL_GWEI
 from sequencer.protocol.primitives import Address, RollupId
 from sequencer.protocol.security.payments import read_backlog
-from sequencer.protocol.security.uploads import ValidityProof, make_upload_legs
+from sequencer.protocol.security.uploads import ValidityProof, make_announced_legs, make_upload_legs
 from sequencer.protocol.validity.poseidon import pack
 from sequencer.testing.simulated_proofs import MARKER, SimulatedCircuits
 from sequencer.testing.simulation.executors.behaviours import Executor
@@ -131,7 +131,8 @@ class ValidityClients:
         if (proof := self._prove(payer)) is None:
             return []
         self._counts["sent_aggregates" if len(proof.rollups) > 1 else "sent_folds"] += 1
-        return [((leg,), False) for leg in make_upload_legs(proof, payer)]
+        make_legs = self._rng.choice((make_upload_legs, make_announced_legs))
+        return [((leg,), False) for leg in make_legs(proof, payer)]
 
     def _draw_forgery(self, payer: Address) -> list[Draft]:
         """Return a proof with a false root, other void steps, or bytes that the verifier refuses."""

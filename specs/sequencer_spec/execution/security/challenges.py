@@ -7,11 +7,12 @@ from sequencer_spec.execution.security.bonds import has_bonded_threshold, is_bon
 from sequencer_spec.execution.security.rollup import compute_chain
 from sequencer_spec.execution.security.steps import replay_step
 from sequencer_spec.execution.state import ChainState
+from sequencer_spec.hashing import Tag, hash_tagged
 from sequencer_spec.types.attestation import Assertion
 from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.primitives import Address
 from sequencer_spec.types.steps import StepResult
-from sequencer_spec.types.uploads import Challenge, UploadContent, ValidityProof
+from sequencer_spec.types.uploads import Announcement, Challenge, UploadContent, ValidityProof
 
 MAX_EXCLUSIVE_MS = 60_000
 
@@ -20,29 +21,35 @@ def apply_part(state: ChainState, bundle: Bundle) -> str:
     """Store a part and act on its upload if that is complete, or return why the part aborts (W8)."""
     account, leg = bundle.payer, bundle.legs[0]
     size, offset = convert(leg.operations[0].arguments, tuple[int, int])
-    reason = state.uploads.add_part(account, size, offset, leg.entries[0], state.height)
+    reason = state.uploads.add_part(account, size, offset, leg.entries[0], state.block)
     if reason or not state.uploads.open[account].is_complete:
         return reason
+    place = state.uploads.announced.pop(hash_tagged(Tag.UPLOAD, account, state.uploads.open[account].data), None)
     try:
         content: UploadContent = decode(state.uploads.open[account].data, UploadContent)
     except DecodeError:
         state.uploads.settle(account, is_refunded=False)
         return "UPLOAD_MALFORMED"
     if isinstance(content, ValidityProof):
-        return queue_proof(state, account, content)
+        return queue_proof(state, account, content, place)
     if isinstance(content, Challenge):
-        return queue_challenge(state, account, content.assertion)
+        return queue_challenge(state, account, content.assertion, place)
     state.uploads.settle(account, is_refunded=True)
+    if isinstance(content, Announcement):
+        state.uploads.announce(content.digest, state.block)
+        return ""
     return apply_account_assertion(state, account, content.assertion)
 
 
-def queue_challenge(state: ChainState, account: Address, assertion: Assertion) -> str:
+def queue_challenge(state: ChainState, account: Address, assertion: Assertion, place: int | None) -> str:
     """Queue a challenge of an assertion that is admitted, and neither final nor dropped (W8)."""
     secured = state.secured.get(assertion.rollup)
     if secured is None or secured.find_target(assertion) is None:
         state.uploads.settle(account, is_refunded=True)
         return "UPLOAD_STALE"
-    state.uploads.enqueue(account, assertion.rollup)
+    position, target = state.uploads.enqueue(account, place), secured.assertions[assertion.segment]
+    if not target.has_window_passed(state.block, state.parameters):
+        secured.assertions[assertion.segment] = target._replace(held_until=max(target.held_until, position + 1))
     secured.queued_challenges += 1
     return ""
 
@@ -70,8 +77,8 @@ def apply_account_assertion(state: ChainState, account: Address, assertion: Asse
     return ""
 
 
-def verify_challenge(state: ChainState, account: Address, challenge: Challenge) -> None:
-    """Slash and drop a false assertion, or burn the deposit of a challenge that proves nothing (W12)."""
+def verify_challenge(state: ChainState, account: Address, challenge: Challenge) -> bool:
+    """Slash and drop a false assertion, or else burn the deposit. Return False if the challenge is stale (W12)."""
     secured = state.secured[challenge.assertion.rollup]
     secured.queued_challenges -= 1
     target = secured.find_target(challenge.assertion)
@@ -83,6 +90,7 @@ def verify_challenge(state: ChainState, account: Address, challenge: Challenge) 
         state.uploads.settle(account, is_refunded=True)
     else:
         state.uploads.settle(account, is_refunded=False)
+    return target is not None
 
 
 def proves_fraud(state: ChainState, challenge: Challenge) -> bool:
@@ -111,10 +119,10 @@ def is_current(state: ChainState, proof: ValidityProof) -> bool:
     return all(each.rollup in state.proven and state.proven[each.rollup].is_current(each) for each in proof.rollups)
 
 
-def queue_proof(state: ChainState, account: Address, proof: ValidityProof) -> str:
+def queue_proof(state: ChainState, account: Address, proof: ValidityProof, place: int | None) -> str:
     """Queue a current proof for verification (Z6)."""
     if not is_current(state, proof):
         state.uploads.settle(account, is_refunded=True)
         return "UPLOAD_STALE"
-    state.uploads.enqueue(account, 0)
+    state.uploads.enqueue(account, place)
     return ""

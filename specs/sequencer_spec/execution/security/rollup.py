@@ -19,7 +19,6 @@ from sequencer_spec.types.steps import MAX_SEGMENT_STEPS, Step, StepResult, Void
 
 SEGMENT_MS = 1_000
 MAX_UNASSERTED_SEGMENTS = 1_024
-MAX_OPEN_EFFECTS = 65_536
 VOID_SLOTS = 16_384
 
 
@@ -33,10 +32,21 @@ class Segment:
     chain: Digest = ZERO_DIGEST
     signers: list[int] = field(default_factory=list)
     """For each step, the seats that certified its YES, as the bits of an integer."""
+    escapes: int = 0
 
     def to_bytes(self) -> bytes:
         signers = b"".join(each.to_bytes(2) for each in self.signers)
-        return encode((self.first_step, self.opened.height, self.opened.time_ms, self.last_height, self.chain, signers))
+        return encode(
+            (
+                self.first_step,
+                self.opened.height,
+                self.opened.time_ms,
+                self.last_height,
+                self.chain,
+                signers,
+                self.escapes,
+            )
+        )
 
 
 class AdmittedAssertion(NamedTuple):
@@ -45,6 +55,13 @@ class AdmittedAssertion(NamedTuple):
     assertion: Assertion
     block: BlockPosition
     accounts: Sequence[Address]
+    held_until: int = 0
+    """The position in the queue of uploads after its last timely challenge."""
+
+    def has_window_passed(self, block: BlockPosition, parameters: Parameters) -> bool:
+        """W11."""
+        has_time_passed = block.time_ms >= self.block.time_ms + parameters.challenge_ms
+        return has_time_passed and block.height >= self.block.height + parameters.challenge_heights
 
     @property
     def end_root(self) -> Digest:
@@ -78,6 +95,12 @@ class SecuredRollup:
         self.senders: dict[int, Digest] = {}
         """The bundle id of each step that has a `send` and is not final."""
         self.liable: dict[Address, Height] = {}
+        self.step_fees = self.paid_rewards = 0
+
+    @property
+    def escapes(self) -> int:
+        """The number of escapes that are not final."""
+        return sum(each.escapes for each in self.segments[self.final :])
 
     @property
     def asserted_root(self) -> Digest:
@@ -97,19 +120,20 @@ class SecuredRollup:
     def entries(self) -> State:
         """The keys of the system state."""
         key, effects, remembered = self.rollup.id, self.effects, max(len(self.voids) - VOID_SLOTS, 0)
-        counts = self.closed, len(self.assertions), self.final, self._count_steps(self.closed), len(effects)
+        counts = self.closed, len(self.assertions), self.final, self._count_steps(self.closed), self.escapes
         history = self.queued_challenges, self.frauds, len(self.voids), remembered and self.voids[remembered - 1][1]
         state: State = {f"progress/{key}": encode((self.final_root, self.asserted_root, *counts, *history))}
         for number, segment in enumerate(self.segments[self.final :], self.final):
             state[f"segment/{key}/{number}"] = segment.to_bytes()
         for number, each in enumerate(self.assertions[self.final :], self.final):
             record = each.assertion.digest, each.block.height, each.block.time_ms, each.end_root, each.accounts
-            state[f"assertion/{key}/{number}"] = encode(record)
+            state[f"assertion/{key}/{number}"] = encode((*record, each.held_until))
         for count, (item_id, height) in enumerate(self.voids[remembered:], remembered):
             state |= {
                 f"void/{key}/{item_id.hex()}": 1,
                 f"voids/{key}/{count % VOID_SLOTS}": item_id + height.to_bytes(8),
             }
+        state[f"rewards/{key}"] = self.step_fees - self.paid_rewards
         state |= {f"effect/{key}/{step}": encode(result) for step, result in effects.items()}
         state |= {f"sender/{key}/{step}": bundle_id for step, bundle_id in self.senders.items()}
         return state | {f"liable/{key}/{account.hex()}": height for account, height in self.liable.items()}
@@ -129,6 +153,7 @@ class SecuredRollup:
         segment.last_height, segment.chain = block.height, compute_chain([step.digest], segment.chain)
         if step.bundle and any(source == self.rollup.id for source, _ in count_sends(step.bundle)):
             self.senders[segment.first_step + len(segment.signers)] = step.bundle.id
+        segment.escapes += step.bundle is not None and step.bundle.decide_within == 0
         segment.signers.append(signers)
         self.closed += len(segment.signers) == MAX_SEGMENT_STEPS
 
@@ -155,8 +180,7 @@ class SecuredRollup:
             return "STALE"
         if len(assertion.results) != len(self.segments[assertion.segment].signers):
             return "STALE"
-        count = len(self.effects) + sum(map(has_effect, assertion.results))
-        return "PENDING_FULL" if count > MAX_OPEN_EFFECTS else ""
+        return ""
 
     def admit_assertion(self, assertion: Assertion, accounts: Sequence[Address], block: BlockPosition) -> None:
         """W10."""
@@ -177,13 +201,12 @@ class SecuredRollup:
         for number, each in enumerate(self.assertions[self.final :], self.final):
             self.assertions[number] = each._replace(block=each.block._replace(time_ms=each.block.time_ms + duration_ms))
 
-    def is_due(self, block: BlockPosition, parameters: Parameters) -> bool:
+    def is_due(self, block: BlockPosition, parameters: Parameters, queue_head: int) -> bool:
         """Return whether the oldest assertion may become final (W11)."""
-        if self.final == len(self.assertions) or self.queued_challenges:
+        if self.final == len(self.assertions):
             return False
-        start = self.assertions[self.final].block
-        has_time_passed = block.time_ms >= start.time_ms + parameters.challenge_ms
-        return has_time_passed and block.height >= start.height + parameters.challenge_heights
+        oldest = self.assertions[self.final]
+        return oldest.has_window_passed(block, parameters) and queue_head >= oldest.held_until
 
     def finalize(self) -> Iterator[tuple[StepResult, list[Address]]]:
         """Make the oldest assertion final, and yield each result with the accounts that certified its YES (W7)."""

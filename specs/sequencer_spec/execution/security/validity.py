@@ -16,6 +16,7 @@ from sequencer_spec.poseidon import from_bytes, hash_elements, to_bytes
 from sequencer_spec.types.attestation import Assertion
 from sequencer_spec.types.bundle import OutputReference
 from sequencer_spec.types.genesis import Rollup
+from sequencer_spec.types.primitives import Address
 from sequencer_spec.types.steps import Applied, Step, StepResult, Void
 from sequencer_spec.types.transfer import Transfer
 from sequencer_spec.types.uploads import ProvenSegments
@@ -30,8 +31,8 @@ from sequencer_spec.validity import (
     make_account_key,
 )
 
-PAYMENT_GAS = 1_000_000
-MAX_UNPROVEN_STEPS, MAX_UNPROVEN_STEPS_FOR_ESCAPES = 1_024, 4_096
+PAYMENT_GAS = 1_500_000
+MAX_UNPROVEN_STEPS, MAX_UNPROVEN_ESCAPES = 1_024, 4_096
 EARLIER_STATE_SLOTS = 512
 
 
@@ -96,8 +97,9 @@ class ValidityRollup(SecuredRollup):
 
     def refuses(self, is_escape: bool) -> bool:
         """Z8."""
-        limit = MAX_UNPROVEN_STEPS_FOR_ESCAPES if is_escape else MAX_UNPROVEN_STEPS
-        return len(self.payments) - self.proven_steps >= limit
+        if is_escape:
+            return self.escapes >= MAX_UNPROVEN_ESCAPES
+        return len(self.payments) - self.proven_steps >= MAX_UNPROVEN_STEPS
 
     def close_if_due(self, block: BlockPosition) -> None:
         """Z8."""
@@ -141,7 +143,7 @@ class ValidityRollup(SecuredRollup):
         """Z6."""
         return self.known_states[proven.first_segment], self._hash_state(last)
 
-    def accept(self, proven: ProvenSegments, last: ProvenState, block: BlockPosition) -> None:
+    def accept(self, proven: ProvenSegments, last: ProvenState, block: BlockPosition, prover: Address) -> None:
         """Record the results of the covered segments, which the caller then makes final (Z6)."""
         if self.final:
             self.earlier[self.final % EARLIER_STATE_SLOTS] = self.final, self._hash_state(self.proven)
@@ -155,7 +157,7 @@ class ValidityRollup(SecuredRollup):
                 for step in steps
             )
             assertion = Assertion(self.rollup.id, block.height, number, proven.root, results)
-            self.assertions.append(AdmittedAssertion(assertion, block, ()))
+            self.assertions.append(AdmittedAssertion(assertion, block, [prover]))
 
 
 def _read_payment(step: Step, rollup: int) -> tuple[str, str, int]:

@@ -47,7 +47,7 @@ from sequencer_spec.types.genesis import Genesis, Rollup, Security
 from sequencer_spec.types.primitives import Digest, RollupId
 from sequencer_spec.types.steps import Applied, StepResult, Void
 from sequencer_spec.types.transfer import Transfer
-from sequencer_spec.types.uploads import MAX_UPLOAD_BYTES, AccountAssertion, Challenge, UploadContent
+from sequencer_spec.types.uploads import MAX_UPLOAD_BYTES, AccountAssertion, Announcement, Challenge, UploadContent
 
 BOND, DEPOSIT, PAYEE, SEAT_KEY = 2_000_000, 500_000, b"\x77" * 20, get_key("delta-a")
 PAY, SEND = leg(DELTA, op("transfer", "usd", BOB, 5)), leg(DELTA, op("send", ALPHA, "usd", BOB, 5))
@@ -151,7 +151,7 @@ def _(s: Scenario) -> None:
     s.yes(first, signers={0: 0, 1: 1, 2: 2})
 
 
-@SECURITY.case("a mint, an input from another rollup and a delivery are steps", "W2.2 W6.1 W10.3")
+@SECURITY.case("a mint, an input from another rollup and a delivery are steps", "W2.2 W6.1 W10.2")
 def _(s: Scenario) -> None:
     s.bundle(leg(ALPHA, op("send", DELTA, "usd", BOB, 6)))
     bundle = s.bundle(
@@ -194,7 +194,7 @@ def _(s: Scenario) -> None:
     s.bundle(PAY, within=1, expect="BAD_DECIDE_WITHIN")
 
 
-@SECURITY.case("neither a false NO nor silence locks funds", "W3.3 W10.4 W7.5")
+@SECURITY.case("neither a false NO nor silence locks funds", "W3.3 W10.3 W7.5 W15.1 W15.2", stake_unit=10**9)
 def _(s: Scenario) -> None:
     s.no(s.bundle(SEND, expect="NO:*"), is_false=True)
     s.suspend(DELTA)
@@ -222,7 +222,7 @@ def _(s: Scenario) -> None:
     s.bundle(*[leg(DELTA, *[op("a")] * 64)] * 13, leg(DELTA, *[op("a")] * 15), expect="PENDING")
     s.bundle(PAY, expect="GAS_FULL")
     s.bundle(leg(ALPHA, op("send", DELTA, "usd", BOB, 1)), expect="GAS_FULL")
-    _escape(s, *[leg(DELTA, *[op("a")] * 64)] * 2, expect="GAS_FULL")
+    _escape(s, *[leg(DELTA, *[op("a")] * 64)] * 3, expect="GAS_FULL")
     for _ in range(4):
         _escape(s, leg(DELTA, *[op("a")] * 64), expect="PENDING")
     _escape(s, PAY, expect="GAS_FULL")
@@ -322,14 +322,15 @@ def _(s: Scenario) -> None:
 
 
 @SECURITY.case(
-    "a withdrawal reaches the system state even if that is full", "W7.6 W9.5", has_l1=True, room=108, epoch_ms=6_000
+    "a withdrawal and a send leave even if the system state is full", "W7.6 W9.5", has_l1=True, room=108, epoch_ms=6_000
 )
 def _(s: Scenario) -> None:
     with s.inbox_range():
         s.entry(deposit(DELTA, ALICE, 10**7), "deposit to alice on delta")
     for amount in (10**6, 10**6 - 1, 2 * 10**6):
         _escape(s, leg(DELTA, op("withdraw", PAYEE, amount)))
-    _escape(s, SEND, expect="STATE_FULL")
+    _escape(s, SEND)
+    s.bundle(leg(ALPHA, op("send", BETA, "usd", BOB, 5)), expect="STATE_FULL")
     s.advance(2)
     _assert(s, _get_truth(s))
     s.advance(4)
@@ -416,27 +417,34 @@ SECURITY.case("a window lasts for its heights", "W11.1", challenge_heights=5)(_s
 SECURITY.case("a window lasts for its time", "W11.1", challenge_ms=4_001)(_show_window)
 
 
-@SECURITY.case("at most four segments become final in one block", "W11.3", challenge_heights=12, challenge_ms=1)
+@SECURITY.case("at most four segments become final in one block", "W11.3 W15.2", challenge_heights=12, challenge_ms=1)
 def _(s: Scenario) -> None:
     for segment in range(5):
         _escape(s, PAY)
         s.advance(2)
-        truth = _assert(s, _get_truth(s, segment))
-    s.advance(4)
-    invalid = replace(_make_challenge(s, truth), witness=())
-    _upload(s, invalid)
-    for payer in (BOB, ALICE) * 4:
-        _upload(s, invalid, payer)
-        s.advance()
+        _assert(s, _get_truth(s, segment))
+    _upload(s, Announcement(fill(1)))
+    _upload(s, _make_challenge(s, _get_progress(s).assertions[0].assertion))
+    s.advance(16)
     _expect(s)
     s.advance()
     _expect(s, final=4)
 
 
+@SECURITY.case("a challenge after the window does not delay finality", "W11.3")
+def _(s: Scenario) -> None:
+    challenge = replace(_make_challenge(s, _steal(s)), witness=())
+    s.advance(3)
+    for payer in (ALICE, BOB, CAROL):
+        _upload(s, challenge, payer)
+    s.advance()
+    _expect(s, final=1)
+
+
 # Assertions
 
 
-@SECURITY.case("an assertion must be on the next closed segment and continue its predecessor", "W10.1 W10.3 W6.3")
+@SECURITY.case("an assertion must be on the next closed segment and continue its predecessor", "W10.1 W10.2 W6.3")
 def _(s: Scenario) -> None:
     _escape(s, PAY)
     s.advance()
@@ -460,7 +468,7 @@ def _(s: Scenario) -> None:
     _assert(s, _get_truth(s, 1))
 
 
-@SECURITY.case("a bonded account may assert an overdue segment, and is liable for it", "W10.4 W8.3 W12.2")
+@SECURITY.case("a bonded account may assert an overdue segment, and is liable for it", "W10.3 W8.3 W12.2")
 def _(s: Scenario) -> None:
     _escape(s, PAY)
     s.advance(2)
@@ -476,7 +484,7 @@ def _(s: Scenario) -> None:
     _expect(s, frauds=1, slashed={BOB})
 
 
-@SECURITY.case("the seats alone may assert for a minute, unless too few are bonded", "W10.4", challenge_ms=100_000)
+@SECURITY.case("the seats alone may assert for a minute, unless too few are bonded", "W10.3", challenge_ms=100_000)
 def _(s: Scenario) -> None:
     _escape(s, PAY)
     s.advance(59)
@@ -528,13 +536,13 @@ def _(s: Scenario) -> None:
     _expect(s, frauds=1, slashed=FAULTY)
 
 
-@SECURITY.case("an upload that stays incomplete for 1,024 heights loses its deposit", "W8.4", is_negative=True)
+@SECURITY.case("an upload that stays incomplete for five minutes loses its deposit", "W8.4", is_negative=True)
 def _(s: Scenario) -> None:
     for payer in (ALICE, BOB):
         _send_part(s, 2_048, 0, bytes(1_024), payer)
     s.advance()
     _send_part(s, 2_048, 0, bytes(1_024), BOB)
-    s.advance(1_022)
+    s.advance(298)
     s.advance()
     s.advance()
     assert list(s.state.uploads.open) == [BOB]
@@ -637,7 +645,7 @@ def _(s: Scenario) -> None:
 @SECURITY.case("invalid challenges cannot outlast the window", "W8.4 W11.2 W12.1 W12.4", is_negative=True)
 def _(s: Scenario) -> None:
     challenge = _make_challenge(s, _steal(s))
-    s.advance(3)
+    s.advance(2)
     _upload(s, replace(challenge, witness=()), BOB)
     _upload(s, replace(challenge, index=1), CAROL)
     _upload(s, challenge)

@@ -14,11 +14,12 @@ from sequencer_spec.generators.execution.scenario import Scenario, Suite, leg, o
 from sequencer_spec.generators.execution.security import make_secured_genesis
 from sequencer_spec.generators.inbox import deposit
 from sequencer_spec.generators.samples import fill
+from sequencer_spec.hashing import Tag, hash_tagged
 from sequencer_spec.poseidon import to_bytes
 from sequencer_spec.types.bundle import AtLeast, HeightWindow, Leg
 from sequencer_spec.types.genesis import Genesis, Rollup, Security
 from sequencer_spec.types.primitives import RollupId
-from sequencer_spec.types.uploads import ProvenSegments, ValidityProof
+from sequencer_spec.types.uploads import Announcement, ProvenSegments, ValidityProof
 from sequencer_spec.validity import ValidityState, simulate_proof
 
 PROOF_DESCRIPTION = """
@@ -72,7 +73,7 @@ def _change(proof: ValidityProof, **changes: Any) -> ValidityProof:
     return replace(proof, rollups=(replace(proof.rollups[0], **changes), *proof.rollups[1:]))
 
 
-def _upload(s: Scenario, proof: ValidityProof, expect: str = "COMMIT", payer: bytes = ALICE) -> None:
+def _upload(s: Scenario, proof: ValidityProof | Announcement, expect: str = "COMMIT", payer: bytes = ALICE) -> None:
     data = encode(proof)
     s.bundle(leg(0, op("upload", len(data), 0), signer=payer, entries=[data]), payer=payer, expect=expect)
 
@@ -223,16 +224,43 @@ def _(s: Scenario) -> None:
     _expect(s, _prove(s), 1)
 
 
-@VALIDITY.case("each payment takes a million gas, whose price rises", "Z8.1 A54.4")
+@VALIDITY.case("an announced proof is paid although its copies arrive first", "W15.1 W15.2 W16.1 W16.2")
 def _(s: Scenario) -> None:
-    for _ in range(9):
+    _escape(s, PAY, PAY)
+    proof = _prove(s)
+    for payer, author in ((BOB, CAROL), (CAROL, CAROL), (BOB, BOB)):
+        _upload(s, Announcement(hash_tagged(Tag.UPLOAD, author, encode(proof))), payer=payer)
+    _upload(s, proof, payer=BOB)
+    _expect(s, proof, 0)
+    s.advance(restart=True)
+    _upload(s, proof, payer=CAROL)
+    s.advance(2)
+    assert s.state.fee_balances[BOB] < 10**9 < s.state.fee_balances[CAROL]
+    assert not s.state.uploads.open
+
+
+@VALIDITY.case("a reserved place lapses, and is given up by an upload that is stale", "W16.2 W16.3")
+def _(s: Scenario) -> None:
+    _escape(s, PAY)
+    _upload(s, Announcement(fill(1)))
+    _expect(s, first := _prove(s), 0)
+    s.advance(16)
+    _escape(s, PAY)
+    _upload(s, Announcement(hash_tagged(Tag.UPLOAD, ALICE, encode(first))))
+    _upload(s, first, "UPLOAD_STALE")
+    _expect(s, _prove(s), 2)
+
+
+@VALIDITY.case("each payment takes 1,500,000 gas, whose price rises", "Z8.1 A54.4")
+def _(s: Scenario) -> None:
+    for _ in range(6):
         s.bundle(PAY, within=0)
     s.bundle(PAY, within=0, expect="GAS_FULL")
     s.advance()
-    for _ in range(4):
+    for _ in range(3):
         s.bundle(PAY, within=0, max_price=1)
     s.advance()
-    for expect in ("COMMIT", "COMMIT", "UNDERPRICED"):
+    for expect in ("COMMIT", "UNDERPRICED"):
         s.bundle(PAY, within=0, max_price=1, expect=expect)
     s.bundle(PAY, within=0)
 
@@ -246,4 +274,5 @@ def _(s: Scenario) -> None:
         s.advance()
     s.yes(s.bundle(PAY))
     s.bundle(PAY, expect="PENDING_FULL")
+    s.bundle(leg(ALPHA, op("send", DELTA, "usd", BOB, 6)), expect="PENDING_FULL")
     s.bundle(PAY, within=0)

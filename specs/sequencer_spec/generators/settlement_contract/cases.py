@@ -8,11 +8,18 @@ from hashlib import sha256
 from typing import Any, TypeAlias
 
 from sequencer_spec.claims import Claim, ClaimKind, ClaimProof, Sibling
-from sequencer_spec.encoding import U64_MAX
 from sequencer_spec.generators.case import Case
 from sequencer_spec.generators.samples import fill
 from sequencer_spec.generators.settlement_contract.scenario import ALICE, BOB, FREEZE_DELAY, Committee, Scenario
-from sequencer_spec.settlement_contract import BASE_PRICE_WEI, GWEI, Leaf, compute_root, hash_approval, hash_checkpoint
+from sequencer_spec.settlement_contract import (
+    BASE_PRICE_WEI,
+    GWEI,
+    MAX_SUPPLY,
+    Leaf,
+    compute_root,
+    hash_approval,
+    hash_checkpoint,
+)
 
 Rows: TypeAlias = Iterator[tuple[str, str, Scenario]]
 ENTRIES = "l1-contract#inbox-entries-and-fees"
@@ -72,7 +79,7 @@ def _accept() -> Rows:
     s = Scenario().deposit(100).force().deposit(20).deposit(3)
     for total in (119, 121, 123):
         s.anchor(count=3, ether_total=total, refused="wrong total")
-    yield "The total must be the sum of the covered deposits", "B2.4", s.anchor(count=3)
+    yield "The total must be the sum of the covered deposits", "B2.4", s.anchor(count=15)
 
     s, following = Scenario(), Committee("w")
     s.post(committee=following, refused="wrong committee").anchor(next_committee_hash=following.hash)
@@ -105,25 +112,33 @@ def _count_signers() -> Rows:
 
 
 def _append() -> Rows:
-    s = Scenario().deposit(0, refused="empty deposit").deposit(U64_MAX - 5).deposit(6, refused="supply overflow")
-    yield "A deposit must be positive and keep the sum within 64 bits", f"{ENTRIES}.1", s.deposit(5)
+    s = Scenario().deposit(0, refused="empty deposit").deposit(MAX_SUPPLY - 5).deposit(6, refused="supply overflow")
+    yield "A deposit must be positive and keep the sum within 62 bits", f"{ENTRIES}.1", s.deposit(5)
 
     s = Scenario().force(0, refused="wrong item size").force(4_097, refused="wrong item size").force(4_096)
     yield "A forced item has 1 to 4,096 bytes", f"{ENTRIES}.2 {ENTRIES}.3", s.force(1)
 
-    s = Scenario().deposit(5, wei=5 * GWEI - 1, refused="too little value").deposit(5).deposit(5, wei=10**18)
-    yield "A deposit is free without a backlog, and excess value is returned", f"{ENTRIES}.3", s
+    s = (
+        Scenario()
+        .deposit(5, wei=5 * GWEI + BASE_PRICE_WEI - 1, refused="too little value")
+        .deposit(5)
+        .deposit(5, wei=10**18)
+    )
+    yield "A deposit pays for one unit, and excess value is returned", f"{ENTRIES}.3", s
 
-    s = Scenario().force(wei=4 * BASE_PRICE_WEI - 1, refused="too little value").force(wei=4 * BASE_PRICE_WEI)
-    yield "A forced item pays for 4 units and one more per 1,024 bytes", f"{ENTRIES}.3", s.force(1_023).force(1_024)
+    s = Scenario().force(wei=16 * BASE_PRICE_WEI - 1, refused="too little value").force(wei=16 * BASE_PRICE_WEI)
+    yield "A forced item pays for 16 units and one more per 32 bytes", f"{ENTRIES}.3", s.force(31).force(32)
 
-    s = Scenario().force(count=63).deposit(1, count=4).deposit(1, refused="too little value").deposit(1, wei=10**18)
-    s.force(count=63).deposit(1, wei=10**18, count=3).force().deposit(1, wei=10**18)
+    s = Scenario().force(count=15).deposit(1, count=16).deposit(1, refused="too little value").deposit(1, wei=10**18)
+    s.force(count=15).deposit(1, wei=10**18, count=15).force().deposit(1, wei=10**18)
     yield "The price doubles with every 256 units of backlog", f"{ENTRIES}.3", s
 
-    s = Scenario().force(count=66).wait(2).deposit(1, refused="too little value").wait(1).deposit(1, count=4)
-    s.deposit(1, refused="too little value").wait(900).force(count=64).force()
-    yield "The backlog shrinks by 4 units per second, down to zero", f"{ENTRIES}.3", s
+    s = Scenario().force(count=17).wait(16).deposit(1, refused="too little value").wait(1).deposit(1)
+    s.deposit(1, refused="too little value").wait(900).force(count=16).force()
+    yield "The backlog shrinks by one unit per second, down to zero", f"{ENTRIES}.3", s
+
+    s = Scenario().deposit(5).force().deposit(1).anchor(count=2).anchor().anchor()
+    yield "A checkpoint earns half of the fees of the entries that it is the first to cover", f"{ENTRIES}.4", s
 
 
 def _pay() -> Rows:

@@ -16,6 +16,7 @@ from sequencer_spec.generators.samples import fill, get_seed
 from sequencer_spec.generators.settlement_contract.calls import L1, encode_call
 from sequencer_spec.hashing import ZERO_DIGEST
 from sequencer_spec.settlement_contract import (
+    BASE_PRICE_WEI,
     GWEI,
     Checkpoint,
     Contract,
@@ -88,8 +89,8 @@ class Scenario:
         return self
 
     def deposit(self, gwei: int, **options: Any) -> Scenario:
-        """Deposit from Alice, by default with exactly the amount as the value."""
-        options = {"sender": ALICE, "wei": gwei * GWEI, **options}
+        """Deposit from Alice, by default with exactly the amount and the lowest fee as the value."""
+        options = {"sender": ALICE, "wei": gwei * GWEI + BASE_PRICE_WEI, **options}
         return self.call("deposit", 1, fill(0x11), gwei, **options)
 
     def force(self, size: int = 1, **options: Any) -> Scenario:

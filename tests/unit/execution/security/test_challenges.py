@@ -90,7 +90,7 @@ def test_W12_each_lie_is_proven_and_the_true_assertion_takes_its_place(lie: str)
     log.restart()
     before = get_balance(log)
     fees = sum(each.fee for each in log.run(*log.make_upload(log.make_challenge())))
-    assert (log.list_slashed(), log.progress.asserted, log.progress.effects) == ([0, 1], 0, 0)
+    assert (log.list_slashed(), log.progress.asserted) == ([0, 1], 0)
     assert get_balance(log) == before - fees + 2 * BOND // 20
     assert log.attest(false) == "UNBONDED"
     for _ in range(2):
@@ -164,7 +164,7 @@ def test_W11_invalid_challenges_cannot_outlast_the_window() -> None:
     log, true = start()
     log.attest(falsify(true, "hidden void"))
     valid = log.make_challenge()
-    for _ in range(WINDOW_HEIGHTS - 1):
+    for _ in range(WINDOW_HEIGHTS - 2):
         log.run(step_ms=WINDOW_MS)
     spam = [part for each in (USER, THIEF, SEATS[0]) for part in log.make_upload(replace(valid, witness=()), each)]
     log.run(*spam, *log.make_upload(valid), *log.make_upload(valid, SEATS[2]))
@@ -189,6 +189,8 @@ def test_W8_parts_arrive_in_order_and_an_abandoned_upload_expires(monkeypatch: p
     assert log.validator.get_system_value("upload_deposits") == DEPOSIT
     for _ in range(3):
         log.run()
+    assert log.validator.get_system_value("upload_deposits") == DEPOSIT
+    log.run(step_ms=uploads.UPLOAD_MS)
     assert not [key for key, _ in log.validator.get_state(SYSTEM_NAMESPACE).get_entries() if key.startswith("upload")]
     assert get_balance(log) == before - DEPOSIT - sum(each.fee for each in results)
 
@@ -246,7 +248,8 @@ def count_mutations_without_effect(seed: int, count: int) -> int:
         part = replace(make_part(len(mutated), 0, 1), entries=(bytes(mutated),))
         replayed += not log.run(log.bundle(part), step_ms=0)[0].reason
         changed = [key for key, _ in iterate_changes(before, log.validator.get_state(SYSTEM_NAMESPACE))]
-        assert all(key.startswith((*allowed, "meter/")) for key in changed), changed
+        assert all(key.startswith((*allowed, "meter/", "assertion/")) for key in changed), changed
+        assert log.progress.asserted == 1
     return replayed
 
 

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from sequencer.execution.atomicity.system.stake_operations import pay_out_unbonded
-from sequencer.execution.security import assertions, finality, segments
+from sequencer.execution.security import finality, segments
 from sequencer.execution.staking.ledger import read_stake
 from sequencer.execution.staking.unbonding import get_staking_rules
 from sequencer.protocol.items.assets import make_balance_key
@@ -198,15 +198,12 @@ def test_W6_rollup_without_assertions_stops_admitting_bundles(monkeypatch: pytes
     assert log.run(log.bundle(send(USER, 1)))[0].status is Status.COMMIT
 
 
-def test_W10_assertion_must_continue_its_predecessor_and_fit(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_W10_assertion_must_continue_its_predecessor() -> None:
     log = SecuredLog()
     log.run(log.bundle(send(USER, 1)))
     true = log.make_assertion()
     for change in ({"segment": 1}, {"start_root": bytes(32)}, {"results": true.results * 2}):
         assert log.attest(replace(true, **change)) == "STALE"
-    with monkeypatch.context() as patch:
-        patch.setattr(assertions, "MAX_OPEN_EFFECTS", 0)
-        assert log.attest(true) == "PENDING_FULL"
     assert [log.attest(true), log.attest(true)] == ["", "STALE"]
 
 

@@ -125,7 +125,7 @@ def test_Z6_recorded_proofs_release_the_honest_transfer_and_slash_for_the_forged
     assert (log.make_ledger().state, log.make_ledger(EPSILON).state) == (delta, epsilon)
     keys = [key for key, _ in log.validator.engine.get_state(0).get_entries()]
     assert [key for key in keys if key.startswith(("payment/", "effect/", "segment/", "upload/"))] == []
-    assert read_progress(log.validator.engine.get_system_value, DELTA).effects == 0
+    assert read_progress(log.validator.engine.get_system_value, DELTA).escapes == 0
 
 
 @pytest.mark.parametrize(
@@ -385,25 +385,26 @@ def test_Z6_mutated_uploads_change_nothing_but_the_senders_deposit_and_fee(
     assert log.get_backlog().record.proven_steps == 2
 
 
-def test_Z8_rollup_with_too_many_unproven_steps_admits_only_escapes_and_deliveries(
+def test_Z8_rollup_with_too_many_unproven_steps_admits_only_escapes(
     circuits: SimulatedCircuits, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(segments, "MAX_UNPROVEN_STEPS", 2)
-    monkeypatch.setattr(segments, "MAX_UNPROVEN_STEPS_FOR_ESCAPES", 3)
+    monkeypatch.setattr(segments, "MAX_UNPROVEN_ESCAPES", 3)
     log = ValidityLog()
+    send = pay("send", DELTA, "USD", BOB, 5, rollup=ALPHA)
+    log.escape(*[send] * 4)
     log.escape(TRANSFER, TRANSFER)
     ordinary, escape = log.bundle(TRANSFER, within=10, payer=BOB), log.bundle(TRANSFER, payer=ACCOUNTS[3])
     assert log.run(ordinary, log.bundle(TRANSFER), escape) == ["PENDING_FULL", "COMMIT", "PENDING_FULL"]
-    log.run(log.bundle(pay("send", DELTA, "USD", BOB, 5, rollup=ALPHA)))
-    assert log.deliver() == [5]
+    assert log.run(log.bundle(send)) == ["PENDING_FULL"]
     log.escape()
     assert log.upload(log.fold(circuits)) == "accepted"
     assert log.run(escape, ordinary) == ["COMMIT", "PENDING"]
 
 
-def test_Z8_lowest_gas_rate_admits_nine_escapes_at_once() -> None:
+def test_Z8_lowest_gas_rate_admits_six_escapes_at_once() -> None:
     rollups = (
         replace(each, gas_per_second=MIN_GAS_PER_SECOND * each.supports.steps) for each in VALIDITY_GENESIS.rollups
     )
     log = ValidityLog(replace(VALIDITY_GENESIS, rollups=tuple(rollups)))
-    assert log.run(*[log.bundle(TRANSFER) for _ in range(10)]) == ["COMMIT"] * 9 + ["GAS_FULL"]
+    assert log.run(*[log.bundle(TRANSFER) for _ in range(7)]) == ["COMMIT"] * 6 + ["GAS_FULL"]

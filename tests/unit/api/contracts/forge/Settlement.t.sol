@@ -37,6 +37,10 @@ contract Reentrant {
 }
 
 contract SettlementTest {
+    uint256 private constant FEE = 10_000 gwei;
+
+    receive() external payable {}
+
     Vm private constant vm = Vm(address(uint160(uint256(keccak256("hevm cheat code")))));
     uint64 private constant START = 1_000_000;
     uint64 private constant DELAY = 7 days;
@@ -169,17 +173,17 @@ contract SettlementTest {
     function test_B5_deposit_needs_its_value_and_returns_the_rest() public {
         vm.deal(BOB, 1 ether);
         vm.prank(BOB);
-        vm.expectRevert(abi.encodeWithSelector(Settlement.InsufficientValue.selector, 5 gwei));
-        settlement.deposit{value: 5 gwei - 1}(1, "recipient", 5);
+        vm.expectRevert(abi.encodeWithSelector(Settlement.InsufficientValue.selector, 5 gwei + FEE));
+        settlement.deposit{value: 5 gwei + FEE - 1}(1, "recipient", 5);
         vm.prank(BOB);
         settlement.deposit{value: 1 ether}(1, "recipient", 5);
-        vm.assertEq(BOB.balance, 1 ether - 5 gwei);
+        vm.assertEq(BOB.balance, 1 ether - 5 gwei - FEE);
     }
 
     function test_B5_deposits_are_positive_and_sum_to_at_most_64_bits() public {
         vm.expectPartialRevert(Settlement.InvalidAmount.selector);
         settlement.deposit(1, "recipient", 0);
-        _deposit(BOB, type(uint64).max - 100);
+        _deposit(BOB, 2 ** 62 - 101);
         vm.expectPartialRevert(Settlement.InvalidAmount.selector);
         settlement.deposit{value: 1 gwei}(1, "recipient", 1);
     }
@@ -239,7 +243,7 @@ contract SettlementTest {
     }
 
     function test_B6_payee_that_refuses_ether_keeps_its_claim() public {
-        claims[0].payee = address(this);
+        claims[0].payee = address(settlement);
         _post(_next());
         vm.expectPartialRevert(Settlement.TransferFailed.selector);
         settlement.withdraw(claims[0], _path(0));
@@ -258,9 +262,9 @@ contract SettlementTest {
     function test_B5_reentrant_deposit_cannot_reuse_the_value() public {
         Reentrant attacker = new Reentrant();
         bytes memory data = abi.encodeCall(Settlement.deposit, (1, "recipient", 5));
-        attacker.attack{value: 12 gwei}(settlement, data, data);
+        attacker.attack{value: 12 gwei + FEE}(settlement, data, data);
         require(attacker.failure() == Settlement.InsufficientValue.selector);
-        vm.assertEq(address(settlement).balance, 105 gwei);
+        vm.assertEq(address(settlement).balance, 105 gwei + 2 * FEE);
     }
 
     function test_B8_forced_item_has_a_size_limit_and_a_fee() public {
@@ -269,31 +273,31 @@ contract SettlementTest {
         vm.expectPartialRevert(Settlement.InvalidItemSize.selector);
         settlement.force{value: 1 ether}(new bytes(4097));
         vm.expectPartialRevert(Settlement.InsufficientValue.selector);
-        settlement.force{value: 80_000 gwei - 1}(new bytes(4096));
-        settlement.force{value: 80_000 gwei}(new bytes(4096));
+        settlement.force{value: 144 * FEE - 1}(new bytes(4096));
+        settlement.force{value: 144 * FEE}(new bytes(4096));
         (, uint64 deposited) = settlement.inboxAt(2);
         vm.assertEq(deposited, 100);
     }
 
     function test_B9_flooding_doubles_the_price_until_the_backlog_drains() public {
         bytes memory item = new bytes(4096);
-        for (uint256 i = 0; i < 96; i++) {
-            vm.assertEq(settlement.forceFee(item.length), 80_000 gwei << (i / 32));
+        for (uint256 i = 0; i < 6; i++) {
+            vm.assertEq(settlement.forceFee(item.length), 144 * FEE << (144 * i / 256));
             settlement.force{value: settlement.forceFee(item.length)}(item);
         }
-        vm.expectRevert(abi.encodeWithSelector(Settlement.InsufficientValue.selector, 70_001 gwei));
+        vm.expectRevert(abi.encodeWithSelector(Settlement.InsufficientValue.selector, 80_001 gwei));
         settlement.deposit{value: 1 gwei}(1, "recipient", 1);
-        vm.warp(START + 128);
-        vm.assertEq(settlement.depositFee(), 10_000 gwei);
-        vm.warp(START + 129);
-        vm.assertEq(settlement.depositFee(), 0);
+        vm.warp(START + 609);
+        vm.assertEq(settlement.depositFee(), 2 * FEE);
+        vm.warp(START + 610);
+        vm.assertEq(settlement.depositFee(), FEE);
     }
 
     function test_B9_deposits_count_towards_the_backlog() public {
         for (uint256 i = 1; i < 256; i++) {
             _deposit(BOB, 1);
         }
-        vm.assertEq(settlement.depositFee(), 10_000 gwei);
+        vm.assertEq(settlement.depositFee(), 2 * FEE);
     }
 
     function test_B9_early_freeze_is_rejected() public {
@@ -309,7 +313,7 @@ contract SettlementTest {
 
     function test_B9_checkpoints_that_ignore_an_entry_do_not_delay_the_freeze() public {
         _post(_next());
-        settlement.force{value: 40_000 gwei}("censored");
+        settlement.force{value: 16 * FEE}("censored");
         for (uint256 day = 1; day <= 7; day++) {
             vm.warp(START + day * 1 days);
             _post(_covering(2));
@@ -323,7 +327,7 @@ contract SettlementTest {
         vm.expectPartialRevert(Settlement.Frozen.selector);
         settlement.deposit{value: 1 gwei}(1, "recipient", 1);
         vm.expectPartialRevert(Settlement.Frozen.selector);
-        settlement.force{value: 40_000 gwei}("item");
+        settlement.force{value: 16 * FEE}("item");
         vm.expectPartialRevert(Settlement.Frozen.selector);
         settlement.freeze();
     }
@@ -353,7 +357,7 @@ contract SettlementTest {
         vm.expectPartialRevert(Settlement.AlreadyPaid.selector);
         settlement.refund(2, _encodeDeposit(BOB, 5));
         vm.assertEq(BOB.balance, 75 gwei);
-        vm.assertEq(address(settlement).balance, 0);
+        vm.assertEq(address(settlement).balance, FEE / 2 + FEE);
     }
 
     function test_B10_exit_under_an_old_root_or_to_another_payee_is_rejected() public {
@@ -404,9 +408,9 @@ contract SettlementTest {
     }
 
     function _deposit(address sender, uint64 amount) private {
-        vm.deal(sender, uint256(amount) * 1 gwei);
+        vm.deal(sender, uint256(amount) * 1 gwei + FEE);
         vm.prank(sender);
-        settlement.deposit{value: uint256(amount) * 1 gwei}(1, "recipient", amount);
+        settlement.deposit{value: uint256(amount) * 1 gwei + FEE}(1, "recipient", amount);
     }
 
     function _encodeDeposit(address sender, uint64 amount) private pure returns (bytes memory) {

@@ -1,0 +1,184 @@
+"""Only true transfers leave a secured rollup of `init`, its users can leave, and the necessary work is paid."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+import pytest
+
+from sequencer.execution.security.segments import MAX_UNPROVEN_STEPS
+from sequencer.execution.staking.ledger import read_stake
+from sequencer.node.prover.folding import fold_backlog, make_ledger
+from sequencer.protocol.crypto.signatures import Ed25519Signer
+from sequencer.protocol.items.assets import make_balance_key
+from sequencer.protocol.items.attestation import Assertion
+from sequencer.protocol.items.bundle import ANY_PRICE
+from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.steps import Applied
+from sequencer.protocol.security.payments import read_backlog
+from sequencer.protocol.security.records import Progress, read_progress
+from sequencer.protocol.security.uploads import (
+    AccountAssertion,
+    Challenge,
+    UploadContent,
+    ValidityProof,
+    make_announced_legs,
+    make_upload_legs,
+)
+from sequencer.replica.attestation.watcher import Watcher
+from sequencer.testing.simulated_proofs import SimulatedCircuits, accept_simulated_proofs
+from sequencer.vm.steps import StepVM
+from tests.support.init_network import InitNetwork, make_leg
+from tests.support.tools import needs_engine
+
+pytestmark = needs_engine
+
+ALPHA, OPTIMISTIC, VALIDITY = 1, 2, 3
+ROLLUPS = "alpha,opt:transfer:executors=3:security=optimistic,val:transfer:executors=3:security=validity"
+RECIPIENT = b"\x07" * 32
+PROVING_SECONDS_PER_STEP = 0.3
+
+
+class Network(InitNetwork):
+    def __init__(self) -> None:
+        super().__init__("--rollups", ROLLUPS, "--open-registration", executes=[OPTIMISTIC], has_ether=False)
+        self.attacker, self.user, self.worker = (self.keys[name] for name in ("alice", "bob", "carol"))
+        self.owners = self.genesis.get_rollup(OPTIMISTIC).seat_accounts
+
+    @property
+    def progress(self) -> Progress:
+        return read_progress(self.engine.get_system_value, OPTIMISTIC)
+
+    @property
+    def arrived(self) -> int:
+        """The gold that has left the secured rollups."""
+        return int(self.engine.get_state_value(ALPHA, make_balance_key("gold", RECIPIENT)) or 0)
+
+    def get_funds(self, *owners: Ed25519Signer) -> int:
+        return sum(self.engine.get_fee_balance(each.public_key) for each in owners)
+
+    def leave(self, rollup: int) -> None:
+        assert self.run(
+            self.bundle(self.user, make_leg(rollup, self.user, "send", ALPHA, "gold", RECIPIENT, 1)), step_ms=1_000
+        ) == ["COMMIT"]
+        self.run(step_ms=1_000)
+
+    def upload(self, payer: Ed25519Signer, content: UploadContent) -> list[SignedBundle]:
+        return [self.bundle(payer, leg) for leg in make_upload_legs(content, payer.public_key)]
+
+    def make_assertion(self) -> Assertion:
+        number, log = self.progress.asserted, self.engine.get_step_log(OPTIMISTIC)
+        assertion = log.make_assertion(OPTIMISTIC, 0, number, len(log.segments[number]))
+        assert assertion is not None
+        return assertion
+
+    def assert_closed_segments(self) -> None:
+        while self.progress.asserted < self.progress.closed:
+            asserted = self.progress.asserted
+            self.run(self.certify(self.make_assertion()))
+            assert self.progress.asserted > asserted
+
+    def lie(self) -> Challenge:
+        """Let two seats assert that the user has sent too much, and return the challenge."""
+        self.leave(OPTIMISTIC)
+        (result,), vm = (true := self.make_assertion()).results, self.engine.create_vms()[OPTIMISTIC]
+        assert isinstance(result, Applied)
+        assert result.transfer is not None
+        assert isinstance(vm, StepVM)
+        false = replace(true, results=(replace(result, transfer=replace(result.transfer, amount=500)),))
+        self.run(self.certify(false, *self.get_seats(OPTIMISTIC)[:2]))
+        return self.engine.get_step_log(OPTIMISTIC).make_challenge(vm, self.engine.get_state(OPTIMISTIC))
+
+    def pass_window(self, further_blocks: int = 1) -> None:
+        parameters = self.genesis.parameters
+        for _ in range(parameters.challenge_heights + further_blocks):
+            self.run(step_ms=parameters.challenge_ms // parameters.challenge_heights)
+
+
+@pytest.fixture
+def net() -> Iterator[Network]:
+    with accept_simulated_proofs():
+        yield Network()
+
+
+def test_user_can_afford_to_leave_without_the_executors(net: Network) -> None:
+    net.leave(OPTIMISTIC)
+    bond = net.bundle(net.user, make_leg(0, net.user, "bond", net.genesis.parameters.executor_bond))
+    assert (
+        net.run(bond, *net.upload(net.user, AccountAssertion(net.make_assertion())), step_ms=60_000) == ["COMMIT"] * 2
+    )
+    net.pass_window()
+    assert net.arrived == 1
+
+
+def test_watcher_stops_a_theft_and_is_paid_although_a_copy_of_its_challenge_comes_first(net: Network) -> None:
+    challenge, watcher, seats = net.lie(), Watcher(OPTIMISTIC, net.worker), net.get_seats(OPTIMISTIC)
+    funds = net.get_funds(net.worker)
+
+    def publish() -> list[bytes]:
+        watcher.on_executed(net.engine)
+        return [item for each in watcher.poll(net.engine.height) for item in each.items]
+
+    (announcement,) = publish()
+    assert challenge.witness[0] not in announcement
+    net.run(announcement)
+    revealed = publish()
+    assert net.run(*net.upload(net.attacker, challenge)) == ["COMMIT"]
+    net.run(*revealed, step_ms=5_000)
+    net.run(*net.upload(seats[2], AccountAssertion(net.make_assertion())))
+    net.pass_window()
+    assert net.get_funds(net.attacker) < funds < net.get_funds(net.worker)
+    assert [read_stake(net.engine.get_system_value, each).is_slashed for each in net.owners] == [True, True, False]
+    assert net.arrived == 1
+
+
+def test_stream_of_wrong_challenges_delays_finality_only_by_those_within_the_window(net: Network) -> None:
+    wrong = replace(net.lie(), witness=())
+    net.pass_window(-2)
+    net.run(*net.upload(net.attacker, wrong), *net.upload(net.worker, wrong), step_ms=1_800)
+    assert net.run(*net.upload(net.attacker, wrong), step_ms=1_800) == ["COMMIT"]
+    assert (net.progress.final, net.progress.queued_challenges) == (1, 1)
+
+
+@pytest.mark.parametrize("rounds", [2, pytest.param(330, marks=pytest.mark.slow)])
+def test_flood_of_void_escapes_delays_no_exit_and_costs_more_than_its_asserters_earn(net: Network, rounds: int) -> None:
+    owned, funds = sum(map(net.engine.get_fee_balance, net.owners)), net.get_funds(net.attacker)
+    for _ in range(rounds):
+        net.run(*[net.bundle(net.attacker, make_leg(OPTIMISTIC, net.attacker, "x")) for _ in range(200)], step_ms=3_200)
+        net.assert_closed_segments()
+    net.run(step_ms=1_000)
+    net.assert_closed_segments()
+    net.leave(OPTIMISTIC)
+    net.assert_closed_segments()
+    net.pass_window()
+    assert (net.arrived, net.progress.voids) == (1, 200 * rounds)
+    assert 0 < sum(map(net.engine.get_fee_balance, net.owners)) - owned < funds - net.get_funds(net.attacker)
+
+
+def test_flood_of_deliveries_neither_outruns_a_prover_nor_shuts_out_escapes(net: Network) -> None:
+    def flood(seconds: int, count: int) -> list[str]:
+        leg = make_leg(ALPHA, net.attacker, "send", VALIDITY, "gold", RECIPIENT, 1)
+        blocks = ([net.bundle(net.attacker, leg, max_price=ANY_PRICE) for _ in range(count)] for _ in range(seconds))
+        return [result for block in blocks for result in net.run(*block, step_ms=1_000)]
+
+    assert 0 < flood(30, 8).count("COMMIT") * PROVING_SECONDS_PER_STEP < 30
+    net.run(step_ms=60_000)
+    assert flood(MAX_UNPROVEN_STEPS, 1)[-1] == "PENDING_FULL"
+    net.leave(VALIDITY)
+
+
+def test_prover_is_paid_although_a_copy_of_its_proof_comes_first(net: Network) -> None:
+    funds, rollup = net.get_funds(net.worker), net.genesis.get_rollup(VALIDITY)
+    for _ in range(20):
+        net.leave(VALIDITY)
+    backlog = read_backlog(net.engine.get_system_value, VALIDITY)
+    folded = fold_backlog(SimulatedCircuits(), rollup, backlog, make_ledger(rollup, backlog, ()), None, lambda _: None)
+    proof = ValidityProof((folded.segments,), folded.saved.fold)
+    net.run(net.bundle(net.worker, make_announced_legs(proof, net.worker.public_key)[0]))
+    net.run(*net.upload(net.attacker, proof))
+    net.run(*net.upload(net.worker, proof))
+    net.run()
+    assert net.arrived == 20
+    assert net.get_funds(net.attacker) < funds < net.get_funds(net.worker)
+    assert net.get_funds(net.user, net.worker) < 2 * funds
