@@ -53,7 +53,7 @@ from sequencer.node.rpc.server import serve_rpc
 from sequencer.node.runtime.driver import Core, Driver, run_abandonable
 from sequencer.node.runtime.load import report_load
 from sequencer.node.runtime.publisher import Publisher
-from sequencer.node.runtime.transaction_journal import TransactionJournal
+from sequencer.node.runtime.transaction_journal import MempoolJournal
 from sequencer.node.seat import SeatChecker
 from sequencer.node.state_usage import describe_state_usage, find_state_warnings
 from sequencer.node.stop_record import StopRecord
@@ -282,7 +282,7 @@ async def _run_services(
     )
     registry.register(health)
     disk = Disk(Durability(config.storage.durability), hooks.sync_file)
-    journal = await trio.to_thread.run_sync(TransactionJournal, home.path, disk, driver.submit, replica.list_waiting)
+    journal = await trio.to_thread.run_sync(MempoolJournal, home.path, disk, driver, replica.list_waiting)
     backend = NodeBackend(
         config.name,
         replica,
@@ -302,7 +302,7 @@ async def _run_services(
         state_server=None if identity is None else StateServer(genesis.hash, identity, store),
     )
     evm = EvmBackend(replica, publisher, store.reader, store.archive, hooks.get_time_ns, hooks.on_console)
-    async with _run_executor(home, driver, log) as executor, trio.open_nursery() as nursery:
+    async with _run_executor(home, disk, driver, log) as executor, trio.open_nursery() as nursery:
         with _listening_on("p2p.listen"):
             await nursery.start(router.run, driver.event_queue)
         with _listening_on("rpc.listen or rpc.evm_ports" if rpc.evm_ports else "rpc.listen"):
@@ -336,12 +336,14 @@ async def _run_services(
 
 
 @asynccontextmanager
-async def _run_executor(home: Home, driver: Driver, log: FilteringBoundLogger) -> AsyncIterator[ExecutorRole | None]:
+async def _run_executor(
+    home: Home, disk: Disk, driver: Driver, log: FilteringBoundLogger
+) -> AsyncIterator[ExecutorRole | None]:
     """Run the execution client, if the node has one, and yield what an executor's Ethereum endpoint needs."""
     if home.keys.executor is None:
         yield None
         return
-    role = ExecutorRole(home.config.executor.rollup, make_gateway_signer(home.keys))
+    role = ExecutorRole(home.config.executor.rollup, make_gateway_signer(home.keys), home.path, disk)
     log.info("gateway_account", payer="0x" + role.gateway_signer.public_key.hex())
     if (rollup := check_geth(home)) is None:
         yield role

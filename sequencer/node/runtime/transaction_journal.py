@@ -13,7 +13,7 @@ from pathlib import Path
 
 import trio
 
-from sequencer.node.runtime.driver import TooManyRequests
+from sequencer.node.runtime.driver import Driver, TooManyRequests
 from sequencer.node.store.disk import AppendFile, Disk, try_read, wrap_os_errors
 from sequencer.node.store.encoding import FrameKind, encode_frame, scan_frames
 from sequencer.ordering.mempool.queues import MAX_BYTES
@@ -22,6 +22,7 @@ from sequencer.protocol.host.effects import SubmissionResult, SubmissionStatus
 from sequencer.protocol.items.outcome import Reason
 
 JOURNAL_FILE = "transactions.log"
+GATEWAY_JOURNAL_FILE = "gateway-transactions.log"
 ROTATION_SECONDS = 10.0
 REPLAY_ITEMS = 128
 """The number of transactions per submission after a restart."""
@@ -34,13 +35,16 @@ class TransactionJournal:
 
     def __init__(
         self,
-        home: Path,
+        path: Path,
         disk: Disk,
-        submit: Callable[[Sequence[bytes]], Awaitable[tuple[SubmissionResult, ...]]],
+        resubmit: Callable[[Sequence[bytes]], Awaitable[Collection[bytes]]],
         list_waiting: Callable[[], list[bytes]],
     ) -> None:
-        """Read the file up to its first damaged record, or raise `StoreError`."""
-        self._path, self._disk, self._submit, self._list_waiting = home / JOURNAL_FILE, disk, submit, list_waiting
+        """Read the file up to its first damaged record, or raise `StoreError`.
+
+        `resubmit` passes transactions to their pool, and returns those that should be retried later.
+        """
+        self._path, self._disk, self._resubmit, self._list_waiting = path, disk, resubmit, list_waiting
         with wrap_os_errors("read", self._path):
             data = (try_read(self._path.read_bytes) if self._path.exists() else None) or b""
         frames = scan_frames(data[: 3 * MAX_BYTES])
@@ -53,19 +57,15 @@ class TransactionJournal:
         self._error: StoreError | None = None
         self._replace(list(self._unsent))  # Records behind a damaged one would be unreadable.
 
-    async def submit(self, items: Sequence[bytes]) -> tuple[SubmissionResult, ...]:
-        """Submit a client's items, and record those that are held. Raises `TooManyRequests` under overload."""
-        results = await self._submit(items)
-        held = [item for item, each in zip(items, results, strict=True) if each.status is SubmissionStatus.HELD]
-        if held:
-            try:
-                async with self._lock:
-                    await trio.to_thread.run_sync(self._append, held)
-                if self._appended_bytes > MAX_BYTES:
-                    await self._rotate()
-            except StoreError as error:
-                self._error = error  # The items are admitted nevertheless, and `run` stops the node.
-        return results
+    async def record(self, items: Collection[bytes]) -> None:
+        """Append transactions that the pool has admitted."""
+        try:
+            async with self._lock:
+                await trio.to_thread.run_sync(self._append, items)
+            if self._appended_bytes > MAX_BYTES:
+                await self._rotate()
+        except StoreError as error:
+            self._error = error  # The items are admitted nevertheless, and `run` stops the node.
 
     async def run(self) -> None:
         """Submit the previous run's transactions and rotate the file until cancelled, or raise `StoreError`."""
@@ -84,12 +84,10 @@ class TransactionJournal:
     async def _replay(self) -> None:
         delay = RETRY_SECONDS
         while items := list(self._unsent):
-            with suppress(TooManyRequests):
-                for start in range(0, len(items), REPLAY_ITEMS):
-                    part = items[start : start + REPLAY_ITEMS]
-                    for item, result in zip(part, await self._submit(part), strict=True):
-                        if result.rejection is None or result.rejection.reason is not Reason.QUEUE_FULL:
-                            del self._unsent[item]
+            for start in range(0, len(items), REPLAY_ITEMS):
+                part = items[start : start + REPLAY_ITEMS]
+                for item in set(part).difference(await self._resubmit(part)):
+                    del self._unsent[item]
             delay = RETRY_SECONDS if len(self._unsent) < len(items) else min(2 * delay, MAX_RETRY_SECONDS)
             await trio.sleep(delay)
 
@@ -107,6 +105,28 @@ class TransactionJournal:
         with closing(AppendFile(self._path, self._disk)) as file:
             file.write(data := _encode(items))
         self._appended_bytes += len(data)
+
+
+class MempoolJournal(TransactionJournal):
+    """The journal of the replica's mempool, through which clients' submissions pass."""
+
+    def __init__(self, home: Path, disk: Disk, driver: Driver, list_waiting: Callable[[], list[bytes]]) -> None:
+        super().__init__(home / JOURNAL_FILE, disk, self._submit_again, list_waiting)
+        self._driver = driver
+
+    async def submit(self, items: Sequence[bytes]) -> tuple[SubmissionResult, ...]:
+        """Submit a client's items, and record those that are held. Raises `TooManyRequests` under overload."""
+        results = await self._driver.submit(items)
+        if held := [item for item, each in zip(items, results, strict=True) if each.status is SubmissionStatus.HELD]:
+            await self.record(held)
+        return results
+
+    async def _submit_again(self, items: Sequence[bytes]) -> Sequence[bytes]:
+        try:
+            results = zip(items, await self._driver.submit(items), strict=True)
+        except TooManyRequests:
+            return items
+        return [item for item, each in results if each.rejection and each.rejection.reason is Reason.QUEUE_FULL]
 
 
 def _encode(items: Collection[bytes]) -> bytes:

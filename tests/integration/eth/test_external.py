@@ -88,6 +88,7 @@ async def test_A39_plain_transactions_beyond_the_gas_budget_all_run_and_are_arch
     evm: EvmClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("sequencer.execution.engine.evm_history.MAX_BLOCKS", 2)
+    monkeypatch.setattr("sequencer.execution.engine.evm_history.PROOF_MS", 0)
     calls = [Call("left", RECIPIENT, key=OTHER_KEY, value=1, gas=4_000_000, nonce=nonce) for nonce in range(12)]
     items = [await evm.sign_transaction(call) for call in calls]
     for item in reversed(items):
@@ -130,3 +131,17 @@ async def test_A39_gateway_passes_a_raised_price_on_and_accepts_the_tip_that_it_
     with pytest.raises(ResponseError, match="pay for the wrapper yourself"):
         await evm.send_bundle([call, replace(call, rollup="right")])
     assert (await evm.transact(call, seconds=SECONDS)).is_committed
+
+
+async def test_O5_transaction_that_waits_in_a_gateway_survives_its_restart(cluster: NodeCluster) -> None:
+    async with EvmClient(cluster.nodes["left-0"].client) as evm:
+        calls = [Call("left", RECIPIENT, key=KEY, value=1, gas=100_000, nonce=nonce) for nonce in range(2)]
+        first, second = [await evm.sign_transaction(call) for call in calls]
+        await evm.submit(second)
+    await cluster.kill("left-0")
+    await cluster.start("left-0")
+    async with EvmClient(cluster.nodes["left-0"].client) as evm:
+        await evm.submit(first)
+        with trio.fail_after(SECONDS):
+            while await evm.request("left", "eth_getTransactionReceipt", second.id) is None:  # noqa: ASYNC110
+                await trio.sleep(0.05)

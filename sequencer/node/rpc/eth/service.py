@@ -5,6 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 import trio
@@ -35,6 +36,7 @@ from sequencer.node.rpc.eth.sources import geth, relay
 from sequencer.node.rpc.eth.sources.interface import ChainSource
 from sequencer.node.rpc.eth.sources.local import LocalSource
 from sequencer.node.rpc.methods.security import describe_steps
+from sequencer.node.store.disk import Disk
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.crypto.signatures import Signer
 from sequencer.protocol.errors import DecodeError, LocalError
@@ -53,6 +55,9 @@ class ExecutorRole:
 
     rollup: str
     gateway_signer: Signer
+    home: Path
+    disk: Disk
+    """Writes the gateway's journal in that directory."""
     client: geth.GethCall | None = None
     """Set if an execution client runs the rollup."""
 
@@ -131,7 +136,7 @@ class EthereumService:
 
     def _make_executed(self, rollup: Rollup, role: ExecutorRole) -> Endpoint:
         node, limits = self._node, self._config.limits
-        gateway = Gateway(node, self._backend, rollup, role.gateway_signer, self._find_source)
+        gateway = Gateway(node, self._backend, rollup, role.gateway_signer, self._find_source, role.home, role.disk)
         self._gateway = gateway
         if role.client is None:
             chain = Chain(self._backend, node.genesis, rollup, limits, gateway)

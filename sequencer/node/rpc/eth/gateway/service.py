@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from contextlib import suppress
+from pathlib import Path
 
 import trio
 
@@ -10,7 +12,7 @@ from sequencer.api import ethereum as api
 from sequencer.api.errors import RpcError
 from sequencer.api.methods import NoParams
 from sequencer.api.results.submissions import BundleStatus
-from sequencer.node.rpc.backend import RpcBackend
+from sequencer.node.rpc.backend import RpcBackend, UnavailableError
 from sequencer.node.rpc.eth.backend import EvmBackend
 from sequencer.node.rpc.eth.chain import make_error, refuse_invalid, require
 from sequencer.node.rpc.eth.gateway.bundles import BundleTable
@@ -26,6 +28,8 @@ from sequencer.node.rpc.eth.gateway.transactions import (
 from sequencer.node.rpc.eth.scheduling import run_sliced
 from sequencer.node.rpc.eth.simulation.external import SourceFinder
 from sequencer.node.rpc.eth.sources.interface import ChainSource
+from sequencer.node.runtime.transaction_journal import GATEWAY_JOURNAL_FILE, TransactionJournal
+from sequencer.node.store.disk import Disk
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.crypto.signatures import Signer
 from sequencer.protocol.errors import DecodeError, LocalError
@@ -67,12 +71,15 @@ class Gateway:
         rollup: Rollup,
         signer: Signer,
         find_source: SourceFinder,
+        home: Path,
+        disk: Disk,
     ) -> None:
         self.rollup = rollup
         self._node, self._slots = node, backend.slots
         self._payer = Payer(node, backend, rollup, signer)
         self.bundles = BundleTable(node, self._payer, find_source)
         self._pool = TransactionPool()
+        self._journal = TransactionJournal(home / GATEWAY_JOURNAL_FILE, disk, self._add_again, self._list_waiting)
         self._index = WrapperIndex(node, rollup.id)
         self._wrappers: dict[Digest, list[Entry]] = {}
         self._wakeup = trio.Event()
@@ -107,7 +114,27 @@ class Gateway:
 
     async def send_transaction(self, params: api.DataParams) -> bytes:
         """Accept a signed transaction and return its hash."""
-        raw, rules = params.data, self._node.genesis.item_rules
+        digest = await self._add(params.data)
+        await self._journal.record([params.data])
+        return digest
+
+    def _list_waiting(self) -> list[bytes]:
+        return [entry.transaction.raw for entry in self._pool.entries.values()]
+
+    async def _add_again(self, transactions: Sequence[bytes]) -> Sequence[bytes]:
+        """Accept the transactions of the previous run that are still valid, and return those to retry."""
+        for index, raw in enumerate(transactions):
+            await trio.lowlevel.checkpoint()
+            try:
+                await self._add(raw)
+            except UnavailableError:
+                return transactions[index:]
+            except _FAILURES:
+                continue
+        return ()
+
+    async def _add(self, raw: bytes) -> bytes:
+        rules = self._node.genesis.item_rules
         if len(raw) > (limit := MAX_PAYLOAD_BYTES - ENTRY_HEADER_BYTES):
             raise make_error(f"oversized data: transaction size {len(raw)}, limit {limit}")
         with refuse_invalid():
@@ -167,6 +194,7 @@ class Gateway:
             nursery.start_soon(self._follow_index)
             nursery.start_soon(self._follow_nonces)
             nursery.start_soon(self._pack)
+            nursery.start_soon(self._journal.run)
             updates = 0
             while True:
                 updates = await self._node.wait_for_update(updates)
