@@ -99,7 +99,7 @@ def make_transfer(
     asset = {1: "gold", 2: "silver"}[rollup]
     operation = Operation("transfer", (asset, BOB.public_key, amount))
     leg = Leg(rollup, signer.public_key, conditions, (operation,), None)
-    bundle = Bundle(genesis.network_id, signer.public_key, nonce_key, sequence, 0, 2**40, 0, (), (leg,))
+    bundle = Bundle(genesis.network_id, signer.public_key, nonce_key, sequence, 0, 2**32 - 1, 0, (), (leg,))
     return SignedBundle(bundle, (signer.sign(bundle.signing_bytes),))
 
 

@@ -123,6 +123,7 @@ async def test_search_pages_end_with_whole_blocks_and_at_the_limits(
         assert (await search(node, "Before", PAYEE, resume, 5))[0] == [a]
 
     monkeypatch.setattr("sequencer.execution.engine.evm_history.MAX_BLOCKS", 2)
+    monkeypatch.setattr("sequencer.execution.engine.evm_history.PROOF_MS", 0)
     await node.transact(node.wallet.make())
     assert await search(node, "Before", PAYEE, 0, 5) == ([c, b], True, False)
     for request in (

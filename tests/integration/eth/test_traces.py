@@ -177,6 +177,7 @@ async def test_unknown_or_forgotten_transactions_have_no_trace(node: EthNode, mo
 
     old = await node.transact(node.wallet.make())
     monkeypatch.setattr("sequencer.execution.engine.evm_history.MAX_BLOCKS", 2)
+    monkeypatch.setattr("sequencer.execution.engine.evm_history.PROOF_MS", 0)
     for _ in range(2):
         await node.transact(node.wallet.make())
 

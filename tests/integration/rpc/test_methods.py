@@ -197,9 +197,9 @@ async def test_items_count_towards_the_size_of_a_page(nursery: trio.Nursery) -> 
 
 
 async def test_value_proof_needs_a_retained_height(server: RunningServer) -> None:
-    for _ in range(260):
+    for _ in range(304):  # A minute has 300 blocks.
         server.node.advance(is_certified=False)
-    server.node.certify(260)
+    server.node.certify(304)
     address = to_hex(ALICE.public_key)
     for params in (["state", "alpha", GOLD], ["sequence", address, 0], ["fee_balance", address]):
         await server.result("seq_getProof", [*params, 5])

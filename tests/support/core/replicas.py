@@ -356,4 +356,5 @@ def is_executed(cluster: ReplicaCluster, *ids: bytes) -> bool:
 def is_running_evm(replica: Replica) -> bool:
     """Return whether the replica is in the middle of a block with Ethereum transactions."""
     items = (item for batch in replica._epoch.pipeline._checked for _, item in batch)
-    return replica.engine.is_busy and any(isinstance(item, EvmBundle) for item in items)
+    run = replica.engine._run
+    return run is not None and run._unflushed_work > 0 and any(isinstance(item, EvmBundle) for item in items)

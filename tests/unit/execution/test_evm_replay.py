@@ -154,6 +154,7 @@ def test_empty_blocks_evict_no_state_and_have_the_states_that_execution_produced
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(evm_history, "MAX_BLOCKS", 4)
+    monkeypatch.setattr(evm_history, "PROOF_MS", 0)
     monkeypatch.setattr(evm_history, "MAX_EMPTY_RUN", 280)
     harness = EvmHarness()
     harness.run(encode_plain(harness.make()))

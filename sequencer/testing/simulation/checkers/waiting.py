@@ -18,6 +18,8 @@ from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.checkers.log import LogObserver
 from sequencer.testing.simulation.reference import ReferenceInterpreter, translate
 from sequencer_spec.execution.access import Access, read_access
+from sequencer_spec.execution.block import compute_clock_delay
+from sequencer_spec.execution.vm import BlockPosition
 from sequencer_spec.types import bundle as spec_bundle
 
 
@@ -38,10 +40,14 @@ class WaitChecker(LogObserver):
         self._reference = reference
         self._max_blocked = max(genesis.parameters.max_blocking_ticks, genesis.item_rules.min_decide_within)
         self._waits: dict[Digest, _Wait] = {}
+        self._tick = 0
         self._undecided: set[Digest] = set()
         self._deadlines: dict[Digest, int] = {}
 
     def on_block(self, block: ExecutedBlock) -> None:
+        # The reference interpreter applies the block only after this check.
+        position = BlockPosition(self._height, block.header.time_ms, is_lagging=block.header.is_lagging)
+        self._tick = self._height - compute_clock_delay(self._reference, position) // 1_000
         for result in block.results:
             if result.status is Status.PENDING:
                 self._add(self._ordered[result.item_id])
@@ -50,7 +56,7 @@ class WaitChecker(LogObserver):
         for item_id in sorted(self._undecided):
             if item_id not in self._waits:
                 self._report(item_id, "waits although no related bundle does")
-            elif item_id in self._deadlines and self._deadlines[item_id] <= self._reference.tick:
+            elif item_id in self._deadlines and self._deadlines[item_id] <= self._tick:
                 self._report(item_id, "outlived its deadline")
 
     def _add(self, item: Bundle | Transfer) -> None:
@@ -59,12 +65,12 @@ class WaitChecker(LogObserver):
             access, deps = read_access(translate(item, spec_bundle.Bundle), self._reference.rollups), item.deps
             if item.decide_within:
                 causes.add(item.id)
-                self._deadlines[item.id] = self._reference.tick + item.decide_within
+                self._deadlines[item.id] = self._tick + item.decide_within
             elif item.no_wait:
                 self._report(item.id, "waits despite no_wait")
             elif not deps and self._reference.network.item_rules.executor_sets.keys().isdisjoint(access):
                 # An escape or a plain wrapper has an external leg, and waits for the deadlines of its ancestors.
-                self._deadlines[item.id] = self._reference.tick + self._max_blocked
+                self._deadlines[item.id] = self._tick + self._max_blocked
         else:
             access, deps = {item.destination: {f"balance/{item.asset}/{item.to.hex()}": True}}, ()
         access |= dict.fromkeys(secured & access.keys())

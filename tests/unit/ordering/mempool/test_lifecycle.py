@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import pytest
 
+from sequencer.ordering.mempool.queues import MAX_AGE_MS
 from sequencer.ordering.mempool.ranking import compute_nonce_key_rank, compute_rank
 from sequencer.ordering.mempool.tables import MAX_DROPPED_TXS, DroppedTx, DroppedTxs, DropReason
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.outcome import Reason, Rejection
-from tests.support.core.committee import PARAMETERS
+from tests.support.core.committee import PARAMETERS, at
 from tests.support.core.mempool import ALICE, BOB, FEE, MempoolHarness, make_bundle
 
 GOSSIP_MS = PARAMETERS.gossip_delay_ms
@@ -316,3 +317,17 @@ def count_references(pool: MempoolHarness) -> int:
         elif hasattr(value, "__dict__"):
             waiting.append(vars(value))
     return total
+
+
+def test_E5_validator_that_leaves_while_cut_off_keeps_an_accepted_transaction() -> None:
+    pool, accepted, held = MempoolHarness(), make_bundle(0), make_bundle(1)
+    pool.submit(accepted, held)
+    pool.batch(accepted)
+    assert pool.mempool.list_waiting() == [held.item_bytes]
+    pool.mempool.rebind(4, None, pool.accounts, None)
+    pool.mempool.resume(at(0))
+    for _ in range(5):
+        pool.now_ms += MAX_AGE_MS
+        pool.mempool.on_timer(at(pool.now_ms))
+        pool.execute()
+    assert pool.mempool.list_waiting() == [accepted.item_bytes]

@@ -1,0 +1,48 @@
+"""Windows and deadlines on the genesis of `init` last equally long, however fast the blocks are (A16, A55)."""
+
+from __future__ import annotations
+
+import pytest
+
+from sequencer.protocol.items.bundle import AccessMode
+from tests.support.init_network import InitNetwork, make_leg
+
+ALPHA, DEAD = 1, 2
+FASTEST_MS = 25
+
+
+@pytest.fixture
+def network() -> InitNetwork:
+    return InitNetwork("--rollups", "alpha,dead:executors=1,unrelated:geth:executors=1")
+
+
+@pytest.mark.parametrize("step_ms", [FASTEST_MS, 150, 500])
+def test_dead_rollup_holds_a_key_for_five_seconds(network: InitNetwork, step_ms: int) -> None:
+    alice, start_ms = network.keys["alice"], network.engine.time_ms + step_ms
+    legs = [make_leg(each, alice, "set", "kv/a", 1, access=(("kv/a", AccessMode.WRITE),)) for each in (ALPHA, DEAD)]
+    holder, blocked = network.bundle(alice, *legs, decide_within=256), network.bundle(alice, legs[0])
+    assert network.run(holder, blocked, step_ms=step_ms) == ["PENDING", "PENDING"]
+    while network.engine.pending:
+        network.run(step_ms=step_ms)
+    assert [each.reason for each in network.block.decisions] == ["TIMEOUT:dead", ""]
+    assert 4_500 < network.engine.time_ms - start_ms <= 5_000
+
+
+def test_halt_of_a_day_times_out_nobody(network: InitNetwork) -> None:
+    alice = network.keys["alice"]
+    network.run(bundle := network.bundle(alice, make_leg(DEAD, alice, "set", "kv/a", 1), decide_within=6))
+    network.run(step_ms=86_400_000)
+    assert network.engine.get_deadline(bundle.id) == network.engine.height + 5
+
+
+def test_fast_blocks_end_no_window_early(network: InitNetwork) -> None:
+    alice, until = network.keys["alice"], network.engine.time_ms // 1_000 + 60
+    leg = make_leg(ALPHA, alice, "set", "kv/a", 1)
+    network.run(first := network.bundle(alice, leg))
+    for _ in range(30_000 // FASTEST_MS):
+        network.run(step_ms=FASTEST_MS)
+    assert network.engine.prove_state(1, ALPHA, "kv/a")
+    network.engine = network.engine.restore(network.genesis, network.engine.take_snapshot(), network.engine.header)
+    assert network.run(network.bundle(alice, leg, deps=(first.id,), valid_until=until)) == ["COMMIT"]
+    assert network.run(network.bundle(alice, leg, valid_until=until), step_ms=120_000) == ["EXPIRED"]
+    assert network.run(network.bundle(alice, leg, deps=(first.id,))) == [f"DEP:{first.id.hex()}"]
