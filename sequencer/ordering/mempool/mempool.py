@@ -12,14 +12,13 @@ proportion to its rank for a transaction's nonce key, so that usually only one i
 from __future__ import annotations
 
 from collections import OrderedDict, deque
-from collections.abc import Callable, Collection, Container, Iterable, Mapping, Sequence
-from dataclasses import dataclass
-from typing import Protocol, TypeAlias
+from collections.abc import Collection, Container, Iterable, Mapping, Sequence
 
 from sequencer.ordering.mempool.decryption_pacing import DecryptionPacer
 from sequencer.ordering.mempool.delegation import check_delegations
 from sequencer.ordering.mempool.evm_index import EvmIndex
-from sequencer.ordering.mempool.gas_pacing import GasPacer, GasState
+from sequencer.ordering.mempool.gas_pacing import GasPacer
+from sequencer.ordering.mempool.interface import AccountState, AddToLane, MempoolCounters, MempoolOutput
 from sequencer.ordering.mempool.queues import (
     SequenceQueue,
     TransactionQueues,
@@ -45,13 +44,12 @@ from sequencer.ordering.mempool.window import INITIAL_LIMIT, AdmissionWindow, Bl
 from sequencer.protocol.host.effects import (
     OutputQueue,
     PublishItems,
-    RespondToSubmission,
     SubmissionResult,
     SubmissionStatus,
 )
 from sequencer.protocol.items.bundle import BundleHeader
 from sequencer.protocol.items.encrypted_bundle import MAX_ENCRYPTED_PER_BLOCK
-from sequencer.protocol.items.evm_bundle import AdmissionState, EvmBundle
+from sequencer.protocol.items.evm_bundle import EvmBundle
 from sequencer.protocol.items.item import CheckedItem, ClientItem, compute_item_id
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.parameters import Parameters
@@ -78,47 +76,6 @@ INITIAL_GOSSIP_LIMIT = 4 * INITIAL_LIMIT
 MAX_FINALIZATION_TIMES = 1_024
 _OVERLOADED = Rejection(Reason.QUEUE_FULL, "item", "the node has a backlog; wait, then resend from this item onwards")
 _NO_CONSUMERS: Mapping[Nonce, Digest] = {}
-AddToLane: TypeAlias = Callable[[Digest, bytes, Instant], bool]
-"""Queues (item id, item bytes, now) for the next batch and returns False if the lane is full."""
-
-
-class AccountState(AdmissionState, GasState, Protocol):
-    """The part of the latest executed state that admission reads."""
-
-    @property
-    def time_ms(self) -> int: ...
-
-    def is_delegated(self, account: bytes) -> bool: ...
-
-    def get_sequence(self, payer: Address, nonce_key: int) -> int: ...
-
-    def check_header(self, header: BundleHeader, size: int, pending_fees: int) -> Rejection | None: ...
-
-
-@dataclass(slots=True)
-class MempoolCounters:
-    """Diagnostic counters."""
-
-    admitted: int = 0
-    rejected: int = 0
-    expired: int = 0
-    """Transactions dropped because their validity window ended."""
-    evicted: int = 0
-    """Transactions dropped because of a limit, or because they became inadmissible."""
-    requeued: int = 0
-    """Transactions queued again because they were ordered before their predecessor."""
-    gossip_published: int = 0
-    gossip_received: int = 0
-    gossip_included: int = 0
-    """Gossiped transactions that this validator added to its lane."""
-
-
-@dataclass(frozen=True, slots=True)
-class MempoolOutput:
-    """The effects of the mempool that the replica has not consumed yet."""
-
-    responses: OutputQueue[RespondToSubmission]
-    gossip: OutputQueue[PublishItems]
 
 
 class Mempool:

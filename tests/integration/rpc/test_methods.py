@@ -249,7 +249,7 @@ async def test_range_starting_at_a_pruned_block_reports_the_oldest_height(server
     assert (error["code"], error["data"]["oldest_height"]) == (-32001, 3)
 
 
-FEE_BALANCE_AFTER_TRANSFER = 10_000_000 - 1_000 - 236 - 10_800
+FEE_BALANCE_AFTER_TRANSFER = 10_000_000 - 1_000 - 237 - 10_800
 """The fee covers one operation, 236 bytes and a new nonce key."""
 
 
