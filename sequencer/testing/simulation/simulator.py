@@ -365,8 +365,8 @@ class Simulation:
             OrderChecker(history),
             PrefixChecker(history, size),
             assets,
+            WaitChecker(history, self._check_item, reference),
             *self._make_execution_observers(),
-            WaitChecker(history, self._check_item, reference),  # It needs the tick of the block from the interpreter.
             self.staking,
             self.commitments,
             self.atomicity,
