@@ -95,7 +95,9 @@ class BenchmarkExecutors:
         while len(self.backlog) > lag:
             header, items = self.backlog.pop(0)
             executed = execute(self.engine, header, items)
-            self.pool.on_executed([decision.item_id for decision in executed.decisions])
+            self.pool.on_executed(
+                [decision.item_id for decision in executed.decisions], (each.id for each in self.engine.pending)
+            )
             for attester in self.attesters:
                 attester.on_executed(executed, [checked for _, checked in items])
 

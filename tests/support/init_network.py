@@ -57,7 +57,9 @@ def run_init(*options: str) -> tuple[Genesis, Mapping[str, Ed25519Signer], bytes
             "--validators",
             "val0=127.0.0.1:9000",
         ]
-        result = subprocess.run([*command, *options], capture_output=True, text=True, check=False, timeout=120)
+        result = subprocess.run(
+            [*command, "--open-registration", *options], capture_output=True, text=True, check=False, timeout=120
+        )
         assert result.returncode == 0, result.stderr
         paths = {path.stem: path for path in home.glob("accounts/*.pem")}
         paths |= {path.parts[-3]: path for path in home.glob("*/keys/executor.pem")}

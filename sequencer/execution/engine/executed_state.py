@@ -281,6 +281,16 @@ class ExecutedState:
         record = self.get_pending(item_id)
         return None if record is None else record.deadline + count_delay(self.get_system_value(CLOCK_DELAY_KEY))
 
+    def is_waiting_on(self, bundle_id: Digest, rollup: RollupId) -> bool:
+        """Return whether an undecided bundle has a leg on the rollup."""
+        record = self.get_pending(bundle_id)
+        return record is not None and record.bundle is not None and rollup in record.bundle.rollups
+
+    def get_active_height(self, rollup: RollupId) -> Height:
+        """Return the latest height at which an external rollup started, changed or was suspended."""
+        keys = system_state.make_changed_key(rollup), system_state.make_suspended_key(rollup)
+        return max(self.genesis.get_first_height(rollup), *map(self._system.get_amount, keys))
+
     def is_assumption_final(self, bundle_id: Digest, rollup: RollupId) -> bool:
         """Return whether all outcomes and inputs that the rollup's verdict on a pending bundle needs are known (A9)."""
         record = self.get_pending(bundle_id)

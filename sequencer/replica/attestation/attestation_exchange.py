@@ -16,6 +16,7 @@ from sequencer.protocol.host.effects import CallExecutionClient, PublishExecutor
 from sequencer.protocol.host.events import ExecutionClientResponded
 from sequencer.protocol.items.attestation import ExecutorCertificate, ExecutorVote
 from sequencer.protocol.items.item import CheckedItem
+from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Instant, TableBounds
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.replica.attestation.attestation_pool import MAX_VOTES_PER_BUNDLE, AttestationPool, compute_subject
@@ -120,7 +121,8 @@ class AttestationExchange:
     def on_executed(self, executed: ExecutedBlock, items: Iterable[CheckedItem]) -> None:
         """Update the pool and the attester after a block containing `items` was executed."""
         self._state_changed = True
-        self._pool.on_executed([decision.item_id for decision in executed.decisions])
+        waiting = (each.item_id for each in executed.results if each.status is Status.PENDING)
+        self._pool.on_executed((decision.item_id for decision in executed.decisions), waiting)
         if self._attester is not None:
             self._attester.on_executed(executed, items)
         if self._engine.genesis is not self._genesis:

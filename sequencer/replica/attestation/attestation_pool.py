@@ -7,6 +7,9 @@ assertion. If a rollup tolerates f_r Byzantine executors, f_r + 1 matching votes
 A verdict depends on an assumption about earlier bundles, so an executor may vote on one bundle several times. A
 certificate is a candidate for the log if it would take effect now, and either f_r + 1 executors still support it or the
 log has confirmed its assumption. All limits are per executor, so one cannot evict another's votes.
+
+Votes pay no fee, and a registered rollup may be hostile. A signature is therefore checked only within an allowance,
+which a bundle that waits for the rollup or the passing of blocks has created.
 """
 
 from __future__ import annotations
@@ -30,8 +33,9 @@ from sequencer.protocol.items.attestation import (
     make_executor_certificate,
 )
 from sequencer.protocol.items.item import compute_item_id
-from sequencer.protocol.items.outcome import Rejection, Status
+from sequencer.protocol.items.outcome import Reason, Rejection, Status
 from sequencer.protocol.primitives import Digest, Height, RollupId, Signature, TableBounds
+from sequencer.replica.attestation.early_votes import MAX_EARLY_WEIGHT, EarlyVotes, Seat
 from sequencer.replica.relays.ranked_inclusion import InclusionCandidate
 
 MAX_VOTES_PER_BUNDLE = 8
@@ -42,13 +46,12 @@ MAX_OUTPUTS_PER_EXECUTOR = 65_536
 """The limit on leg outputs and asserted results across one executor's stored votes. One vote can carry 1,024."""
 MAX_VERIFIED_PER_EXECUTOR = 2_048
 """The limit on one executor's verified votes per block. Further votes are dropped until they are republished."""
-MAX_EARLY_PER_EXECUTOR = MAX_VERIFIED_PER_EXECUTOR // 2
-"""The part of that budget available to votes on bundles that are not pending on this node.
-
-Such a vote may be early, but it may also be a replay of a vote on a bundle that was decided long ago.
-"""
+MAX_SPECULATIVE_CHECKS, MAX_FINAL_CHECKS = 16, 2
+"""The limits on one executor's verified votes on one bundle, before and after its assumption is final."""
+IDLE_HEIGHTS = 16
+"""A registered rollup that has been idle for this many blocks can report only once in as many."""
 RETENTION_HEIGHTS = 64
-"""Votes on anything but verdicts are pruned after this many blocks."""
+"""Votes on anything but verdicts are pruned after this many blocks, and ignored if they are further ahead."""
 
 RollupBundle = tuple[RollupId, Digest]
 """A rollup id and a bundle id."""
@@ -69,6 +72,10 @@ class ExecutedStateView(Protocol):
     def get_deadline(self, item_id: Digest) -> Height | None: ...
 
     def lacks_bond(self, rollup: RollupId, seat: int) -> bool: ...
+
+    def is_waiting_on(self, bundle_id: Digest, rollup: RollupId) -> bool: ...
+
+    def get_active_height(self, rollup: RollupId) -> Height: ...
 
 
 @dataclass(slots=True)
@@ -125,8 +132,14 @@ class AttestationPool:
         self._tallies: dict[Digest, _Tally] = {}
         self._by_bundle: dict[RollupBundle, list[_Tally]] = {}
         self._certified: dict[Digest, _Tally] = {}
-        self._expiring: dict[Digest, _Tally] = {}
-        """The tallies of roots and heartbeats, which expire by height."""
+        """Those that may still take effect."""
+        self._expiring: dict[Height, dict[Digest, _Tally]] = {}
+        """The tallies of everything but verdicts, by the height that they name."""
+        self._reports: dict[Height, set[tuple[Seat, AttestationKind]]] = {}
+        """The seats that have had such a vote verified, by the result of `find_report_height`."""
+        self._checks: dict[Digest, Counter[tuple[Seat, bool]]] = {}
+        """The verified votes on each undecided bundle, by seat and by whether the assumption was final."""
+        self._early, self._seat_count = EarlyVotes(), _count_seats(genesis)
         self._newest: dict[tuple[RollupId, AttestationKind], Height] = {}
         """The height of the latest certified roots and heartbeat, which supersede older ones."""
         self._by_executor: dict[tuple[RollupId, int], OrderedDict[Digest, None]] = {}
@@ -141,29 +154,33 @@ class AttestationPool:
     def rebind(self, state: ExecutedStateView) -> None:
         """Switch to the state installed by state sync and prune the bundles that it has decided (R2)."""
         self._state = state
-        for rollup, bundle_id in list(self._by_bundle):
-            if state.get_decided_status(bundle_id) is not None:
-                self._remove_bundle((rollup, bundle_id))
+        for bundle_id in [each for each in self._checks if state.get_deadline(each) is None]:
+            self._remove_bundle(bundle_id)
 
     def set_genesis(self, genesis: Genesis) -> None:
         """Follow a new directory, and drop the votes of each rollup in which a key was replaced (A52)."""
         before, after = self._genesis.item_rules.executor_sets, genesis.item_rules.executor_sets
-        self._genesis = genesis
+        self._genesis, self._seat_count = genesis, _count_seats(genesis)
         if changed := {rollup for rollup, executors in before.items() if after.get(rollup) != executors}:
             for tally in [each for each in self._tallies.values() if each.attestation.rollup in changed]:
                 self._remove(tally)
             self._newly_supported = [each for each in self._newly_supported if each.attestation.rollup not in changed]
             self._newest = {key: height for key, height in self._newest.items() if key[0] not in changed}
+            for checks in self._checks.values():  # A stolen key must not use up the allowance of its successor.
+                for key in [(seat, is_final) for seat, is_final in checks if seat[0] in changed]:
+                    del checks[key]
+            for reports in self._reports.values():
+                reports -= {(seat, kind) for seat, kind in reports if seat[0] in changed}
 
     def get_bounds(self) -> TableBounds:
         """Return the size and limit of each table, using the largest of the per-executor tables (I11)."""
-        executors = sum(len(rollup.executors) for rollup in self._genesis.rollups)
         variants = max((max(_count_signers(tallies).values()) for tallies in self._by_bundle.values()), default=0)
         return {
             "votes_per_executor": (max(map(len, self._by_executor.values()), default=0), MAX_VOTES_PER_EXECUTOR),
             "votes_per_bundle_and_executor": (variants, MAX_VOTES_PER_BUNDLE),
             "outputs_per_executor": (max(self._outputs.values(), default=0), MAX_OUTPUTS_PER_EXECUTOR),
-            "attestations": (len(self._tallies), executors * MAX_VOTES_PER_EXECUTOR),
+            "attestations": (len(self._tallies), self._seat_count * MAX_VOTES_PER_EXECUTOR),
+            "early_votes": (self._early.weight, MAX_EARLY_WEIGHT),
         }
 
     def get_verdicts(self, bundle_id: Digest, rollup: RollupId) -> list[VerdictAttestation]:
@@ -194,37 +211,62 @@ class AttestationPool:
         """
         for vote in votes:
             self.counters.received += 1
-            if self._is_known(vote):
-                self._record_latest(vote)
-            elif self._is_useful(vote):
-                if not self._verify(vote):
-                    self.counters.rejected += 1
-                    return
-                self._store(vote)
-                self._record_latest(vote)
+            if not self._add(vote):
+                return
 
-    def on_executed(self, decided: Iterable[Digest]) -> None:
-        """Reset the verification budgets and prune expired votes and those on the `decided` bundles."""
+    def _add(self, vote: ExecutorVote) -> bool:
+        """Return False if the vote has turned out to be invalid."""
+        attestation = vote.attestation
+        executors = self._genesis.item_rules.executor_sets.get(attestation.rollup)
+        if executors is None or vote.executor >= len(executors.public_keys):
+            self.counters.rejected += 1
+            return False
+        if attestation.rollup == self._ignored_rollup:
+            return True
+        if self._is_known(vote):
+            self._record_latest(vote)
+        elif isinstance(attestation, VerdictAttestation) and self._state.get_deadline(attestation.bundle_id) is None:
+            if self._state.get_decided_status(attestation.bundle_id) is None:
+                has_room = self._early.add(attestation.bundle_id, vote, self._state.height, self._seat_count)
+                self.counters.postponed += not has_room
+        elif self._is_useful(vote):
+            if not self._verify(vote):
+                self.counters.rejected += 1
+                return False
+            self._store(vote)
+            self._record_latest(vote)
+        return True
+
+    def on_executed(self, decided: Iterable[Digest], waiting: Iterable[Digest] = ()) -> None:
+        """Prune expired votes and those on `decided` bundles, and verify those on bundles that are newly `waiting`."""
         self._verified.clear()
-        rollups = sorted({rollup for (rollup, _), stored in self._by_executor.items() if stored})
-        for bundle_id in decided:
-            for rollup in rollups:
-                self._remove_bundle((rollup, bundle_id))
+        for bundle_id in decided if self._checks else ():
+            self._remove_bundle(bundle_id)
         floor = self._state.height - RETENTION_HEIGHTS
-        for tally in [tally for tally in self._expiring.values() if tally.attestation.number <= floor]:
-            self._remove(tally)
+        for height in [each for each in self._expiring if each <= floor]:
+            for tally in list(self._expiring[height].values()):
+                self._remove(tally)
+            del self._expiring[height]
+        self._reports = {height: each for height, each in self._reports.items() if height + IDLE_HEIGHTS > floor}
+        for bundle_id in waiting if self._early.weight else ():
+            for vote in self._early.pop(bundle_id):
+                self._add(vote)
+        self._early.expire(self._state.height)
 
     def get_candidates(self) -> Iterator[InclusionCandidate]:
         """Yield every certificate that should be put in the log now."""
-        return self._select(self._certified.values())
+        return self._select(list(self._certified.values()))
 
     def _select(self, tallies: Iterable[_Tally]) -> Iterator[InclusionCandidate]:
         for tally in tallies:
             attestation, certificate = tally.attestation, tally.certificate
-            is_newest = attestation.number >= self._newest.get((attestation.rollup, attestation.KIND), 0)
-            is_current = is_newest and (tally.is_supported or self._is_assumption_final(attestation))
-            if is_current and certificate is not None and self._state.check_certificate(attestation) is None:
-                yield certificate._replace(urgent_height=self._get_urgent_height(attestation))
+            if attestation.number < self._newest.get((attestation.rollup, attestation.KIND), 0):
+                self._certified.pop(attestation.digest, None)
+            elif certificate is not None and (tally.is_supported or self._is_assumption_final(attestation)):
+                if (rejection := self._state.check_certificate(attestation)) is None:
+                    yield certificate._replace(urgent_height=self._get_urgent_height(attestation))
+                elif isinstance(attestation, VerdictAttestation) and rejection.reason is not Reason.PENDING_FULL:
+                    self._certified.pop(attestation.digest, None)
 
     def _get_urgent_height(self, attestation: Attestation) -> Height | None:
         deadline = None
@@ -248,29 +290,35 @@ class AttestationPool:
 
     def _is_useful(self, vote: ExecutorVote) -> bool:
         """Return whether the vote is still relevant and within its executor's verification budget."""
-        attestation = vote.attestation
-        if attestation.rollup == self._ignored_rollup or self._state.lacks_bond(attestation.rollup, vote.executor):
+        attestation, seat = vote.attestation, (vote.attestation.rollup, vote.executor)
+        if self._state.lacks_bond(*seat):
             return False
-        max_verified = MAX_EARLY_PER_EXECUTOR if self._is_early(attestation) else MAX_VERIFIED_PER_EXECUTOR
-        if self._verified[attestation.rollup, vote.executor] >= max_verified:
+        if self._verified[seat] >= MAX_VERIFIED_PER_EXECUTOR:
             self.counters.postponed += 1
             return False
         if not isinstance(attestation, VerdictAttestation):
-            return attestation.height > self._state.height - RETENTION_HEIGHTS
+            if abs(attestation.height - self._state.height) >= RETENTION_HEIGHTS:
+                return False
+            height = find_report_height(attestation, self._genesis, self._state)
+            return height is not None and (seat, attestation.KIND) not in self._reports.get(height, ())
+        if not self._state.is_waiting_on(attestation.bundle_id, attestation.rollup):
+            return False
+        checks = self._checks.get(attestation.bundle_id) or Counter()
         if self._is_assumption_final(attestation):
-            return self._state.check_certificate(attestation) is None
-        return self._state.get_decided_status(attestation.bundle_id) is None
-
-    def _is_early(self, attestation: Attestation) -> bool:
-        """Return whether this is a verdict on a bundle that is not pending on this node."""
-        return isinstance(attestation, VerdictAttestation) and self._state.get_deadline(attestation.bundle_id) is None
+            return checks[seat, True] < MAX_FINAL_CHECKS and self._state.check_certificate(attestation) is None
+        return checks[seat, False] < MAX_SPECULATIVE_CHECKS
 
     def _verify(self, vote: ExecutorVote) -> bool:
         try:
             vote.verify(self._genesis, self._verifier)
         except PeerError:
             return False
-        self._verified[vote.attestation.rollup, vote.executor] += 1
+        attestation, seat = vote.attestation, (vote.attestation.rollup, vote.executor)
+        self._verified[seat] += 1
+        if isinstance(attestation, VerdictAttestation):
+            self._checks.setdefault(attestation.bundle_id, Counter())[seat, self._is_assumption_final(attestation)] += 1
+        elif (height := find_report_height(attestation, self._genesis, self._state)) is not None:
+            self._reports.setdefault(height, set()).add((seat, attestation.KIND))
         return True
 
     def _store(self, vote: ExecutorVote) -> None:
@@ -283,7 +331,7 @@ class AttestationPool:
             if isinstance(attestation, VerdictAttestation):
                 self._by_bundle.setdefault((attestation.rollup, attestation.bundle_id), []).append(tally)
             else:
-                self._expiring[attestation.digest] = tally
+                self._expiring.setdefault(attestation.height, {})[attestation.digest] = tally
         key = (attestation.rollup, vote.executor)
         if vote.executor not in tally.signatures:
             self._by_executor.setdefault(key, OrderedDict())[attestation.digest] = None
@@ -347,9 +395,10 @@ class AttestationPool:
         del self._by_executor[key][tally.attestation.digest]
         self._outputs[key] -= _count_outputs(tally.attestation)
 
-    def _remove_bundle(self, pair: RollupBundle) -> None:
-        for tally in list(self._by_bundle.get(pair, ())):
-            self._remove(tally)
+    def _remove_bundle(self, bundle_id: Digest) -> None:
+        for (rollup, _), _ in self._checks.pop(bundle_id, ()):
+            for tally in list(self._by_bundle.get((rollup, bundle_id), ())):
+                self._remove(tally)
 
     def _remove(self, tally: _Tally) -> None:
         attestation = tally.attestation
@@ -363,7 +412,22 @@ class AttestationPool:
             if not self._by_bundle[pair]:
                 del self._by_bundle[pair]
         else:
-            del self._expiring[attestation.digest]
+            del self._expiring[attestation.height][attestation.digest]
+
+
+def find_report_height(attestation: Attestation, genesis: Genesis, state: ExecutedStateView) -> Height | None:
+    """Return the height whose allowance roots, a heartbeat or an assertion use, or None if they have none (A14)."""
+    rollup, height = attestation.rollup, attestation.number
+    if not genesis.get_first_height(rollup):
+        return height
+    if isinstance(attestation, Assertion):
+        return None if state.check_certificate(attestation) else height
+    is_active = abs(height - state.get_active_height(rollup)) < IDLE_HEIGHTS
+    return height if is_active else height - height % IDLE_HEIGHTS
+
+
+def _count_seats(genesis: Genesis) -> int:
+    return sum(len(rollup.executors) for rollup in genesis.rollups)
 
 
 def compute_subject(attestation: Attestation) -> Digest:

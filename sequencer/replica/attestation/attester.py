@@ -40,7 +40,11 @@ from sequencer.protocol.items.attestation import (
 from sequencer.protocol.items.item import CheckedItem
 from sequencer.protocol.primitives import Digest, Height, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
-from sequencer.replica.attestation.attestation_pool import MAX_VERIFIED_PER_EXECUTOR, MAX_VOTES_PER_BUNDLE
+from sequencer.replica.attestation.attestation_pool import (
+    MAX_VERIFIED_PER_EXECUTOR,
+    MAX_VOTES_PER_BUNDLE,
+    find_report_height,
+)
 from sequencer.replica.attestation.execution_session import ExecutionSession
 from sequencer.replica.attestation.speculation import CertifiedVerdicts, Speculation
 from sequencer.replica.attestation.watcher import Watcher
@@ -119,6 +123,8 @@ class Attester:
         self._signed: dict[Digest, _LatestVote] = {}
         self._due: dict[AttestationKind, Attestation] = {}
         """The latest roots, heartbeat and assertion that are waiting to be signed."""
+        self._reported: dict[AttestationKind, Height | None] = {}
+        """The height whose allowance the last of each has used."""
         self._state_changed = True
         self._activity_height = engine.height
         """The latest height that decided an item or ordered anything other than roots."""
@@ -232,7 +238,7 @@ class Attester:
         if self.geth is not None:
             self._complete_roots(self.geth)
         if self.geth is None or self.geth.is_ready:
-            votes.extend(map(self._sign, self._due.values()))
+            votes.extend(map(self._sign, filter(self._use_allowance, self._due.values())))
             self._due.clear()
         self._votes_published += len(votes)
         for verdict in self._speculation.predict(certified):
@@ -245,6 +251,12 @@ class Attester:
             votes.extend(self._republish())
         self._state_changed = False
         return votes
+
+    def _use_allowance(self, attestation: Attestation) -> bool:
+        """Return whether other nodes would verify a vote on roots, a heartbeat or an assertion (A14)."""
+        height = find_report_height(attestation, self._engine.genesis, self._engine)
+        previous, self._reported[attestation.KIND] = self._reported.get(attestation.KIND), height
+        return height not in (None, previous)
 
     def _complete_roots(self, geth: ExecutionSession) -> None:
         """Schedule the latest roots whose block geth has built (A38)."""

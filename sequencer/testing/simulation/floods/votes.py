@@ -12,6 +12,7 @@ from sequencer.protocol.host.peer_messages import EvidenceMessage
 from sequencer.protocol.items.attestation import Verdict, VerdictAttestation
 from sequencer.protocol.primitives import Digest
 from sequencer.protocol.signing import SignatureKind
+from sequencer.replica.attestation.early_votes import MAX_EARLY_WEIGHT
 from sequencer.testing.simulation.allocation import EXTERNAL_ROLLUP
 from sequencer.testing.simulation.floods.harness import FloodHarness
 
@@ -79,15 +80,14 @@ def build_long_chain(harness: FloodHarness) -> None:
 
 
 def attest_unknown_bundles(harness: FloodHarness) -> None:
-    """Send one executor's verdicts on one bundle under many assumptions, and then on many nonexistent bundles."""
+    """Send one executor's verdicts on one bundle under many assumptions, and then every seat's on unknown ones."""
     for number in range(20):
         harness.receive_attestation(_make_verdict(0, number), 0)
-    for number in range(1, 8_500):
-        harness.receive_attestation(_make_verdict(number, 0), 0)
-        if number % 500 == 0:
-            harness.check_bounds()
-        if number % 1_000 == 0:
-            harness.advance(2_000)  # A node verifies only a limited number of these votes per block.
+    seats = [(each.id, seat) for each in harness.simulation.genesis.rollups for seat in range(len(each.executors))]
+    for index, (rollup, seat) in enumerate(seats):
+        for number in range(1, 100 + MAX_EARLY_WEIGHT // (2 * len(seats) if index else 2)):
+            harness.receive_attestation(replace(_make_verdict(number, 0), rollup=rollup), seat)
+        harness.check_bounds()
 
 
 def _make_verdict(bundle: int, variant: int) -> VerdictAttestation:

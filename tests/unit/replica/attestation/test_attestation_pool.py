@@ -21,7 +21,7 @@ from sequencer.protocol.items.attestation import (
 from sequencer.protocol.items.item import check_item, decode_certificate_item
 from sequencer.protocol.items.outcome import Reason, Rejection, Status
 from sequencer.protocol.primitives import Digest, Height, RollupId
-from sequencer.replica.attestation import attestation_pool
+from sequencer.replica.attestation import attestation_pool, early_votes
 from sequencer.replica.attestation.attestation_pool import MAX_VOTES_PER_BUNDLE, AttestationPool
 from tests.support.core.committee import INVALID_SIGNATURE, VERIFY, name_digest
 from tests.support.core.executors import DELTA, GAMMA, GENESIS, make_verdict, sign_vote, sign_votes
@@ -53,6 +53,12 @@ class FakeState:
 
     def lacks_bond(self, rollup: RollupId, seat: int) -> bool:
         return seat in self.unbonded
+
+    def is_waiting_on(self, bundle_id: Digest, rollup: RollupId) -> bool:
+        return self.get_deadline(bundle_id) is not None
+
+    def get_active_height(self, rollup: RollupId) -> Height:
+        return 0
 
 
 @pytest.fixture
@@ -194,18 +200,33 @@ def test_A14_verification_budget_is_per_executor_and_resets_each_block(
     assert pool.drain_new_candidates()
 
 
-def test_A14_votes_on_unknown_bundles_leave_budget_for_pending_ones(
+def test_A14_early_votes_are_verified_only_once_their_bundle_waits(
     pool: AttestationPool, state: FakeState, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(attestation_pool, "MAX_VERIFIED_PER_EXECUTOR", 4)
-    monkeypatch.setattr(attestation_pool, "MAX_EARLY_PER_EXECUTOR", 2)
-    old = [f"old{number}" for number in range(9)]
-    state.unknown.update(map(name_digest, old))
-    for executor in (0, 1):
-        pool.on_votes([sign_vote(make_verdict(name), executor) for name in old])
-    assert (pool.counters.stored, pool.counters.postponed) == (4, 14)
+    monkeypatch.setattr(early_votes, "MAX_EARLY_WEIGHT", 16)
+    flood = [f"x{number}" for number in range(20)]
+    state.unknown.update(map(name_digest, ("b", *flood)))
+    pool.on_votes([sign_vote(make_verdict(name, DELTA), 0) for name in flood])
     pool.on_votes(sign_votes(make_verdict("b"), (0, 1)))
-    assert len(pool.drain_new_candidates()) == 3
+    assert (pool.counters.stored, pool.counters.postponed) == (0, 12)
+    state.unknown.remove(name_digest("b"))
+    pool.on_executed([], [name_digest("b")])
+    assert (pool.counters.stored, len(pool.drain_new_candidates())) == (2, 1)
+
+
+def test_A14_one_bundle_allows_a_fixed_number_of_checks(pool: AttestationPool, state: FakeState) -> None:
+    for expected in (16, 18):
+        for number in range(20):
+            pool.on_votes([sign_vote(make_verdict("b", assumption=name_digest(f"{expected} {number}")), 0)])
+            pool.on_executed([])
+        assert pool.counters.stored == expected
+        state.confirmed.add(name_digest("b"))
+
+
+def test_A14_one_height_allows_one_check_of_roots(pool: AttestationPool) -> None:
+    roots = [RootAttestation(GAMMA, height, 0, name_digest(name), bytes(32)) for height in (8, 9, 74) for name in "ab"]
+    pool.on_votes(sign_vote(each, 0) for each in roots)
+    assert pool.counters.stored == 2
 
 
 def test_A14_republished_vote_is_evicted_last(pool: AttestationPool, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -36,7 +36,6 @@ from tests.support.core.executors import (
     GENESIS,
     LogHarness,
     make_executor_signer,
-    make_verdict,
     put,
     sign_votes,
 )
@@ -102,9 +101,8 @@ def test_A14_speculation_triggered_by_other_rollups_is_limited_per_block(
 
     monkeypatch.setattr(Speculation, "predict", count)
     gamma.on_block(gamma.chain.order(gamma.chain.sign(put(GAMMA, "x")), gamma.chain.sign(put(GAMMA, "y"))))
-    for number in range(100):
-        gamma.pool.on_votes(sign_votes(make_verdict(f"{number}", DELTA, Verdict.NO), [0]))
-        gamma.poll()
+    for _ in range(100):
+        gamma.attester.sign_due_votes(gamma.pool, verdicts_changed=True)
     assert len(passes) == expected
     gamma.run_empty(1)
     assert len(passes) == expected + 1
