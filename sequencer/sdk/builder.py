@@ -32,9 +32,11 @@ from sequencer.protocol.items.bundle import (
     MAX_ENTRIES_PER_LEG,
     PAY,
     REGISTER,
+    RENEW,
     SET_EXECUTOR,
     SET_EXIT,
     SET_KEYS,
+    TRANSFER_SEAT,
     UNBOND,
     UNJAIL,
     WITHDRAW,
@@ -202,6 +204,14 @@ class BundleBuilder:
     def add_executor_key(self, payer: Account | Address, key: ExecutorKey) -> BundleBuilder:
         """Append a system operation that sets the key of one of the payer's seats (A52)."""
         return self.add_system_operation(payer, operation(SET_EXECUTOR, encode(key)))
+
+    def add_renewal(self, payer: Account | Address, rollup: int) -> BundleBuilder:
+        """Append a system operation that pays one term of rent for the registered rollup with this id (A51)."""
+        return self.add_system_operation(payer, operation(RENEW, rollup))
+
+    def add_seat_transfer(self, payer: Account | Address, rollup: int, seat: int, to: Address) -> BundleBuilder:
+        """Append a system operation that offers a seat to an account, which accepts by setting a key (A52)."""
+        return self.add_system_operation(payer, operation(TRANSFER_SEAT, rollup, seat, to))
 
     def add_exit_address(self, payer: Account | Address, payee: bytes) -> BundleBuilder:
         """Append a system operation that names the L1 address to which the payer's ether goes after a freeze (S7)."""

@@ -358,7 +358,7 @@ class Client(RpcCaller):
         return await self.transact(builder, account, nonce_key=nonce_key)
 
     async def register_rollup(self, payer: Account, request: RollupRequest, *, nonce_key: int = 0) -> VerifiedReceipt:
-        """Burn the deposit for a rollup. It starts with the first epoch in which all its seats have keys (A51)."""
+        """Pay a new rollup's first rent. It starts with the first epoch in which all its seats have keys (A51)."""
         return await self.transact(BundleBuilder(self.genesis).add_rollup(payer, request), payer, nonce_key=nonce_key)
 
     async def set_executor(self, account: Account, key: ExecutorKey, *, nonce_key: int = 0) -> VerifiedReceipt:

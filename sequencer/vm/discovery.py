@@ -76,6 +76,8 @@ def load_node_vms(genesis: Genesis, external_rollups: Collection[RollupId] = ())
     # A node must keep voting while another thread computes an expensive precompile.
     evm = VMDefinition(make_factory=partial(make_rollup_factory, wait_seconds=RESPONSIVE_WAIT_SECONDS))
     vms = {**BUILTIN_VMS, EVM_VM: evm}
+    if genesis.registration.accounts != () and genesis.registration.gas_per_second:
+        require_engine("registration")  # Otherwise the first EVM rollup that registers would stop this node.
     for rollup in list_executed(genesis, external_rollups):
         if rollup.supports.evm_state:
             require_engine(rollup.name)

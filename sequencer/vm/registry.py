@@ -67,18 +67,20 @@ def make_vm_factories(
     genesis: Genesis, external_rollups: Collection[RollupId] = (), vms: Mapping[str, VMDefinition] = BUILTIN_VMS
 ) -> dict[RollupId, VMFactory]:
     """Return a factory for each rollup that a node executes. Raise `LocalError` if `vms` lacks a matching VM."""
-    factories = {}
+    factories, destinations = {}, list_destinations(genesis)
     for rollup in list_executed(genesis, external_rollups):
         if rollup.vm not in vms:
             raise LocalError(f"rollup {rollup.name}: unknown VM {rollup.vm!r}; choose one of {', '.join(sorted(vms))}")
-        factories[rollup.id] = make_vm_factory(vms[rollup.vm], rollup, genesis)
+        factories[rollup.id] = make_vm_factory(vms[rollup.vm], rollup, genesis, destinations)
     return factories
 
 
-def make_vm_factory(definition: VMDefinition, rollup: Rollup, genesis: Genesis) -> VMFactory:
+def make_vm_factory(
+    definition: VMDefinition, rollup: Rollup, genesis: Genesis, destinations: Mapping[RollupId, Height] | None = None
+) -> VMFactory:
     """Return the factory of one rollup's VM. Raise `LocalError` if the definition does not match the genesis."""
     check_version(definition, rollup)
-    destinations = list_destinations(genesis)
+    destinations = dict(list_destinations(genesis) if destinations is None else destinations)
     destinations.pop(rollup.id, None)
     if definition.make_factory is not None:
         factory = definition.make_factory(rollup, genesis)

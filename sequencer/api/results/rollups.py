@@ -36,6 +36,10 @@ class SeatInfo(Struct, frozen=True):
     """Its key in the current epoch, if it has one."""
     next_public_key: Hex32 | None
     """Its key in the next epoch, unless that is replaced before."""
+    offered_to: Hex32 | None = None
+    """The account to which the seat is being transferred."""
+    accepted_key: Hex32 | None = None
+    """The key with which that account has accepted."""
 
 
 class ListedRollup(RollupInfo, frozen=True):
@@ -45,6 +49,9 @@ class ListedRollup(RollupInfo, frozen=True):
     first_height: U64 | None
     """The first block that can order its items. It is 0 for a rollup of the genesis, and null until it starts."""
     seats: tuple[SeatInfo, ...]
+    paid_until_ms: U64 | None = None
+    """When its rent runs out. It is null for a rollup of the genesis, and for one that has lost its places."""
+    is_dormant: bool = False
 
 
 class DirectoryResponse(Struct, frozen=True):

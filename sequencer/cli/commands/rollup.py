@@ -12,7 +12,7 @@ from sequencer.cli.common import CommandError, JsonFlag, PassphraseFile, RpcUrl,
 from sequencer.cli.light import Trust, TrustedGenesis, format_time, make_client
 from sequencer.cli.output import print_diagnostic, print_json, print_line, print_result
 from sequencer.cli.tracing.bundle_trace import print_outcome
-from sequencer.protocol.chain.kinds import VM_NAMES, find_kind
+from sequencer.protocol.chain.kinds import MAX_CALL_GROUP, MIN_GAS_PER_SECOND, VM_NAMES, Security, find_kind
 
 if TYPE_CHECKING:
     from p2p.addresses import HostPort
@@ -34,7 +34,7 @@ WaitFlag = Annotated[bool, Option("--wait", help="Return only once the epoch has
 def register(
     name: Name,
     vm: Annotated[str, Option("--vm", metavar="VM", help=f"{', '.join(VM_NAMES)} or an installed plug-in.")],
-    key: Annotated[str, Option("--key", metavar="ACCOUNT", help="The account that pays the deposit, which is burned.")],
+    key: Annotated[str, Option("--key", metavar="ACCOUNT", help="The account that pays the first term's rent.")],
     executors: Annotated[
         int, Option(metavar="N", min=0, max=16, help="The number of seats that the payer owns.", show_default=False)
     ] = 0,
@@ -42,11 +42,16 @@ def register(
         list[str] | None, Option(metavar="ACCOUNT", help="Add a seat that another account owns. Repeatable.")
     ] = None,
     state_quota: Annotated[
-        int | None, Option(metavar="BYTES", min=1, help="The state size of an embedded rollup (default 4 MiB).")
+        int | None, Option(metavar="BYTES", min=1, help="The state size of an embedded rollup (default 512 MiB).")
     ] = None,
     gas_per_second: Annotated[
-        int | None, Option(metavar="GAS", min=1, help="The gas rate of an Ethereum rollup (default 15000000).")
+        int | None,
+        Option(metavar="GAS", min=1, help="The gas rate on executors (default 15000000, or 4000000 if secured)."),
     ] = None,
+    security: Annotated[Security, Option(help="What keeps the executors honest.")] = Security.ATTESTED,
+    call_group: Annotated[
+        int, Option(metavar="N", min=0, max=MAX_CALL_GROUP, help="An open call group for an embedded EVM rollup.")
+    ] = 0,
     fund: Annotated[
         str | None, Option(metavar="ADDRESS", help="The Ethereum address that gets all of the rollup's ether.")
     ] = None,
@@ -61,7 +66,7 @@ def register(
     """Add a rollup to the network.
 
     A rollup without seats is embedded and starts with the next epoch. One with seats starts with the first epoch in
-    which `set-executor` has given each of them a key. The VMs evm and geth, and plug-ins, need seats.
+    which `set-executor` has given each of them a key. Secured rollups, geth and plug-ins need seats.
     """
     from sequencer.cli.commands.stake import get_signer, send_operation
     from sequencer.cli.sending.evm import parse_address
@@ -72,9 +77,8 @@ def register(
     from sequencer.sdk.builder import BundleBuilder
     from sequencer.vm.discovery import describe_plugin
 
-    supports = find_kind(vm, bool(executors or seat))
-    if supports.ethereum and fund is None:
-        raise CommandError(f"--vm {vm} needs --fund ADDRESS, because nobody could pay for gas otherwise")
+    supports = find_kind(vm, bool(executors or seat), security)
+    default_rate = MIN_GAS_PER_SECOND if supports.steps else DEFAULT_GAS_PER_SECOND * supports.gas_rate
     if wait and (executors or seat):
         raise CommandError("--wait: the rollup starts only once its seats have keys; pass --wait to `set-executor`")
     draft = RollupRequest(
@@ -82,7 +86,9 @@ def register(
         vm,
         plugin=describe_plugin(vm),
         state_quota=state_quota or QUOTA_UNIT * supports.state_quota,
-        gas_per_second=gas_per_second or DEFAULT_GAS_PER_SECOND * supports.ethereum,
+        gas_per_second=gas_per_second or default_rate,
+        call_group=call_group,
+        security=security,
         funded_address=parse_address("--fund", fund) if fund else b"",
         recovery_address=parse_address("--recovery-address", recovery_address) if recovery_address else b"",
     )
@@ -91,13 +97,68 @@ def register(
         from msgspec.structs import replace
 
         client, payer = wallet.client, get_signer(wallet, key)
+        if supports.ethereum and fund is None and not (supports.bridge and client.genesis.l1):
+            raise CommandError(f"--vm {vm} needs --fund ADDRESS, because nobody could pay for gas otherwise")
         seats = (*[payer.address] * executors, *map(wallet.get_address, seat or ()))
         request = convert(replace(draft, seats=seats), RollupRequest, "rollup")
         result = await send_operation(client, BundleBuilder(client.genesis).add_rollup(payer, request), payer)
         if result["status"] == "committed":
-            result["deposit"] = request.compute_deposit(client.genesis.parameters)
+            result["rent"] = request.compute_rent(client.genesis.parameters)
             result |= await _report(client, name, None, wait)
         return result
+
+    print_outcome(run_with_wallet(url, [key], passphrase_file, send), as_json)
+
+
+@app.command()
+def renew(
+    name: Name,
+    key: Annotated[str, Option("--key", metavar="ACCOUNT", help="Any account. It pays the rent, which is burned.")],
+    wait: WaitFlag = False,
+    passphrase_file: PassphraseFile = None,
+    url: RpcUrl = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Pay a registered rollup's rent for one more term.
+
+    A dormant rollup resumes with the next epoch.
+    """
+    from sequencer.cli.commands.stake import get_signer, send_operation
+    from sequencer.cli.sending.wallet import run_with_wallet
+    from sequencer.sdk.builder import BundleBuilder
+
+    async def send(wallet: Wallet) -> dict[str, object]:
+        client, payer = wallet.client, get_signer(wallet, key)
+        builder = BundleBuilder(client.genesis).add_renewal(payer, (await _find_rollup(client, name)).id)
+        result = await send_operation(client, builder, payer)
+        return result | await _report(client, name, None, wait) if result["status"] == "committed" else result
+
+    print_outcome(run_with_wallet(url, [key], passphrase_file, send), as_json)
+
+
+@app.command("transfer-seat")
+def transfer_seat(
+    name: Name,
+    to: Annotated[str, Option("--to", metavar="ACCOUNT", help="The new owner.")],
+    key: Annotated[str, Option("--key", metavar="ACCOUNT", help="The owner, or another seat's if it is slashed.")],
+    seat: Annotated[int, Option(metavar="N", min=0, max=15, help="The index of the seat.")] = 0,
+    passphrase_file: PassphraseFile = None,
+    url: RpcUrl = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Offer a seat to another account.
+
+    That account accepts with `set-executor`. Offering the seat to its owner withdraws an offer.
+    """
+    from sequencer.cli.commands.stake import get_signer, send_operation
+    from sequencer.cli.sending.wallet import run_with_wallet
+    from sequencer.sdk.builder import BundleBuilder
+
+    async def send(wallet: Wallet) -> dict[str, object]:
+        client, payer = wallet.client, get_signer(wallet, key)
+        rollup = await _find_rollup(client, name)
+        builder = BundleBuilder(client.genesis).add_seat_transfer(payer, rollup.id, seat, wallet.get_address(to))
+        return await send_operation(client, builder, payer)
 
     print_outcome(run_with_wallet(url, [key], passphrase_file, send), as_json)
 
@@ -106,7 +167,7 @@ def register(
 def set_executor(
     name: Name,
     home: Annotated[Path, Option(metavar="DIR", help="The executor's home. A new one is created with a new key.")],
-    key: Annotated[str, Option("--key", metavar="ACCOUNT", help="The account that owns the seat.")],
+    key: Annotated[str, Option("--key", metavar="ACCOUNT", help="The account that owns or is offered the seat.")],
     seat: Annotated[int, Option(metavar="N", min=0, max=15, help="The index of the seat.")] = 0,
     listen: Annotated[
         str, Option(metavar="HOST:PORT", help="The RPC address of a new home.")
@@ -146,7 +207,7 @@ def set_executor(
         rollup = await _find_rollup(client, name)
         if seat >= len(rollup.seats):
             raise CommandError(f"--seat {seat}: {name} has {len(rollup.seats)} seats, which are numbered from 0")
-        if (account := rollup.seats[seat].account) != owner.address:
+        if owner.address not in (account := rollup.seats[seat].account, rollup.seats[seat].offered_to):
             raise CommandError(f"--key {key}: seat {seat} of {name} belongs to the account 0x{account.hex()}")
         if not home.exists() or not any(home.iterdir()):
             recovery = {"executor.peers": tuple(peer or ()), "executor.trust_peers": trust_peer}
@@ -158,7 +219,7 @@ def set_executor(
             raise CommandError(f"--home {home}: is not the home of seat {seat} of {name}; pass a new directory")
         new = make_executor_key(client.genesis.network_id, owner.address, rollup.id, seat, identity.signer)
         result: dict[str, object] = {"status": "committed"}
-        if rollup.seats[seat].next_public_key != new.public_key:
+        if new.public_key not in (rollup.seats[seat].next_public_key, rollup.seats[seat].accepted_key):
             result = await send_operation(client, BundleBuilder(client.genesis).add_executor_key(owner, new), owner)
         gateway = make_gateway_signer(node.keys).public_key
         if result["status"] == "committed" and gateway_funds:
@@ -234,21 +295,24 @@ async def _report(client: Client, name: str, seat: int | None, wait: bool) -> di
     from sequencer.sdk.epoch_sync import get_time_ms
 
     rollup, directory = await _find_rollup(client, name), await client.get_directory()
-    is_waiting = rollup.first_height is None if seat is None else _is_changing(rollup, seat)
-    vacant = [index for index, each in enumerate(rollup.seats) if each.next_public_key is None]
+    is_waiting = (rollup.first_height is None or rollup.is_dormant) if seat is None else _is_changing(rollup, seat)
+    vacant = [index for index, each in enumerate(rollup.seats) if not (each.next_public_key or each.accepted_key)]
     if is_waiting and client.genesis.is_development and directory.epoch_end_ms - get_time_ms() > LONG_WAIT_MS:
         print_diagnostic("this devnet's epochs are long; start one with --epoch-seconds 5 to register without waiting")
     while wait and is_waiting and (await client.get_directory()).epoch == directory.epoch:  # noqa: ASYNC110
         await trio.sleep(POLL_SECONDS)
     result: dict[str, object] = {"rollup": name, "rollup_id": rollup.id}
     result |= {"evm_chain_id": rollup.evm_chain_id} if rollup.evm_chain_id else {}
+    result |= {"paid_until": format_time(rollup.paid_until_ms)} if rollup.paid_until_ms else {}
+    if seat is not None and (await _find_rollup(client, name)).seats[seat].accepted_key:
+        return result | {"in_force": "with the first epoch after all that the old owner has signed is final"}
     if vacant:
         return result | {"vacant_seat_indices": vacant}
     return result | {"in_force": format_time(directory.epoch_end_ms) if is_waiting and not wait else "now"}
 
 
 def _is_changing(rollup: ListedRollup, seat: int) -> bool:
-    return rollup.seats[seat].public_key != rollup.seats[seat].next_public_key
+    return rollup.seats[seat].public_key != (rollup.seats[seat].accepted_key or rollup.seats[seat].next_public_key)
 
 
 @app.command("genesis")
@@ -285,10 +349,13 @@ def list_rollups(url: RpcUrl = None, as_json: JsonFlag = False) -> None:
         print_line(rollup.pop("name"), "bold cyan")
         seats = {f"seat {index}": _describe_seat(seat) for index, seat in enumerate(rollup.pop("seats"))}
         rollup["first_height"] = "not started" if rollup["first_height"] is None else rollup["first_height"]
+        rollup["paid_until"] = (paid_ms := rollup.pop("paid_until_ms")) and format_time(int(paid_ms))
+        rollup["is_dormant"] = rollup["is_dormant"] or None
         print_result({name: value for name, value in rollup.items() if value is not None} | seats, indent="  ")
     print_line(f"Epoch {response['epoch']} ends at {format_time(response['epoch_end_ms'])}")
 
 
 def _describe_seat(seat: dict[str, Any]) -> str:
     change = "" if seat["next_public_key"] == seat["public_key"] else f", next key {seat['next_public_key']}"
+    change += f", offered to {seat['offered_to']}" if seat["offered_to"] not in (None, seat["account"]) else ""
     return f"account {seat['account']}, key {seat['public_key'] or 'none'}{change}"

@@ -72,12 +72,15 @@ def check_capacity(block: OpenBlock, item: PendingItem, bundle: Bundle, aborts_e
     """Require gas (A36, W4) and room for a step (W6), and for a bundle that runs, room to wait and to send (A19)."""
     if item.origin is Origin.FORCED:
         return None
+    if rejection := block.config.check_gas_budgets(bundle.rollups):
+        return rejection
     is_prepaid = item.origin is Origin.DECRYPTED and bundle.declared_gas  # Its encrypted bundle had this gas (H8).
     if not is_prepaid and (rejection := check_gas(block, bundle)):
         return rejection
-    for rollup, context in block.supervisor.contexts.items():
-        adds_step = rollup in bundle.rollups or any(rollup == destination for _, destination in bundle.sends)
-        if adds_step and (rejection := segments.check_room(context, bundle)):
+    for rollup in sorted({*bundle.rollups, *(destination for _, destination in bundle.sends)}):
+        if rollup in (contexts := block.supervisor.contexts) and (
+            rejection := segments.check_room(contexts[rollup], bundle)
+        ):
             return rejection
     if aborts_early:
         return None

@@ -103,6 +103,8 @@ class EvmRunner:
         A mempool passes `reserved`, the wei that each sender needs for its earlier transactions. Nonces may then be
         ahead of the state.
         """
+        if origin is Origin.BATCH and (rejection := self.config.check_gas_budgets(bundle.rollups)):
+            return rejection
         timestamp, valid_until = self.block.time_ms // 1_000, bundle.terms.valid_until
         if not bundle.is_plain and (problem := admission.check_expiry(valid_until, timestamp)):
             return Rejection(Reason.EXPIRED, "item.body.valid_until", problem[1])

@@ -22,6 +22,7 @@ from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.items.attestation import ExecutorCertificate, RootAttestation, Verdict
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.lazy_map import LazyMap
 from sequencer.protocol.primitives import Height, RollupId
 from sequencer.protocol.state.journal import Journal
 from sequencer.vm.evaluation import RollupResult, make_rollup_result
@@ -146,12 +147,12 @@ def open_external_rollups(
     vms: Mapping[RollupId, VM],
     auditors: Mapping[RollupId, Auditor],
     supervisor: Supervisor,
-) -> dict[RollupId, ExternalRollup[Any]]:
+) -> LazyMap[RollupId, ExternalRollup[Any]]:
     """Return the external rollups of the block at `height`."""
-    classes: dict[RollupId, type[ExternalRollup[Any]]] = dict.fromkeys(config.geth_rollups, GethRollup)
-    classes |= dict.fromkeys(config.security.rollups, SecuredRollup)
-    return {
-        rollup: classes.get(rollup, ExternalRollup)(rollup, height, system, supervisor, auditors, vms.get(rollup))
-        for rollup, is_external in config.is_external.items()
-        if is_external
-    }
+
+    def create(rollup: RollupId) -> ExternalRollup[Any]:
+        kind: type[ExternalRollup[Any]] = GethRollup if rollup in config.geth_rollups else ExternalRollup
+        kind = SecuredRollup if rollup in config.security.rollups else kind
+        return kind(rollup, height, system, supervisor, auditors, vms.get(rollup))
+
+    return LazyMap(config.external_rollups, create)

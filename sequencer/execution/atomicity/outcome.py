@@ -7,7 +7,7 @@ committed. The coordinator applies the outcomes computed here.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import NamedTuple
@@ -17,7 +17,7 @@ from sequencer.execution.atomicity.pending_item import Participant, PendingItem
 from sequencer.execution.security.supervisor import NO_SECURED_ROLLUPS, SecurityConfig
 from sequencer.execution.staking.unbonding import StakingRules
 from sequencer.protocol.items.attestation import Verdict
-from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.items.outcome import Reason, Rejection, Status
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import Height, RollupId
 from sequencer.protocol.results.executed import RollupVerdict, VerdictSource
@@ -58,6 +58,17 @@ class ExecutionConfig:
     security: SecurityConfig = NO_SECURED_ROLLUPS
     sends_at_commit: Collection[RollupId] = ()
     """The rollups whose transfers leave when their bundle commits. Those of the others wait for finality (W7)."""
+    external_rollups: Collection[RollupId] = ()
+    dormant_rollups: Collection[RollupId] = ()
+    """The registered rollups whose rent has run out (A53)."""
+
+    def check_gas_budgets(self, rollups: Iterable[RollupId]) -> Rejection | None:
+        """Return a rejection if one of the rollups is an embedded EVM rollup that has lost its gas budget (A53)."""
+        for rollup in rollups if self.dormant_rollups else ():
+            if rollup in self.dormant_rollups and rollup in self.evm_rollups:
+                detail = f"the rollup is dormant; pay its rent with `sequencer rollup renew {self.names[rollup]}`"
+                return Rejection(Reason.UNKNOWN_ROLLUP, "item", detail)
+        return None
 
 
 class BundleOutcome(NamedTuple):

@@ -28,6 +28,7 @@ from sequencer.execution.atomicity.pending_record import ParticipantRecord, Pend
 from sequencer.protocol.items.bundle import GAS_PER_WORK, Bundle
 from sequencer.protocol.items.outcome import Reason, Rejection, Status
 from sequencer.protocol.items.transfer import Transfer
+from sequencer.protocol.lazy_map import LazyMap
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.pricing import Resource
 from sequencer.protocol.primitives import Digest, Height, RollupId
@@ -40,6 +41,8 @@ WORK_PER_SLOT = 16
 """A rollup's budget of work, as a multiple of `max_pending_items_per_rollup`. Items up to this weight are exempt."""
 EXCESS_BYTES_PER_SLOT = 2_048
 """A rollup's budget of bytes in data entries, as a multiple of `max_pending_items_per_rollup`."""
+DELIVERY_DIVISOR = 4
+"""This part of `max_pending_items_per_rollup` is open to deliveries even if bundles fill the rollup (A19)."""
 PARTNER_SHARE = 3
 """The number of joint bundles that one partner may have per free slot, which gives it three quarters of the slots."""
 
@@ -80,6 +83,7 @@ class RollupBacklog:
         """In log order."""
         self.item_count = 0
         """Includes aborted items that still have an unresolved ancestor."""
+        self.delivery_count = 0
         self.joint_count = 0
         self.joint_count_by_partner: Counter[RollupId | None] = Counter()
         self.edge_count = 0
@@ -89,6 +93,7 @@ class RollupBacklog:
     def add(self, participant: Participant) -> None:
         self.index.add(participant)
         self.item_count += 1
+        self.delivery_count += participant.item.transfer is not None
         self.joint_count += participant.item.is_joint
         self.joint_count_by_partner[participant.find_partner()] += participant.item.is_joint
         self.edge_count += len(participant.ancestors)
@@ -100,6 +105,7 @@ class RollupBacklog:
     def remove(self, participant: Participant) -> None:
         self.index.remove(participant)
         self.item_count -= 1
+        self.delivery_count -= participant.item.transfer is not None
         self.joint_count -= participant.item.is_joint
         self.joint_count_by_partner[participant.find_partner()] -= participant.item.is_joint
         self.edge_count -= len(participant.ancestors)
@@ -125,6 +131,8 @@ class RollupBacklog:
     def find_exceeded_limit(self, participant: Participant, parameters: Parameters) -> PendingLimit | None:
         """Return the first limit that excludes a new item. This uses only counters, so a rejection is cheap."""
         max_items = parameters.max_pending_items_per_rollup
+        if participant.item.transfer is not None and self.delivery_count < max_items // DELIVERY_DIVISOR:
+            return None
         if self.item_count >= max_items:
             return PendingLimit.ITEMS
         if participant.item.is_joint:
@@ -159,7 +167,7 @@ class PendingTable:
         }
         self.items: dict[Digest, PendingItem] = {}
         """In log order. An aborted item stays while it has unresolved ancestors, to keep the graph connected."""
-        self.rollups = {rollup: RollupBacklog(external) for rollup, external in config.is_external.items()}
+        self.rollups = LazyMap(config.is_external, lambda rollup: RollupBacklog(config.is_external[rollup]))
         self._due: defaultdict[int, list[PendingItem]] = defaultdict(list)
         """Undecided items by deadline, in log order. One that inherited its deadline is decided before it is due."""
         self._dependents: defaultdict[Digest, dict[Digest, PendingItem]] = defaultdict(dict)
@@ -175,13 +183,17 @@ class PendingTable:
 
     def get_resolved_heights(self) -> dict[RollupId, Height]:
         """Return the height before the oldest undecided item of each rollup that has one (A11)."""
-        backlogs = {rollup: each.undecided.values() for rollup, each in self.rollups.items() if each.undecided}
+        backlogs = {rollup: each.undecided.values() for rollup, each in self.rollups.created.items() if each.undecided}
         return {rollup: next(iter(items)).context.height - 1 for rollup, items in backlogs.items()}
+
+    def drop_empty_backlogs(self) -> None:
+        """Forget the rollups without items, so that later blocks do not visit them."""
+        self.rollups.created = {rollup: each for rollup, each in self.rollups.created.items() if each.item_count}
 
     def meter_slots(self, meters: Meters) -> None:
         """Count the slots that were occupied since the previous block, on the rollups that are a quarter full (A54)."""
         parameters, capacity = self._config.parameters, self._config.parameters.max_pending_items_per_rollup
-        for rollup, each in self.rollups.items() if self.items else ():
+        for rollup, each in self.rollups.created.items() if self.items else ():
             slots = count_slots(each.item_count, each.joint_count, each.work, each.excess_bytes, parameters)
             if 4 * (slots := max(slots, each.edge_count // EDGES_PER_SLOT)) >= capacity:
                 meters.add_duration(rollup, Resource.SLOTS, min(slots, capacity), MAX_METERED_MS)

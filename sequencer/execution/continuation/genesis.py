@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from sequencer.execution.atomicity.system.directory import make_executor_record_key
+from sequencer.execution.atomicity.system.rent import BUDGETS_KEY
 from sequencer.execution.continuation.export import VerifiedExport
 from sequencer.execution.security.rewards import REWARDS_PREFIX
 from sequencer.execution.security.uploads import DEPOSITS_KEY
@@ -87,3 +88,6 @@ def _find_problems(genesis: Genesis, export: VerifiedExport) -> Iterator[tuple[s
         yield "validators", "would raise the supply of fee units beyond 64 bits; lower the stake"
     if genesis.parameters.upload_deposit != export.genesis.parameters.upload_deposit and read(DEPOSITS_KEY):
         yield "parameters", "cannot change upload_deposit while uploads hold deposits; keep its value"
+    gas = ledger.read_amount(read, BUDGETS_KEY) * genesis.parameters.evm_gas_per_second
+    if gas > genesis.registration.gas_per_second:
+        yield "registration", f"the registered rollups need {gas} gas per second; pass that to --registered-gas"

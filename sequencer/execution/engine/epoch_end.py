@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from sequencer.execution.atomicity.inbox import read_inbox_position
-from sequencer.execution.atomicity.system.directory import record_directory
+from sequencer.execution.atomicity.system.directory import read_amended_genesis, record_directory
 from sequencer.execution.atomicity.system.stake_operations import pay_out_unbonded
+from sequencer.execution.engine.genesis_state import make_initial_records, make_initial_state
 from sequencer.execution.staking.committees import record_epoch_end
 from sequencer.execution.staking.election import elect
 from sequencer.execution.staking.unbonding import get_staking_rules
@@ -13,7 +16,8 @@ from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.l1 import BridgeState
 from sequencer.protocol.codec import U64_MAX, decode, encode
 from sequencer.protocol.items.inbox import ANCHORED_EPOCHS_KEY, BRIDGE_FROZEN_KEY, ETHER
-from sequencer.protocol.primitives import ReadState
+from sequencer.protocol.items.leaves import ExecutionEntry
+from sequencer.protocol.primitives import ReadState, RollupId
 from sequencer.protocol.results.claims import AssetClaims, SumNode
 from sequencer.protocol.state.journal import Journal
 from sequencer.vm.interface import BlockContext
@@ -22,11 +26,18 @@ ETHER_CLAIMS_KEY = "ether_claims"
 """The root of the latest ether tree, which a node that restarts from a snapshot still needs for the L1 checkpoint."""
 
 
-def end_epoch(genesis: Genesis, closing: BlockHeader, system: Journal) -> None:
-    """Elect the committee after the next one, and fix the next epoch's directory."""
+def end_epoch(
+    genesis: Genesis, closing: BlockHeader, system: Journal, entries: Mapping[RollupId, ExecutionEntry]
+) -> None:
+    """Elect the committee after the next one, and fix the next epoch's directory. `entries` has certified roots."""
     record_epoch_end(system, closing, elect(system, genesis, closing))
     pay_out_unbonded(system, BlockContext(closing.height, closing.time_ms), get_staking_rules(genesis))
-    record_directory(system, genesis, closing)
+    if started := record_directory(system, genesis, closing, entries):
+        genesis = read_amended_genesis(system.get, genesis)
+        for rollup in map(genesis.get_rollup, started):
+            state = make_initial_state(genesis, rollup, dict(rollup.state))
+            for key, value in make_initial_records(genesis, rollup, state).items():
+                system.set(key, value)
 
 
 def record_ether_claims(genesis: Genesis, system: Journal, assets: tuple[AssetClaims, ...]) -> None:

@@ -33,16 +33,12 @@ def make_genesis_states(genesis: Genesis) -> Mapping[RollupId, StateTree]:
     stakes = map_genesis_stakes(genesis) | map_genesis_bonds(genesis)
     if (supply := sum(amount for _, amount in genesis.fee_balances) + sum(stakes.values())) > U64_MAX:
         raise LocalError(f"genesis.fee_balances: the total with all stakes is {supply}, above the limit of {U64_MAX}")
-    sizes = {each: sum(measure_entry(*entry) for entry in entries[each].items()) for each in genesis.state_quotas}
-    system.update((make_size_key(namespace), size) for namespace, size in sizes.items() if size)
+    if size := sum(measure_entry(*entry) for entry in system.items()):
+        system[make_size_key(SYSTEM_NAMESPACE)] = size
     system.update(make_genesis_reserves(genesis))
     states = {rollup.id: make_initial_state(genesis, rollup, entries[rollup.id]) for rollup in genesis.rollups}
-    for rollup in genesis.item_rules.securities:
-        root = states[rollup].root
-        if genesis.get_rollup(rollup).supports.validity_proofs:
-            record = ValidityRecord.from_genesis(genesis.network_id, rollup, entries[rollup].items())
-            system[make_proven_key(rollup)], root = encode(record), record.proven.root
-        system[make_progress_key(rollup)] = encode(Progress(root, root))
+    for rollup in genesis.rollups:
+        system.update(make_initial_records(genesis, rollup, states[rollup.id]))
     journal = Journal(build_tree(system.items()))
     raise_stakes(journal, map_genesis_bonds(genesis))
     register_validators(journal, genesis)
@@ -54,3 +50,17 @@ def make_initial_state(genesis: Genesis, rollup: Rollup, entries: Mapping[str, S
     """Return the state with which a rollup starts, at height 0 or once it has registered (A53)."""
     state = build_tree(entries.items())
     return seal_genesis(state, rollup, genesis) if rollup.supports.evm_state else state
+
+
+def make_initial_records(genesis: Genesis, rollup: Rollup, state: StateTree) -> dict[str, StateValue]:
+    """Return the system keys with which a rollup starts from this state (A28, W6)."""
+    records: dict[str, StateValue] = {}
+    if not rollup.supports.attestations and (size := sum(measure_entry(*entry) for entry in rollup.state)):
+        records[make_size_key(rollup.id)] = size
+    root = state.root
+    if rollup.supports.validity_proofs:
+        record = ValidityRecord.from_genesis(genesis.network_id, rollup.id, rollup.state)
+        records[make_proven_key(rollup.id)], root = encode(record), record.proven.root
+    if rollup.supports.steps:
+        records[make_progress_key(rollup.id)] = encode(Progress(root, root))
+    return records

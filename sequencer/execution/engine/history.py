@@ -77,7 +77,9 @@ class StateVersion:
         for entry in self.entries:
             if entry.namespace == namespace:
                 return entry
-        raise HeightNotRetainedError(f"rollup {namespace} had not started at height {self.header.height}")
+        raise HeightNotRetainedError(
+            f"rollup {namespace} was dormant or had not started at height {self.header.height}"
+        )
 
 
 class StateReading(NamedTuple):

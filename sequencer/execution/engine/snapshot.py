@@ -29,6 +29,7 @@ from sequencer.execution.engine.baseline import BASELINE_KEY, Baseline, Baseline
 from sequencer.execution.engine.commitments import compute_exec_root, compute_outcome_root, compute_pending_root
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.commitment import Commitment
+from sequencer.protocol.chain.directory import MAX_DIRECTORY_ENTRIES
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import (
     CHUNK_LENGTH,
@@ -54,7 +55,7 @@ from sequencer.protocol.state.storage import MAX_INLINE_STATE_BYTES, SplitSnapsh
 from sequencer.protocol.state.tree_proof import TreeProof, prove
 
 SNAPSHOT_FORMAT = "ssq-snapshot-4"
-MAX_NAMESPACES = 257
+MAX_NAMESPACES = MAX_DIRECTORY_ENTRIES + 1
 """256 rollups and the system."""
 MAX_BASELINE_STATES = MAX_NAMESPACES + 1
 
@@ -309,7 +310,7 @@ def _find_problem(snapshot: EngineSnapshot, header: BlockHeader, genesis: Genesi
             return "baseline: the states do not match the system state"
         genesis = read_amended_genesis(system.get, genesis)
     without_state = [namespace.entry.namespace for namespace in snapshot.namespaces if namespace.state is None]
-    if without_state != [rollup.id for rollup in genesis.rollups if rollup.supports.attestations]:
+    if without_state != sorted(genesis.item_rules.executor_sets.keys() - genesis.dormant_rollups):
         return "namespaces.state: must be omitted for exactly the external rollups"
     return None
 

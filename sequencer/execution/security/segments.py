@@ -62,16 +62,18 @@ def add_step(context: RollupContext, step: Step, signers: int) -> int:
     return progress.closed
 
 
-def close_if_due(context: RollupContext) -> None:
+def close_if_due(context: RollupContext) -> bool:
     """Close the open segment at the end of a block, unless it is young or could not be asserted yet.
 
-    Each assertion takes a few blocks, so segments that grow meanwhile let the executors catch up.
+    Each assertion takes a few blocks, so segments that grow meanwhile let the executors catch up. The result says
+    whether there was a segment that needed only to be old enough.
     """
     progress = context.progress
     segment = read_segment(context.system.get, context.rollup.id, progress.closed)
     is_next = progress.asserted == progress.closed or context.rollup.supports.validity_proofs
     if segment and is_next and context.block.time_ms >= segment.opened_ms + SEGMENT_MS:
         _close(context, segment)
+    return segment is not None and is_next
 
 
 def _close(context: RollupContext, segment: Segment) -> None:

@@ -19,8 +19,10 @@ from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.items.secured_bundle import read_part
 from sequencer.protocol.items.steps import Step
+from sequencer.protocol.lazy_map import LazyMap
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import Address, RollupId
+from sequencer.protocol.security.records import make_assertion_key
 from sequencer.protocol.security.uploads import AccountAssertion, Announcement, Challenge, UploadContent, ValidityProof
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import StateTree
@@ -62,7 +64,7 @@ class Supervisor:
         logs: Mapping[RollupId, StepLog],
     ) -> None:
         """`logs` are those of the rollups that this node executes."""
-        self.contexts = {rollup: config.make_context(rollup, system, block) for rollup in config.rollups}
+        self.contexts = LazyMap(config.rollups, lambda rollup: config.make_context(rollup, system, block))
         self._uploads = Uploads(system, block, config.parameters.upload_deposit)
         self._vm_factories, self._logs = vm_factories, logs
 
@@ -141,19 +143,25 @@ class Supervisor:
             return None
         return content
 
-    def end_block(self) -> Sliced[None]:
-        """Verify one upload, and then finalize and close segments. This follows the block's items and timeouts."""
+    def end_block(self, busy: set[RollupId]) -> Sliced[None]:
+        """Verify one upload, and then finalize and close segments. This follows the block's items and timeouts.
+
+        `busy` includes each rollup whose segment or assertion waits for time to pass, and loses the others.
+        """
         yield from self._uploads.expire()
         yield from self._verify_next()
-        for rollup, context in self.contexts.items():
+        for rollup in sorted(busy):
+            context = self.contexts[rollup]
             for _ in range(MAX_FINALIZED_PER_BLOCK):
                 if not assertions.finalize_next(context, self._uploads.queue_head):
                     break
                 yield
-            segments.close_if_due(context)
+            may_close = segments.close_if_due(context)
             if rollup in self._logs:
                 self._logs[rollup].check_fraud_stands(context.system.get)
                 self._logs[rollup].discard(context.progress.final)
+            elif not may_close and not context.system.get(make_assertion_key(rollup, context.progress.final)):
+                busy.remove(rollup)
 
     def _verify_next(self) -> Sliced[None]:
         """Verify the first queued upload that no earlier one has made stale."""

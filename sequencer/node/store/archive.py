@@ -194,8 +194,8 @@ class Archive:
         unresolved = (each for each in states.entries if each.resolved_height < height)
         self._insert("unresolved", ((height, each.namespace, each.resolved_height) for each in unresolved))
         for rollup, inputs in states.evm_inputs.items():
-            if previous is None or previous.states[rollup].root != states.states[rollup].root:
-                parent = None if previous is None else read_head(previous.states[rollup]).number
+            if rollup not in before or before[rollup].root != states.states[rollup].root:
+                parent = read_head(before[rollup]).number if rollup in before else None
                 self._write_evm_blocks(rollup, height, parent, read_head(states.states[rollup]).number, inputs)
         for rollup, blocks in states.external_blocks.items():
             earlier = previous.external_blocks.get(rollup) if previous else None
@@ -293,7 +293,7 @@ class Archive:
 
 def _rewrites_evm_block(before: ExecutedStates, after: ExecutedStates) -> bool:
     """Return whether an EVM rollup has changed without a new block, as after a revert or an edit (A44)."""
-    pairs = ((before.states[rollup], after.states[rollup]) for rollup in after.evm_inputs)
+    pairs = ((before.states[rollup], after.states[rollup]) for rollup in before.evm_inputs)
     return any(old.root != new.root and read_head(new).number <= read_head(old).number for old, new in pairs)
 
 

@@ -1,10 +1,14 @@
 """The directory, which lists the rollups of an epoch and the keys of their executors (A50-A53).
 
-It starts as the list in the genesis. The system operations `register` and `set_executor` change it from the next epoch
-on. A *seat* is one place among a rollup's executors, and belongs to an account. The system state holds the changes:
+It starts as the list in the genesis. System operations change it from the next epoch on.
+A *seat* is one place among a rollup's executors, and belongs to an account. The system state holds the changes:
 
     rollup/<id>              the `Listing` of a registered rollup
     rollup/<id>/start        its first height, once it has started
+    rollup/<id>/paid         the time until which its rent is paid, as long as it has its places
+    rollup/<id>/dormant      the state quota that a dormant rollup keeps, or the `ExecutionEntry` of an external one
+    seat/<id>/<index>/owner  the seat's account, once it has been transferred
+    seat/<id>/<index>/offer  the account to which it is offered, followed by that account's key once it has accepted
     seat/<id>/<index>        a `SeatKeys`, once the seat's account has set a key
     rollup_name/<name>       the id of a registered rollup
     directory                the hash of the directory in force, once that differs from the genesis
@@ -19,13 +23,15 @@ from typing import Annotated, NamedTuple, TypeAlias
 
 from msgspec import Meta, structs
 
-from sequencer.protocol.chain.genesis import MAX_ROLLUPS, Genesis, GenesisExecutor, Plugin, Rollup, RollupKind
+from sequencer.protocol.chain.genesis import Genesis, GenesisExecutor, Plugin, Rollup, RollupKind
 from sequencer.protocol.chain.kinds import (
+    MAX_CALL_GROUP,
     MAX_CHAIN_ID,
     MAX_EXECUTORS,
     MAX_GAS_PER_SECOND,
     VM_NAMES,
     Kind,
+    Security,
     find_kind,
 )
 from sequencer.protocol.codec import WireStruct, decode, encode
@@ -49,8 +55,16 @@ from sequencer.protocol.primitives import (
 )
 
 DIRECTORY_KEY = "directory"
-QUOTA_UNIT = 4 << 20
-"""The state quota in bytes that one `rollup_deposit` pays for."""
+MAX_DIRECTORY_ENTRIES = 4_000
+"""Limit on all rollups of a network, including the dormant ones."""
+MAX_PLACES = 256
+"""The places that registered rollups can rent at one time."""
+QUOTA_UNIT = 512 << 20
+"""The state quota in bytes that one place includes. At rising prices, it takes over 30 days to fill (A54)."""
+EVM_PLACES = 16
+"""The fewest places of an embedded EVM rollup, because validators have gas for only a few."""
+MIN_RESERVED_BYTES = 256 << 20
+"""What an embedded rollup reserves at least. This bounds their number, as each has an entry in every block."""
 FUNDED_WEI = 10**27
 """The balance of an Ethereum rollup's funded address. That ether is the rollup's own currency."""
 DERIVED_CHAIN_IDS = range(2**32, 2**52 - 20)
@@ -75,21 +89,26 @@ class RollupRequest(WireStruct, frozen=True):
     state_quota: Annotated[int, Meta(ge=0, le=MAX_STATE_QUOTA)] = 0
     """In bytes, for an embedded rollup that has state (A28)."""
     gas_per_second: Annotated[int, Meta(ge=0, le=MAX_GAS_PER_SECOND)] = 0
-    """For an Ethereum rollup (A36)."""
+    """For an external Ethereum rollup or a secured one (A36, W4)."""
     funded_address: OptionalL1Address = b""
     """The only account of an Ethereum rollup that starts with ether."""
     recovery_address: OptionalL1Address = b""
     """The L1 address that can claim the rollup's ether that no account with an exit address holds (S3)."""
+    call_group: Annotated[int, Meta(ge=0, le=MAX_CALL_GROUP)] = 0
+    """For an embedded EVM rollup, one of the groups that the genesis has opened, or 0 for none (A45)."""
+    security: Security = Security.ATTESTED
 
     @property
     def supports(self) -> Kind:
         """The row of the requested rollup in the table of kinds."""
-        return find_kind(self.vm, bool(self.seats))
+        return find_kind(self.vm, bool(self.seats), self.security)
 
     def validate(self) -> None:
         supports = self.supports
         if not supports.registration:
             raise DecodeError("seats", supports.explain("registration"))
+        if self.call_group and not supports.calls:
+            raise DecodeError("call_group", supports.explain("calls"))
         supports.check_gas_rate(self.gas_per_second)
         for field, is_valid, requirement in (
             ("name", self.name != SYSTEM_NAME, f"must not be {SYSTEM_NAME!r}, which is reserved"),
@@ -109,9 +128,14 @@ class RollupRequest(WireStruct, frozen=True):
             if not is_valid:
                 raise DecodeError(field, requirement)
 
-    def compute_deposit(self, parameters: Parameters) -> int:
-        """Return the fee units that registering burns. Seats cost nodes signature checks, and quotas disk space."""
-        return parameters.rollup_deposit * max(1, len(self.seats), -(-self.state_quota // QUOTA_UNIT))
+    @property
+    def places(self) -> int:
+        """How many places the rollup rents. Seats cost nodes signature checks, and quotas disk space."""
+        return max(EVM_PLACES if self.supports.evm_bundles else 1, len(self.seats), -(-self.state_quota // QUOTA_UNIT))
+
+    def compute_rent(self, parameters: Parameters) -> int:
+        """Return the fee units that one term burns. A term lasts `unbonding_ms`."""
+        return parameters.rollup_rent * self.places
 
 
 def derive_chain_id(network: Digest, rollup: RollupId, payer: Address) -> int:
@@ -176,9 +200,11 @@ class DirectoryEntry(WireStruct, frozen=True):
     funded_address: OptionalL1Address = b""
     first_height: Height = 0
     """The height of the first block that can order its items, and 0 for a rollup of the genesis."""
+    is_dormant: bool = False
+    """Whether its rent has run out (A53)."""
 
 
-Directory: TypeAlias = Annotated[tuple[DirectoryEntry, ...], Meta(max_length=MAX_ROLLUPS)]
+Directory: TypeAlias = Annotated[tuple[DirectoryEntry, ...], Meta(max_length=MAX_DIRECTORY_ENTRIES)]
 
 
 class Listing(WireStruct, frozen=True):
@@ -203,6 +229,8 @@ class Listing(WireStruct, frozen=True):
             recovery_address=request.recovery_address,
             state_quota=request.state_quota,
             gas_per_second=request.gas_per_second,
+            call_group=request.call_group,
+            security=request.security,
         )
         return DirectoryEntry(described, request.funded_address, first_height)
 
@@ -215,6 +243,16 @@ def make_listing_key(rollup: RollupId) -> str:
 def make_start_key(rollup: RollupId) -> str:
     """Return the system key of a registered rollup's first height."""
     return f"rollup/{rollup}/start"
+
+
+def make_paid_key(rollup: RollupId) -> str:
+    """Return the system key of the time in milliseconds until which a rollup's rent is paid."""
+    return f"rollup/{rollup}/paid"
+
+
+def make_dormant_key(rollup: RollupId) -> str:
+    """Return the system key of what a dormant rollup keeps."""
+    return f"rollup/{rollup}/dormant"
 
 
 def make_seat_key(rollup: RollupId, seat: int) -> str:
@@ -262,6 +300,10 @@ class AmendedGenesis(Genesis, frozen=True, kw_only=True):
     @cached_property
     def directory_digest(self) -> bytes:
         return hash_directory(encode(self.directory))
+
+    @cached_property
+    def dormant_rollups(self) -> frozenset[RollupId]:
+        return frozenset(each.rollup.id for each in self.directory if each.is_dormant)
 
     @cached_property
     def _first_heights(self) -> dict[RollupId, Height]:

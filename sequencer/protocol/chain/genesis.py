@@ -58,7 +58,7 @@ DEVELOPMENT_TIME_MS = 1_767_225_600_000
 MAX_GENESIS_BYTES = 24 << 20
 MAX_ALLOWED_ACCOUNTS = 1_024
 MAX_ROLLUPS = 256
-"""Limit on the rollups of a network, including those that register later."""
+"""Limit on the rollups of a genesis."""
 MAX_STANDARD_ENTRIES = 256
 MIN_DECISION_HEIGHTS = 5
 """The blocks needed to decide a bundle on an external rollup under honest leaders, including one spare (A21)."""
@@ -396,6 +396,11 @@ class Genesis(WireStruct, frozen=True, dict=True):
     def directory_digest(self) -> bytes:
         """The hash of the directory that `rollups` reflects, or empty bytes if that is still the first one (A50)."""
         return b""
+
+    @property
+    def dormant_rollups(self) -> frozenset[RollupId]:
+        """The registered rollups whose rent has run out (A53)."""
+        return frozenset()
 
     def get_first_height(self, rollup: RollupId) -> Height:
         """Return the height of the first block that can order a registered rollup's items, and 0 for the others."""

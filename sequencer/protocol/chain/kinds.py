@@ -49,7 +49,7 @@ class Security(str, enum.Enum):
 Feature: TypeAlias = Literal["registration", "bridge", "calls", "controls", "escapes"]
 
 REFUSALS: dict[Feature, str] = {
-    "registration": "cannot register, because only the genesis can make validators run an EVM, a plug-in or proofs",
+    "registration": "cannot register, because only the genesis can make validators run a plug-in",
     "bridge": "has no bridge to the L1, because it has no balances that validators can read or check",
     "calls": "cannot join a call group, because validators do not run Ethereum contracts for it",
     "controls": "has no test controls, because validators do not hold Ethereum accounts for it",
@@ -169,16 +169,16 @@ class Kind:
 KINDS = (
     Kind("embedded built-in", OPERATION_VMS, None, registration=True, bridge=True),
     Kind("embedded plug-in", (PLUGIN,), None, bridge=True),
-    Kind("embedded EVM", (EVM_VM,), None, bridge=True, calls=True, controls=True),
+    Kind("embedded EVM", (EVM_VM,), None, registration=True, bridge=True, calls=True, controls=True),
     Kind("data", (DATA_VM,), None, registration=True),
     Kind("attested built-in", OPERATION_VMS, Security.ATTESTED, registration=True),
     Kind("attested plug-in", (PLUGIN,), Security.ATTESTED, registration=True),
     Kind("attested EVM", (EVM_VM,), Security.ATTESTED, registration=True),
     Kind("geth", (GETH_VM,), Security.ATTESTED, registration=True),
-    Kind("optimistic built-in", OPERATION_VMS, Security.OPTIMISTIC, bridge=True, escapes=True),
+    Kind("optimistic built-in", OPERATION_VMS, Security.OPTIMISTIC, registration=True, bridge=True, escapes=True),
     Kind("optimistic plug-in", (PLUGIN,), Security.OPTIMISTIC, bridge=True, escapes=True),
-    Kind("optimistic EVM", (EVM_VM,), Security.OPTIMISTIC, bridge=True, escapes=True),
-    Kind("validity", (PAYMENT_VM,), Security.VALIDITY, bridge=True, escapes=True),
+    Kind("optimistic EVM", (EVM_VM,), Security.OPTIMISTIC, registration=True, bridge=True, escapes=True),
+    Kind("validity", (PAYMENT_VM,), Security.VALIDITY, registration=True, bridge=True, escapes=True),
 )
 
 

@@ -22,6 +22,7 @@ from sequencer.protocol.codec import U64, WireStruct, decode
 from sequencer.protocol.items.steps import MAX_SEGMENT_STEPS
 from sequencer.protocol.primitives import Address, Digest, Height, ReadState, RollupId
 
+PROGRESS_PREFIX, SEGMENT_PREFIX = "progress/", "segment/"
 SIGNER_BYTES = MAX_EXECUTORS // 8
 
 
@@ -117,12 +118,12 @@ class StepStatus(str, enum.Enum):
 
 def make_progress_key(rollup: RollupId) -> str:
     """Return the key of a rollup's `Progress`."""
-    return f"progress/{rollup}"
+    return f"{PROGRESS_PREFIX}{rollup}"
 
 
 def make_segment_key(rollup: RollupId, number: int) -> str:
     """Return the key of a `Segment`."""
-    return f"segment/{rollup}/{number}"
+    return f"{SEGMENT_PREFIX}{rollup}/{number}"
 
 
 def make_assertion_key(rollup: RollupId, number: int) -> str:
@@ -151,7 +152,7 @@ def make_upload_key(account: Address) -> str:
 
 
 def read_progress(read: ReadState, rollup: RollupId) -> Progress:
-    """Return the record of a secured rollup, which exists from the genesis on."""
+    """Return the record of a secured rollup, which exists from its start on."""
     value = read(make_progress_key(rollup))
     assert isinstance(value, bytes)
     return decode(value, Progress, "progress")
@@ -192,4 +193,5 @@ def read_step_status(read: ReadState, rollup: RollupId, item_id: Digest, decided
 
 def is_liable(read: ReadState, rollup: RollupId, account: Address, height: Height) -> bool:
     """Return whether something that the account has signed may not be final in the block at `height` (W5)."""
-    return int(read(make_liability_key(rollup, account)) or 0) > read_final_height(read, rollup, height - 1)
+    last = int(read(make_liability_key(rollup, account)) or 0)
+    return last > 0 and last > read_final_height(read, rollup, height - 1)

@@ -422,6 +422,8 @@ def find_report_height(attestation: Attestation, genesis: Genesis, state: Execut
         return height
     if isinstance(attestation, Assertion):
         return None if state.check_certificate(attestation) else height
+    if rollup in genesis.dormant_rollups:
+        return None
     is_active = abs(height - state.get_active_height(rollup)) < IDLE_HEIGHTS
     return height if is_active else height - height % IDLE_HEIGHTS
 

@@ -33,8 +33,9 @@ class EarlyVotes:
     def add(self, bundle_id: Digest, vote: ExecutorVote, height: Height, seat_count: int) -> bool:
         """Hold a vote of one of `seat_count` seats, and return whether there was room."""
         seat, weight = (vote.attestation.rollup, vote.executor), _weigh(vote)
-        is_in_share = self._weights[seat] + weight <= MAX_EARLY_WEIGHT // (2 * seat_count)
-        if self.weight + weight > (MAX_EARLY_WEIGHT if is_in_share else MAX_EARLY_WEIGHT // 2):
+        share = MAX_EARLY_WEIGHT // (2 * seat_count)
+        limit = MAX_EARLY_WEIGHT if self._weights[seat] + weight <= share else MAX_EARLY_WEIGHT // 2 + share
+        if self.weight + weight > limit:
             return False
         votes = self._bundles.setdefault(bundle_id, (height, {}))[1].setdefault(seat, [])
         if vote in votes or len(votes) == MAX_EARLY_PER_BUNDLE:

@@ -19,6 +19,7 @@ from sequencer.node.genesis.network import (
     create_network,
 )
 from sequencer.node.genesis.rollups import DEFAULT_CALL_GROUP, RollupConfig, parse_rollups
+from sequencer.protocol import native
 from sequencer.protocol.chain.genesis import DEVELOPMENT_TIME_MS, RegistrationRules
 from sequencer.protocol.codec import U64_MAX, encode
 from sequencer.protocol.errors import LocalError
@@ -41,7 +42,7 @@ from sequencer.vm.discovery import load_vm
 L1_EPOCH_MS = 10_000
 """The default epoch length of a devnet with an L1. A withdrawal waits for the end of its epoch."""
 DEVNET_PARAMETERS: dict[str, Any] = {
-    "rollup_deposit": 1_000_000,
+    "rollup_rent": 1_000_000,
     "executor_bond": 100_000_000,
     "upload_deposit": 5_000_000,
     "challenge_ms": 20_000,
@@ -105,7 +106,7 @@ def generate_network(config: DevnetConfig, funded: Sequence[Address] = ()) -> Ne
         network.genesis,
         time_ms=network.genesis.time_ms if config.seed is None else DEVELOPMENT_TIME_MS,
         allowed_validators=None,
-        registration=RegistrationRules(None, (DEFAULT_CALL_GROUP,), gas_per_second=U64_MAX),
+        registration=RegistrationRules(None, (DEFAULT_CALL_GROUP,), gas_per_second=0 if native.LOAD_ERROR else U64_MAX),
         is_development=config.is_development,
         ethereum_state=tuple(sorted((*network.genesis.ethereum_state, *contracts.items()))),
     )

@@ -14,7 +14,8 @@ from sequencer.protocol.parameters import Parameters
 from sequencer.testing.simulation.allocation import FEE_BALANCE, GenesisAllocation
 from sequencer.testing.simulation.encryption import POOR_BALANCE, make_decryption_key
 from sequencer.testing.simulation.evm.allocation import make_evm_rollups, make_external_evm_rollups, make_geth_rollup
-from sequencer.testing.simulation.executors.registration import ROLLUP_DEPOSIT
+from sequencer.testing.simulation.executors.hostile import add_hostile_registrant
+from sequencer.testing.simulation.executors.registration import ROLLUP_RENT
 from sequencer.testing.simulation.features import WITH_EXECUTORS
 from sequencer.testing.simulation.l1 import L1_CONFIG, make_l1_key
 from sequencer.testing.simulation.operators import make_hosts
@@ -38,7 +39,7 @@ SHORTEST_RETENTION = 6
 _ECONOMIC_PARAMETERS = (
     "evm_gas_per_second",
     "evm_gas_burst",
-    "rollup_deposit",
+    "rollup_rent",
     "executor_bond",
     "upload_deposit",
     "unbonding_ms",
@@ -75,7 +76,7 @@ def make_genesis(
         parameters = replace(parameters, retain_heights=10_000, max_delivery_lag=4)  # Lagging voters then wait (L9).
     if options.has("epochs", seed) and parameters.epoch_ms > SIMULATED_SECONDS * 1_000:
         parameters = replace(parameters, epoch_ms=rng.choice(EPOCH_LENGTHS_MS), unbonding_ms=UNBONDING_MS)
-        parameters = replace(parameters, rollup_deposit=ROLLUP_DEPOSIT)
+        parameters = replace(parameters, rollup_rent=ROLLUP_RENT)
         min_views = random.Random(f"{seed}/jailing").choice(JAIL_MIN_VIEWS)
         parameters = replace(parameters, jail_min_views=min_views if options.has_jailing(seed) else NEVER_JAIL_VIEWS)
     rollups = allocation.rollups
@@ -93,7 +94,7 @@ def make_genesis(
         parameters=parameters,
         l1=L1_CONFIG if options.has("l1", seed) else None,
         allowed_validators=None,
-        registration=RegistrationRules(None),
+        registration=RegistrationRules(None, gas_per_second=10**9),
     )
     if options.has("optimistic", seed):
         rng = random.Random(f"{seed}/optimistic")
@@ -102,6 +103,8 @@ def make_genesis(
         genesis = add_validity_rollups(genesis, scheme, allocation.accounts)
     if options.has("geth", seed):
         genesis = replace(genesis, rollups=(*genesis.rollups, make_geth_rollup(scheme)))
+    if options.has("hostile_registrant", seed):
+        genesis = add_hostile_registrant(genesis, scheme)
     return _use_init_economics(genesis) if options.has("init_economics", seed) else genesis
 
 

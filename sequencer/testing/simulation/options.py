@@ -112,6 +112,8 @@ class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
     """The gas budgets, deposits, bonds and unbonding period of `sequencer init`."""
     upgrades: Selection = "never"
     """Two upgrades of a copy of the network, which run after it."""
+    hostile_registrant: Selection = "never"
+    """An account that registers rollups in order to harm the others."""
     unreliable: Selection = "never"
     """A validator with unreliable hardware, even if it has to take the place of a Byzantine one."""
 

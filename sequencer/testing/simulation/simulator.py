@@ -40,6 +40,7 @@ from sequencer.testing.simulation.checkers.evidence import EquivocationChecker, 
 from sequencer.testing.simulation.checkers.execution import AtomicityChecker, ExecutionChecker
 from sequencer.testing.simulation.checkers.history import RunHistory, Violation
 from sequencer.testing.simulation.checkers.inbox import InboxChecker
+from sequencer.testing.simulation.checkers.isolation import BYSTANDER, IsolationChecker
 from sequencer.testing.simulation.checkers.light_client import LightClientChecker
 from sequencer.testing.simulation.checkers.progress import (
     BanChecker,
@@ -59,6 +60,7 @@ from sequencer.testing.simulation.evm.checkers import EvmBlockChecker, EvmChecke
 from sequencer.testing.simulation.evm.clients import EvmClients
 from sequencer.testing.simulation.evm.wrappers import WrapperClients
 from sequencer.testing.simulation.executors.cluster import ExecutorCluster
+from sequencer.testing.simulation.executors.hostile import HostileRegistrant
 from sequencer.testing.simulation.executors.registration import RollupTeam, list_newcomers
 from sequencer.testing.simulation.executors.workload import NetworkWorkload
 from sequencer.testing.simulation.faults.executors import plan_outage
@@ -169,6 +171,8 @@ class Simulation:
     validity_clients: ValidityClients | None = None
     validity: ValidityChecker | None = None
     light_client: LightClientChecker | None = None
+    isolation: IsolationChecker | None = None
+    hostile: HostileRegistrant | None = None
     gap: FinalizationGap | None = None
 
     def __init__(self, seed: int, options: SimulationOptions) -> None:
@@ -211,6 +215,9 @@ class Simulation:
         if self.roles.byzantine:
             self.observers.add(self.adversary)
         self._attach_checkers(scheme, allocation)
+        if self.isolation is not None and options.has("hostile_registrant", seed):
+            rng = random.Random(f"{seed}/hostile")
+            self.hostile = HostileRegistrant(self.scheduler, rng, scheme, self.reference, self.isolation.unpaid)
         profile, followers = self._rng.choice(DELAY_PROFILES), sum(len(each.executors) for each in self.genesis.rollups)
         newcomers = list_newcomers(self.genesis, scheme) if self._has_external and self._has_epochs else []
         watchers = [ExecutorIdentity(OPTIMISTIC_ROLLUP, 0, scheme.make_signer(WATCHER))] * self._has_optimistic
@@ -365,6 +372,7 @@ class Simulation:
             OrderChecker(history),
             PrefixChecker(history, size),
             assets,
+            *self._make_isolation_observers(scheme),
             WaitChecker(history, self._check_item, reference),
             *self._make_execution_observers(),
             self.staking,
@@ -377,6 +385,16 @@ class Simulation:
             self.clients if self._has_epochs else self.inclusion,  # A batch need not outlive its epoch, but items must.
         ):
             self.observers.add(observer)
+
+    def _make_isolation_observers(self, scheme: SimulatedScheme) -> tuple[Observer, ...]:
+        """Each feature with an attacker funds the bystander, which brings in this checker."""
+        bystander = scheme.make_signer(BYSTANDER)
+        if bystander.public_key not in dict(self.genesis.fee_balances):
+            return ()
+        self.isolation = IsolationChecker(self.history, self._check_item, self.scheduler, bystander)
+        self._verifier = self.isolation.watch(self._verifier)
+        self._end_checks.append(self.isolation.check_end)
+        return (self.isolation,)
 
     def _make_execution_observers(self) -> tuple[Observer, ...]:
         """Put the checker that needs no reference interpreter first, so that its rules name a violation."""
@@ -446,6 +464,10 @@ class Simulation:
             self.team.start(self.nodes)
         if self.genesis.l1 is not None:
             self.l1.start(self.nodes, self.roles.byzantine | self.roles.unreliable)
+        if self.hostile is not None:
+            self.hostile.start(self.nodes)
+        if self.isolation is not None:
+            self.isolation.start(self.correct)
         self.executors.recovery.start(self.correct)
         if self.correct:
             self._check_bounds(0)
@@ -538,6 +560,8 @@ class Simulation:
         )
         if self.light_client is not None:
             rare += self.light_client.counts
+        if self.hostile is not None:
+            rare += self.hostile.counts
         rare += self.upgrades.counts
         rare += self.staking.count_changes() + self.team.count_changes() + self.l1.fired + self.inbox.counts
         return dict(sorted((self.injector.fired + self.adversary.fired + self.executors.fired + rare).items()))

@@ -38,6 +38,8 @@ def verify_genesis(genesis: Genesis, export: VerifiedExport) -> None:
     require([*map(_get_fixed_fields, genesis.rollups)] == [*map(_get_fixed_fields, old.rollups)], "other rollups")
     require(genesis.l1 is None or export.last_epoch == genesis.first_epoch, "no last checkpoint")
     verify_validators(genesis, system)
+    gas = int(system.get("rollup_budgets", 0)) * genesis.parameters.evm_gas_per_second
+    require(gas <= genesis.registration.gas_per_second, "too little gas for the registered rollups")
     is_same_deposit = genesis.parameters.upload_deposit == old.parameters.upload_deposit
     require(is_same_deposit or "upload_deposits" not in system, "other upload deposit")
 

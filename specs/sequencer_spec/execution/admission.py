@@ -86,6 +86,8 @@ def check_admission(state: ChainState, entry: LogEntry, bundle: Bundle) -> str:
         )
     if rejection := check_payer(state, bundle, entry.is_decrypted):
         return rejection
+    if any(map(state.directory.is_dormant, entry.evm_rollups)):
+        return "UNKNOWN_ROLLUP"
     if lacks_gas(state, bundle) and not (entry.is_decrypted and any(leg.gas for leg in bundle.legs)):
         return "GAS_FULL"
     escaped = bundle.rollups[0] if bundle.decide_within == 0 else None

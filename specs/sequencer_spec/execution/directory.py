@@ -2,24 +2,39 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections import Counter
+from collections.abc import Collection, Mapping
 from copy import copy
 from dataclasses import replace
 
 from eth_hash.auto import keccak
 
-from sequencer_spec.encoding import U32_MAX, decode, encode
+from sequencer_spec.encoding import U32_MAX, U64_MAX, decode, encode
+from sequencer_spec.execution.reserves import Reserves
 from sequencer_spec.execution.vm import State, require
 from sequencer_spec.hashing import Tag, hash_tagged
 from sequencer_spec.types.bundle import Operation
+from sequencer_spec.types.commitment import ExecutionEntry
 from sequencer_spec.types.directory import DirectoryEntry, ExecutorKey, RollupRequest
-from sequencer_spec.types.genesis import Genesis, GenesisExecutor, Rollup, RollupKind
+from sequencer_spec.types.genesis import Genesis, GenesisExecutor, Rollup, RollupKind, Security
 from sequencer_spec.types.primitives import Address, Epoch, Height, RollupId
 
-OPERATIONS = ("register", "set_executor")
+OPERATIONS = ("register", "renew", "set_executor", "transfer_seat")
 NO_KEY = bytes(32)
-QUOTA_UNIT = 4 << 20
+QUOTA_UNIT, MIN_RESERVED_BYTES = 512 << 20, 256 << 20
 FUNDED_WEI = 10**27
+
+
+def count_places(request: RollupRequest) -> int:
+    """Return the places that a rollup rents (A51)."""
+    return max(
+        16 if request.is_embedded_evm else 1, len(request.seats), (request.state_quota + QUOTA_UNIT - 1) // QUOTA_UNIT
+    )
+
+
+def count_bytes(request: RollupRequest) -> int:
+    """Return the state that it reserves (A51)."""
+    return 0 if request.seats else max(MIN_RESERVED_BYTES, request.state_quota)
 
 
 class Directory:
@@ -34,6 +49,7 @@ class Directory:
             self.rollups[rollup.id] = DirectoryEntry(replace(rollup, state=(), executors=seats))
         self.next_keys: dict[tuple[RollupId, int], bytes] = {}
         """The keys that seats have been given in this epoch."""
+        self.requests: dict[RollupId, RollupRequest] = {}
         self.in_force = list(self.rollups.values())
         self.entries: State = {}
         """The keys of the system state, where zero stands for an absent key."""
@@ -42,6 +58,7 @@ class Directory:
         """Return an independent copy."""
         other = copy(self)
         other.rollups, other.next_keys, other.entries = dict(self.rollups), dict(self.next_keys), dict(self.entries)
+        other.requests = dict(self.requests)
         return other
 
     @property
@@ -49,55 +66,152 @@ class Directory:
         """The hash of the directory in force, or empty bytes if no operation has affected it."""
         return bytes(self.entries.get("directory", b""))
 
+    def is_dormant(self, rollup: RollupId) -> bool:
+        """Return whether the rollup's rent had run out when this epoch began (A53)."""
+        return f"rollup/{rollup}/dormant" in self.entries
+
     def run(
-        self, operation: Operation, payer: Address, balances: dict[Address, int], epoch: Epoch, system: Collection[str]
+        self, operation: Operation, payer: Address, balances: dict[Address, int], time_ms: int, system: State
     ) -> int:
         """Run an operation and return the fee units that it burns, or raise `Revert`."""
-        (data,) = operation.arguments
-        assert isinstance(data, bytes)
-        self.entries["directory_epoch"] = epoch + 1
-        if operation.name == "register":
-            return self._register(decode(data, RollupRequest), payer, balances)
-        self._set_executor(decode(data, ExecutorKey), payer, epoch, system)
+        epoch = int(system.get("epoch", 0))
+        match operation.name, operation.arguments:
+            case "register", (bytes(data),):
+                self.entries["directory_epoch"] = epoch + 1
+                return self._pay_rent(self._register(decode(data, RollupRequest), payer), payer, balances, time_ms)
+            case "renew", (int(rollup),) if rollup in self.requests:
+                return self._pay_rent(rollup, payer, balances, time_ms)
+            case "set_executor", (bytes(data),):
+                self.entries["directory_epoch"] = epoch + 1
+                self._set_executor(decode(data, ExecutorKey), payer, epoch, system)
+            case "transfer_seat", (int(rollup), int(seat), bytes(account)) if len(account) == 32:
+                self._offer_seat(rollup, seat, account, payer, system)
+            case _:
+                require(False, "BAD_ARGUMENT")
         return 0
 
-    def _register(self, request: RollupRequest, payer: Address, balances: dict[Address, int]) -> int:
+    def _check_allowed(self, request: RollupRequest, payer: Address) -> None:
         """A51."""
-        known, rollup_id = [each.rollup for each in self.rollups.values()], max(self.rollups) + 1
-        units = max(1, len(request.seats), (request.state_quota + QUOTA_UNIT - 1) // QUOTA_UNIT)
-        deposit = units * self._genesis.parameters.rollup_deposit
-        quotas = int(self.entries.get("rollup_quotas", 0)) + request.state_quota
-        rules = self._genesis.registration
+        rules, has_bridge = self._genesis.registration, request.is_embedded_evm or request.is_secured
         require(rules.accounts is None or payer in rules.accounts, "NOT_ALLOWED")
-        require(balances.get(payer, 0) >= deposit, "INSUFFICIENT")
-        require(len(known) < 256 and rollup_id <= U32_MAX, "DIRECTORY_FULL")
+        require(request.call_group in (0, *rules.call_groups), "NOT_ALLOWED")
+        require(not (request.funded_address and has_bridge and self._genesis.l1), "NOT_ALLOWED")
+        require(not request.is_secured or rules.gas_per_second > 0, "NOT_ALLOWED")
+        supplies = Counter[str]()
+        for (_, asset), amount in Reserves(self._genesis).held.items():
+            supplies[asset] += amount
+        require(request.security != Security.VALIDITY or all(each < 2**62 for each in supplies.values()), "NOT_ALLOWED")
+
+    def _register(self, request: RollupRequest, payer: Address) -> RollupId:
+        """A51."""
+        self._check_allowed(request, payer)
+        known, rollup_id = [each.rollup for each in self.rollups.values()], max(self.rollups) + 1
+        require(len(known) < 4_000 and rollup_id <= U32_MAX, "DIRECTORY_FULL")
         require(all(each.name != request.name for each in known), "NAME_TAKEN")
-        require(quotas <= rules.state_bytes, "QUOTA_FULL")
         digest = hash_tagged(Tag.ROLLUP_CHAIN_ID, self._genesis.network_id + rollup_id.to_bytes(4) + payer)
         chain_id = 2**32 + int.from_bytes(digest) % (2**52 - 2**32 - 20) if request.is_ethereum else 0
         require(not chain_id or all(each.chain_id != chain_id for each in known), "CHAIN_ID_TAKEN")
-        balances[payer] = balances.get(payer, 0) - deposit
         seats = (GenesisExecutor(f"{request.name[:30]}-{i:x}", NO_KEY, each) for i, each in enumerate(request.seats))
         kind = RollupKind.EXTERNAL if request.seats else RollupKind.EMBEDDED
-        terms = request.plugin, request.recovery_address, request.state_quota, 0, request.gas_per_second
-        rollup = Rollup(rollup_id, request.name, request.vm, kind, (), tuple(seats), chain_id, *terms)
-        self.rollups[rollup_id] = DirectoryEntry(rollup, request.funded_address)
-        self.entries |= {"rollups": len(self.rollups) - len(self._genesis.rollups), "rollup_quotas": quotas}
+        terms = (
+            request.recovery_address,
+            request.state_quota,
+            request.call_group,
+            request.gas_per_second,
+            request.security,
+        )
+        rollup = Rollup(rollup_id, request.name, request.vm, kind, (), tuple(seats), chain_id, request.plugin, *terms)
+        self.rollups[rollup_id], self.requests[rollup_id] = DirectoryEntry(rollup, request.funded_address), request
+        self.entries["rollups"] = len(self.requests)
         self.entries |= {f"rollup/{rollup_id}": encode((request, chain_id)), f"rollup_name/{request.name}": rollup_id}
         self.entries |= {f"rollup_chain/{chain_id}": rollup_id} if chain_id else {}
-        return deposit
+        return rollup_id
 
-    def _set_executor(self, new: ExecutorKey, payer: Address, epoch: Epoch, system: Collection[str]) -> None:
+    def _pay_rent(self, rollup: RollupId, payer: Address, balances: dict[Address, int], time_ms: int) -> int:
+        """A51."""
+        parameters, rules, before = self._genesis.parameters, self._genesis.registration, self._get("rollup_quotas")
+        rent, key = count_places(self.requests[rollup]) * parameters.rollup_rent, f"rollup/{rollup}/paid"
+        require(balances.get(payer, 0) >= rent, "INSUFFICIENT")
+        balances[payer] = balances.get(payer, 0) - rent
+        self.entries[key] = min(max(self._get(key), time_ms) + parameters.unbonding_ms, U64_MAX)
+        self._record_totals()
+        require(self._get("rollup_places") <= 256, "DIRECTORY_FULL")
+        require(self._get("rollup_quotas") <= max(before, rules.state_bytes), "QUOTA_FULL")
+        require(self._get("rollup_budgets") * parameters.evm_gas_per_second <= rules.gas_per_second, "QUOTA_FULL")
+        return rent
+
+    def _get(self, key: str) -> int:
+        return int(self.entries.get(key, 0))
+
+    def _record_totals(self) -> None:
+        """Count what the registered rollups reserve (A51, A53)."""
+        paid = {key: each for key, each in self.requests.items() if self._get(f"rollup/{key}/paid")}
+        unpaid = [key for key, each in self.requests.items() if key not in paid and not each.seats]
+        kept = sum(self._get(f"rollup/{key}/dormant") for key in unpaid)
+        self.entries["rollup_places"] = sum(map(count_places, paid.values()))
+        self.entries["rollup_budgets"] = sum(each.is_embedded_evm for each in paid.values())
+        self.entries["rollup_quotas"] = sum(map(count_bytes, paid.values())) + kept
+
+    def _find_seat(self, rollup: RollupId, seat: int) -> GenesisExecutor:
+        seats = self.rollups[rollup].rollup.executors if rollup in self.rollups else ()
+        require(seat < len(seats), "UNKNOWN_SEAT")
+        return seats[seat]
+
+    def _set_executor(self, new: ExecutorKey, payer: Address, epoch: Epoch, system: State) -> None:
         """A52."""
-        seats = self.rollups[new.rollup].rollup.executors if new.rollup in self.rollups else ()
-        require(new.seat < len(seats), "UNKNOWN_SEAT")
-        require(seats[new.seat].account == payer, "NOT_ALLOWED")
+        seat, key = self._find_seat(new.rollup, new.seat), f"seat/{new.rollup}/{new.seat}"
+        require(payer in (seat.account, bytes(self.entries.get(f"{key}/offer", b""))[:32]), "NOT_ALLOWED")
         founders = [each.public_key for rollup in self._genesis.rollups for each in rollup.executors]
         is_recorded = any(f"key/{role}/{new.public_key.hex()}" in system for role in ("executor", "consensus"))
         require(new.public_key not in founders and not is_recorded, "KEY_TAKEN")
-        self.next_keys[new.rollup, new.seat] = new.public_key
-        record = seats[new.seat].public_key + new.public_key + (epoch + 1).to_bytes(8)
-        self.entries |= {f"seat/{new.rollup}/{new.seat}": record, f"key/executor/{new.public_key.hex()}": payer}
+        if payer == seat.account:
+            self.next_keys[new.rollup, new.seat] = new.public_key
+        else:
+            self.next_keys.setdefault((new.rollup, new.seat), seat.public_key)
+            self.entries[f"{key}/offer"] = payer + new.public_key
+        record = seat.public_key + self.next_keys[new.rollup, new.seat] + (epoch + 1).to_bytes(8)
+        self.entries |= {key: record, f"key/executor/{new.public_key.hex()}": payer}
+
+    def _offer_seat(self, key: RollupId, seat: int, account: Address, payer: Address, system: State) -> None:
+        """A52. The last byte of a stake says whether it is slashed (K1)."""
+        owner, rollup = self._find_seat(key, seat).account, self.rollups[key].rollup
+        unslashed = [each for each in rollup.seat_accounts if not bytes(system.get(f"stake/{each.hex()}", b"\0"))[-1]]
+        is_forfeited = rollup.is_secured and unslashed and owner not in unslashed
+        require(payer in unslashed if is_forfeited else payer == owner, "NOT_ALLOWED")
+        self.entries[f"seat/{key}/{seat}/offer"] = account
+
+    def transfer_seats(self, epoch: Epoch, liable: Mapping[RollupId, Collection[Address]]) -> None:
+        """Give the accepted seats to their new owners from this epoch on (A52)."""
+        for rollup, entry in self.rollups.items():
+            seats = list(entry.rollup.executors)
+            for index, seat in enumerate(seats):
+                key = f"seat/{rollup}/{index}"
+                offer = bytes(self.entries.get(f"{key}/offer", b""))
+                if len(offer) == 64 and seat.account not in liable.get(rollup, ()):
+                    seats[index], self.next_keys[rollup, index] = replace(seat, account=offer[:32]), offer[32:]
+                    self.entries |= {f"{key}/owner": offer[:32], key: 2 * offer[32:] + epoch.to_bytes(8)}
+                    del self.entries[f"{key}/offer"]
+            self.rollups[rollup] = replace(entry, rollup=replace(entry.rollup, executors=tuple(seats)))
+
+    def check_rents(
+        self, time_ms: int, sizes: Mapping[RollupId, int], certified: Mapping[RollupId, ExecutionEntry]
+    ) -> None:
+        """Decide which rollups are dormant in the next epoch (A53)."""
+        for key, request in self.requests.items():
+            entry, paid_ms, quota = self.rollups[key], self._get(f"rollup/{key}/paid"), request.state_quota
+            if not paid_ms:
+                continue
+            if paid_ms > time_ms:
+                self.entries.pop(f"rollup/{key}/dormant", None)
+            else:
+                del self.entries[f"rollup/{key}/paid"]
+                if entry.first_height:
+                    kept = min(count_bytes(request), max(MIN_RESERVED_BYTES, sizes.get(key, 0)))
+                    self.entries[f"rollup/{key}/dormant"] = encode(certified[key]) if request.seats else kept
+                    quota = min(quota, kept)
+            rollup = replace(entry.rollup, state_quota=quota)
+            self.rollups[key] = replace(entry, rollup=rollup, is_dormant=self.is_dormant(key))
+        self._record_totals()
 
     def is_first_change(self, operation: Operation) -> bool:
         """Return whether `set_executor` names a seat that has had no new key in this epoch (A28)."""
@@ -106,9 +220,9 @@ class Directory:
         new = decode(data, ExecutorKey)
         return (new.rollup, new.seat) not in self.next_keys
 
-    def advance(self, epoch: Epoch, first_height: Height) -> Genesis | None:
+    def advance(self, first_height: Height) -> Genesis | None:
         """Enter an epoch. If the directory is recorded anew, return the genesis with its rollups (A50, A53)."""
-        if self.entries.get("directory_epoch") != epoch:
+        if "directory_epoch" not in self.entries:
             return None
         started, self.in_force = {each.rollup.id for each in self.in_force}, []
         for key, entry in self.rollups.items():
@@ -117,7 +231,11 @@ class Directory:
                 for index, each in enumerate(entry.rollup.executors)
             )
             self.rollups[key] = replace(entry, rollup=replace(entry.rollup, executors=seats))
-            if key not in started and all(each.public_key != NO_KEY for each in seats):
+            if (
+                key not in started
+                and self._get(f"rollup/{key}/paid")
+                and all(each.public_key != NO_KEY for each in seats)
+            ):
                 self.rollups[key] = replace(self.rollups[key], first_height=first_height)
                 self.entries[f"rollup/{key}/start"] = first_height
                 started.add(key)

@@ -55,9 +55,6 @@ def make_genesis_state(genesis: Genesis, environment: Environment) -> ChainState
     )
     for rollup in genesis.rollups:
         start_rollup(state, rollup)
-    for one, other in permutations(genesis.rollups, 2):
-        if one.call_group != 0 and one.call_group == other.call_group:
-            state.evms[one.id].call_group[other.chain_id] = state.evms[other.id]
     return state
 
 
@@ -73,13 +70,17 @@ def start_rollup(state: ChainState, rollup: Rollup) -> None:
     """Create a rollup's initial state (A33, A53, W6)."""
     state.base[rollup.id] = dict(rollup.state)
     if not rollup.executors:
-        state.quotas.sizes.setdefault(rollup.id, 0)
+        state.quotas.add_rollup(rollup)
     if rollup.vm == EVM_VM and rollup.executors:
         state.external_evms[rollup.id] = make_evm_rollup(rollup, state.genesis)
         state.base[rollup.id] = dict(state.external_evms[rollup.id].state)
     elif rollup.vm == EVM_VM:
         state.evms[rollup.id] = make_evm_rollup(rollup, state.genesis)
         state.base[rollup.id] = state.evms[rollup.id].state
+        state.evms = dict(sorted(state.evms.items()))
+        for one, other in permutations(map(state.genesis.get_rollup, state.evms), 2):
+            if one.call_group != 0 and one.call_group == other.call_group:
+                state.evms[one.id].call_group[other.chain_id] = state.evms[other.id]
     if rollup.security is Security.OPTIMISTIC:
         state.secured[rollup.id] = SecuredRollup(rollup, compute_state_root(state.base[rollup.id]))
     elif rollup.security is Security.VALIDITY:

@@ -32,6 +32,9 @@ def list_backlog(state: ChainState, entry: LogEntry, rollup: RollupId) -> list[L
 def hits_limit(state: ChainState, entry: LogEntry, rollup: RollupId) -> bool:
     """Return whether one of the six limits both applies to the item and is hit (A3)."""
     backlog = list_backlog(state, entry, rollup)
+    deliveries = sum(1 for each in backlog if each.transfer is not None)
+    if entry.transfer is not None and deliveries < state.parameters.max_pending_items_per_rollup // 4:
+        return False  # A19
     reached = list_reached_limits(backlog, rollup, state.parameters.max_pending_items_per_rollup)
     return (
         "items" in reached

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from sequencer_spec.execution.claims import GWEI, WITHDRAWALS_ADDRESS
 from sequencer_spec.execution.fees import FEE_BALANCE_BYTES
 from sequencer_spec.execution.vm import State, measure
-from sequencer_spec.types.genesis import EVM_VM, Genesis
+from sequencer_spec.types.genesis import EVM_VM, Genesis, Rollup
 from sequencer_spec.types.primitives import RollupId, StateValue
 
 SYSTEM = 0
@@ -20,9 +20,17 @@ class Quotas:
 
     def __init__(self, genesis: Genesis) -> None:
         self.limits = genesis.state_quotas
-        self.sizes = {each.id: measure(dict(each.state)) for each in genesis.rollups if each.id in self.limits}
-        self.sizes[SYSTEM] = FEE_BALANCE_BYTES * sum(amount > 0 for _, amount in genesis.fee_balances)
-        self._evm_rollups = {each.id for each in genesis.rollups if each.vm == EVM_VM}
+        self.sizes = {SYSTEM: FEE_BALANCE_BYTES * sum(amount > 0 for _, amount in genesis.fee_balances)}
+        self._evm_rollups: set[RollupId] = set()
+        for rollup in genesis.rollups:
+            if not rollup.executors:
+                self.add_rollup(rollup)
+
+    def add_rollup(self, rollup: Rollup) -> None:
+        """Count the initial state of an embedded rollup."""
+        self.sizes[rollup.id] = measure(dict(rollup.state))
+        if rollup.vm == EVM_VM:
+            self._evm_rollups.add(rollup.id)
 
     @property
     def entries(self) -> State:

@@ -14,13 +14,13 @@ def resume(state: ChainState, genesis: Genesis) -> None:
     assert genesis.header.height == state.height
     state.genesis = state.directory.resume(genesis)
     state.epochs.resume(genesis)
-    state.staking.genesis = genesis
+    state.staking.genesis = state.genesis
     state.quotas.limits = state.genesis.state_quotas
     state.accounts.prices = genesis.parameters
     state.uploads.deposit = genesis.parameters.upload_deposit
     for rollup, evm in state.evms.items():
         evm.parameters = genesis.parameters
-        evm.default_gas_limit = compute_gas_limit(genesis.get_rollup(rollup), genesis, genesis.parameters)
+        evm.default_gas_limit = compute_gas_limit(state.genesis.get_rollup(rollup), genesis, genesis.parameters)
 
 
 def take_over(state: ChainState, block: BlockPosition) -> None:

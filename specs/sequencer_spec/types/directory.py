@@ -7,7 +7,7 @@ from typing import Annotated
 
 from sequencer_spec.encoding import U32, U64, Pattern, Range, require
 from sequencer_spec.signatures import is_valid_public_key, verify
-from sequencer_spec.types.genesis import DATA_VM, EVM_VM, GETH_VM, Name, Plugin, Rollup
+from sequencer_spec.types.genesis import DATA_VM, EVM_VM, GETH_VM, Name, Plugin, Rollup, Security
 from sequencer_spec.types.primitives import SYSTEM_NAME, Address, Digest, OptionalL1Address, PublicKey, Signature
 
 OPERATION_VMS = ("amm", "key_value", "transfer")
@@ -25,6 +25,16 @@ class RollupRequest:
     gas_per_second: Annotated[int, Range(0, 50_000_000)] = 0
     funded_address: OptionalL1Address = b""
     recovery_address: OptionalL1Address = b""
+    call_group: Annotated[int, Range(0, 255)] = 0
+    security: Security = Security.ATTESTED
+
+    @property
+    def is_embedded_evm(self) -> bool:
+        return self.vm == EVM_VM and not self.seats
+
+    @property
+    def is_secured(self) -> bool:
+        return self.security != Security.ATTESTED
 
     @property
     def is_ethereum(self) -> bool:
@@ -34,10 +44,15 @@ class RollupRequest:
         is_builtin = self.is_ethereum or self.vm in (DATA_VM, *OPERATION_VMS)
         require(self.name != SYSTEM_NAME, "the name of namespace 0 is reserved")
         require(is_builtin == (self.plugin is None), "exactly the other VMs are plug-ins")
-        require(self.vm != DATA_VM if self.seats else self.vm in (DATA_VM, *OPERATION_VMS), "the kind suits the VM")
+        is_native = self.vm in (EVM_VM, *OPERATION_VMS)
+        require(self.vm != DATA_VM if self.seats else is_native or self.vm == DATA_VM, "the kind suits the VM")
+        require(not self.is_secured or (self.seats and is_native), "validators can run a secured rollup")
+        require(self.security != Security.VALIDITY or self.vm == "transfer", "a validity rollup has the VM transfer")
+        require(not self.call_group or self.is_embedded_evm, "only embedded EVMs have a call group")
         require(bool(self.state_quota) == (not self.seats and self.vm != DATA_VM), "embedded state needs a quota")
-        is_rated = self.gas_per_second >= 4_000_000 if self.is_ethereum else self.gas_per_second == 0
-        require(is_rated, "exactly the Ethereum rollups have a gas rate")
+        has_rate = self.is_secured or (self.is_ethereum and self.seats)
+        is_rated = self.gas_per_second >= 4_000_000 if has_rate else self.gas_per_second == 0
+        require(is_rated, "exactly the external Ethereum rollups and the secured rollups have a gas rate")
         require(not self.funded_address or self.is_ethereum, "only an Ethereum rollup funds an address")
         require({len(self.funded_address), len(self.recovery_address)} <= {0, 20}, "an address has 20 bytes")
 
@@ -71,3 +86,4 @@ class DirectoryEntry:
     rollup: Rollup
     funded_address: OptionalL1Address = b""
     first_height: U64 = 0
+    is_dormant: bool = False

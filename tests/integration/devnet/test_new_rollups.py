@@ -21,7 +21,7 @@ from sequencer.testing.devnet.api import wait_until
 from tests.support.devnet import STOP_TIMEOUT_SECONDS, DevnetProcess, start_devnet
 from tests.support.geth import needs_geth
 
-pytestmark = [pytest.mark.slow, needs_geth]
+pytestmark = pytest.mark.slow
 
 KEY, RECIPIENT = derive_key(0), b"\x77" * 20
 MAX_ATTEMPTS = 200
@@ -90,6 +90,7 @@ def pay_ether(url: str) -> int:
         return int(evm.get_balance("chain", RECIPIENT))
 
 
+@needs_geth
 def test_A53_rollups_register_and_get_a_new_executor_after_pruning(tmp_path: Path) -> None:
     with start_devnet(tmp_path, *OPTIONS) as devnet, ExitStack() as stack, ExitStack() as first:
         genesis = read_genesis(Path(devnet.ready["genesis"]))
@@ -122,3 +123,37 @@ def test_A53_rollups_register_and_get_a_new_executor_after_pruning(tmp_path: Pat
             wait_for_height(light, client.get_status().height)
             receipt, names = light.verify_receipt(proof, bundle_id), light.sync_rollups()
         assert [names.get_rollup(each).name for each in receipt.rollups] == ["ledger", "alpha", "news"]
+
+
+def test_A53_embedded_and_secured_rollups_register_and_a_seat_is_transferred(tmp_path: Path) -> None:
+    options = "--validators", "1", "--rollups", "alpha,old:evm", "--epoch-seconds", "1", "--param", "challenge_ms=500"
+    with start_devnet(tmp_path, *options, "--param", "challenge_heights=1") as devnet, ExitStack() as stack:
+        url = devnet.ready["validators"][0]["rpc"]
+        client = stack.enter_context(SyncClient(url, read_genesis(Path(devnet.ready["genesis"]))))
+        evm = stack.enter_context(SyncEvmClient(url))
+        alice = Account(client.get_dev_accounts()[0].seed)
+        evm.transact(Call("old", RECIPIENT, key=KEY, value=1))
+        for command in (
+            f"register chain --vm evm --call-group 1 --fund 0x{get_address(KEY).hex()}",
+            "register safe --vm transfer --executors 1 --security optimistic",
+            "transfer-seat safe --to alice",
+            "renew chain --wait",
+        ):
+            devnet.run_json("rollup", *command.split(), "--key", "bob")
+        assert pay_ether(url) == 1
+        with SyncEvmClient(url) as evm:
+            evm.send_bundle(
+                [Call(name, RECIPIENT, key=KEY, value=1, gas=30_000) for name in ("old", "chain")],
+                encrypt=True,
+                payer=alice,
+            )
+            assert evm.get_balance("chain", RECIPIENT) == 2
+            assert evm.request("old", "eth_call", {"to": "0x" + RECIPIENT.hex()}, "0x1") == "0x"
+
+        stack.enter_context(run_executor(devnet, "safe", tmp_path / "safe", "--wait"))
+        assert client.sync_rollups().get_rollup_by_name("safe").seat_accounts == (alice.address,)
+        client.bond(alice, client.genesis.parameters.executor_bond)
+        send = operation("send", 4, "gold", alice.address, 7)
+        client.transact(BundleBuilder(client.genesis).add_leg("alpha", alice, [send]), alice)
+        height = client.get_status().height
+        wait_until(lambda: (client.get_status().rollups[-1].final_height or 0) >= height, 60, "a final step")

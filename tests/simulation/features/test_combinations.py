@@ -28,7 +28,11 @@ def test_300_seeds_have_every_pair_of_features_and_the_first_20_have_every_featu
 def test_turning_a_feature_off_removes_only_the_features_that_require_it() -> None:
     full, reduced = SimulationOptions(**MIXED), SimulationOptions(**{**MIXED, "epochs": "never"})
     for seed in range(50):
-        assert set(reduced.list_features(seed)) == set(full.list_features(seed)) - {"epochs", "l1"}
+        assert set(reduced.list_features(seed)) == set(full.list_features(seed)) - {
+            "epochs",
+            "l1",
+            "hostile_registrant",
+        }
 
 
 @pytest.mark.parametrize(("validators", "byzantine"), [(4, 0), (7, 1)])
@@ -90,3 +94,14 @@ def test_states_stay_in_the_database_across_epochs_and_new_seats() -> None:
     simulation = Simulation(1, SimulationOptions(faults=(), stored_states="always", epochs="always"))
     assert simulation.run().violations == ()
     assert all(node.replica and node.replica.engine.storage is node.store.states for node in simulation.nodes)
+
+
+@pytest.mark.slow
+@needs_engine
+def test_I31_hostile_registrant_does_no_harm_and_an_unpaid_check_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
+    options = SimulationOptions(faults=(), hostile_registrant="always")
+    result = run_seed(0, options)
+    assert result.violations == ()
+    assert {"hostile_backlog", "hostile_votes", "hostile_assertions", "rollups_dormant"} <= result.fired.keys()
+    monkeypatch.setattr("sequencer.execution.engine.executed_state.ExecutedState.is_waiting_on", lambda *_: True)
+    assert run_seed(0, options).violations[0].rule == "I31"

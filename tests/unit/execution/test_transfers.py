@@ -87,6 +87,7 @@ def test_A19_dead_and_full_destination_delays_no_other_and_is_served_after_a_res
     parameters = replace(EXTERNAL_GENESIS.parameters, max_pending_items_per_rollup=8, max_joint_bundles_per_rollup=8)
     chain = ExternalHarness(dataclasses.replace(EXTERNAL_GENESIS, parameters=parameters), runs=frozenset({DELTA}))
     chain.run(*(chain.bundle(make_leg(DELTA)) for _ in range(8)))
+    assert len(chain.run(chain.bundle(send(DELTA, 2))).appended) == 2  # This room is reserved for deliveries.
     assert not chain.run(*(chain.bundle(send(DELTA, 16)) for _ in range(MAX_IN_FLIGHT // 16))).appended
     unrelated, excess = chain.bundle(send(BETA)), chain.bundle(send(DELTA))
     assert [each.reason for each in chain.run(unrelated, excess).results] == ["", "TRANSFERS_FULL", ""]
@@ -94,7 +95,7 @@ def test_A19_dead_and_full_destination_delays_no_other_and_is_served_after_a_res
     chain.restart()
     chain.run_until(1 + DECIDE_WITHIN)
     chain.run(excess)
-    assert chain.get_balance(DELTA, BOB) == BALANCE + MAX_IN_FLIGHT + 1
+    assert chain.get_balance(DELTA, BOB) == BALANCE + MAX_IN_FLIGHT + 3
     assert_conserved(chain)
 
 

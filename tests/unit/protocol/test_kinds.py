@@ -83,8 +83,8 @@ class Network:
 def try_registration(example: str) -> bool:
     network = Network(example)
     model = network.rollup
-    quota, rate = min(model.state_quota, QUOTA_UNIT), model.gas_per_second if model.chain_id else 0
-    request = RollupRequest("new", model.vm, model.seat_accounts, model.plugin, quota, rate)
+    quota, rate = min(model.state_quota, QUOTA_UNIT), model.gas_per_second
+    request = RollupRequest("new", model.vm, model.seat_accounts, model.plugin, quota, rate, security=model.security)
     try:
         bundle = BundleBuilder(network.genesis).add_rollup(network.account, request).build(network.account, 0, 0)
     except DecodeError:

@@ -207,7 +207,10 @@ export function decodeGenesis(data: Uint8Array): Genesis {
   };
 }
 
-const directory = c.list(c.struct({ rollup, fundedAddress: c.bytes(0, 20), firstHeight: c.u64 }), 256);
+const directory = c.list(
+  c.struct({ rollup, fundedAddress: c.bytes(0, 20), firstHeight: c.u64, isDormant: c.bool }),
+  4000,
+);
 
 /** Returns the rollups of an encoded directory (A50), without their initial states. Verify its hash first. */
 export const decodeDirectory = (data: Uint8Array): Rollup[] =>

@@ -43,7 +43,7 @@ export const parameters = c.refine(
     stakeUnit: range(1, 10 ** 15),
     unbondingMs: range(1, 2 ** 48),
     jailMinViews: range(1, 1_000_000_000),
-    rollupDeposit: c.u64,
+    rollupRent: c.u64,
     executorBond: range(1, 10 ** 15),
     challengeMs: range(1, 2 ** 48),
     challengeHeights: range(1, 1_000_000_000),

@@ -3,7 +3,6 @@
 `sequencer.protocol.chain.directory` lists the keys that clients read. In addition, the system state has:
 
     rollups                   the number of registered rollups
-    rollup_quotas             the sum of their state quotas
     rollup_chain/<chain id>   the id of a registered Ethereum rollup
     key/executor/<hex key>    the account that has set this key
     directory_epoch           the latest epoch for which an operation has changed the directory
@@ -11,44 +10,64 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+from functools import cached_property
+
 from msgspec import structs
 
+from sequencer.execution.atomicity.system import rent, seats, system_state
 from sequencer.execution.atomicity.system.stake_operations import parse_encoded
 from sequencer.execution.staking import ledger
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.directory import (
     DIRECTORY_KEY,
+    MAX_DIRECTORY_ENTRIES,
     NO_KEY,
     DirectoryEntry,
     ExecutorKey,
     Listing,
     RollupRequest,
-    SeatKeys,
     amend_genesis,
     derive_chain_id,
     hash_directory,
     list_entries,
+    make_dormant_key,
     make_listing_key,
+    make_paid_key,
     make_rollup_name_key,
-    make_seat_key,
     make_start_key,
 )
-from sequencer.protocol.chain.genesis import MAX_ROLLUPS, Genesis, Rollup
+from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.chain.staking import KeyRole
 from sequencer.protocol.codec import U32_MAX, decode, encode
-from sequencer.protocol.items.assets import BURNED_KEY, make_fee_balance_key
-from sequencer.protocol.items.bundle import REGISTER, SET_EXECUTOR
-from sequencer.protocol.primitives import Epoch, ReadState, RollupId
+from sequencer.protocol.items.assets import sum_assets
+from sequencer.protocol.items.bundle import REGISTER, RENEW, SET_EXECUTOR, TRANSFER_SEAT
+from sequencer.protocol.items.leaves import ExecutionEntry
+from sequencer.protocol.items.payments import AMOUNT_LIMIT
+from sequencer.protocol.primitives import Address, Epoch, ReadState, RollupId
 from sequencer.protocol.state.journal import Journal
-from sequencer.vm.builtin.context import LegContext, OperationTable, Revert, Value
+from sequencer.vm.builtin.context import (
+    LegContext,
+    OperationTable,
+    Revert,
+    Value,
+    expect_count,
+    parse_address,
+    parse_argument,
+)
 
-_COUNT_KEY, _QUOTAS_KEY, _CHANGED_KEY = "rollups", "rollup_quotas", "directory_epoch"
+_COUNT_KEY, _CHANGED_KEY = "rollups", "directory_epoch"
 
 
 def make_directory_operations(genesis: Genesis) -> OperationTable:
     """Return the operations of the system VM that change the directory."""
     operations = _Operations(genesis.original)
-    return {REGISTER: operations.register, SET_EXECUTOR: operations.set_executor}
+    return {
+        REGISTER: operations.register,
+        SET_EXECUTOR: operations.set_executor,
+        RENEW: operations.renew,
+        TRANSFER_SEAT: operations.transfer_seat,
+    }
 
 
 class _Operations:
@@ -63,51 +82,73 @@ class _Operations:
 
     def register(self, context: LegContext, arguments: tuple[Value, ...]) -> None:
         request: RollupRequest = parse_encoded(arguments, RollupRequest)
-        system, balance_key = context.journal, make_fee_balance_key(context.signer)
-        rules = self._genesis.registration
-        if rules.accounts is not None and context.signer not in rules.accounts:
-            raise Revert("NOT_ALLOWED", "an account that the genesis allows to register", f"0x{context.signer.hex()}")
-        deposit, count = request.compute_deposit(self._genesis.parameters), system.get_amount(_COUNT_KEY)
-        if (balance := system.get_amount(balance_key)) < deposit:
-            raise Revert("INSUFFICIENT", f"a fee balance of at least {deposit} after the fee", str(balance))
+        system = context.journal
+        self._check_allowed(request, context.signer)
+        count = system.get_amount(_COUNT_KEY)
         rollup = self._genesis.rollups[-1].id + count + 1
-        if len(self._rollups) + count >= MAX_ROLLUPS or rollup > U32_MAX:
-            raise Revert("DIRECTORY_FULL", f"fewer than {MAX_ROLLUPS} rollups and a free id", "a full directory")
+        if len(self._rollups) + count >= MAX_DIRECTORY_ENTRIES or rollup > U32_MAX:
+            raise Revert("DIRECTORY_FULL", f"fewer than {MAX_DIRECTORY_ENTRIES} rollups and a free id", "none left")
         if request.name in self._names or system.get(make_rollup_name_key(request.name)):
             raise Revert("NAME_TAKEN", "a name that no rollup has", request.name)
-        if request.state_quota > (free := rules.state_bytes - system.get_amount(_QUOTAS_KEY)):
-            raise Revert("QUOTA_FULL", f"a state quota of at most {free} bytes, or seats", str(request.state_quota))
         chain_id = derive_chain_id(self._genesis.network_id, rollup, context.signer) if request.supports.ethereum else 0
         if chain_id:
             if chain_id in self._chain_ids or system.get(f"rollup_chain/{chain_id}"):
                 raise Revert("CHAIN_ID_TAKEN", "a new chain id, which another payer would get", str(chain_id))
             system.set(f"rollup_chain/{chain_id}", rollup)
-        system.add(balance_key, -deposit)
-        system.add(BURNED_KEY, deposit)
+        rent.pay_rent(context, self._genesis, rollup, request)
         system.add(_COUNT_KEY, 1)
-        system.add(_QUOTAS_KEY, request.state_quota)
         system.set(make_rollup_name_key(request.name), rollup)
         system.set(make_listing_key(rollup), encode(Listing(request, chain_id)))
         system.set(_CHANGED_KEY, system.get_amount(ledger.EPOCH_KEY) + 1)
 
+    def _check_allowed(self, request: RollupRequest, payer: Address) -> None:
+        rules, supports = self._genesis.registration, request.supports
+        if rules.accounts is not None and payer not in rules.accounts:
+            raise Revert("NOT_ALLOWED", "an account that the genesis allows to register", f"0x{payer.hex()}")
+        if request.call_group and request.call_group not in rules.call_groups:
+            raise Revert("NOT_ALLOWED", "no call group, or one that the genesis has opened", str(request.call_group))
+        if request.funded_address and supports.bridge and self._genesis.l1 is not None:
+            raise Revert("NOT_ALLOWED", "no funded address, because ether comes from the L1", "a funded address")
+        if supports.steps and not rules.gas_per_second:
+            raise Revert("NOT_ALLOWED", "an attested rollup, because the genesis provides no gas", supports.name)
+        if supports.validity_proofs and self._largest_supply >= AMOUNT_LIMIT:
+            raise Revert("NOT_ALLOWED", f"no validity proofs, because a supply reaches {AMOUNT_LIMIT}", supports.name)
+
+    @cached_property
+    def _largest_supply(self) -> int:
+        return max(sum_assets(entry for each in self._genesis.rollups for entry in each.state).values(), default=0)
+
+    def renew(self, context: LegContext, arguments: tuple[Value, ...]) -> None:
+        expect_count(arguments, 1)
+        rollup = parse_argument(arguments, 0, int)
+        if (listing := _read_listing(context.journal.get, rollup)) is None:
+            raise Revert("BAD_ARGUMENT", "the id of a registered rollup", str(rollup))
+        rent.pay_rent(context, self._genesis, rollup, listing.request)
+
+    def transfer_seat(self, context: LegContext, arguments: tuple[Value, ...]) -> None:
+        expect_count(arguments, 3)
+        rollup, seat = parse_argument(arguments, 0, int), parse_argument(arguments, 1, int)
+        account, system = parse_address(arguments, 2), context.journal
+        seats.offer(system, self._find_seat(system, rollup, seat), seat, account, context.signer)
+
+    def _find_seat(self, system: Journal, rollup_id: RollupId, seat: int) -> Rollup:
+        rollup = self._rollups.get(rollup_id)
+        if rollup is None and (entry := _read_registered(system.get, rollup_id)) is not None:
+            rollup = entry.rollup
+        if rollup is None or seat >= len(rollup.executors):
+            raise Revert("UNKNOWN_SEAT", "a seat of an external rollup", f"seat {seat} of rollup {rollup_id}")
+        return seats.fill_seats(system.get, rollup, system.get_amount(ledger.EPOCH_KEY))
+
     def set_executor(self, context: LegContext, arguments: tuple[Value, ...]) -> None:
         new: ExecutorKey = parse_encoded(arguments, ExecutorKey)
-        system, rollup = context.journal, self._rollups.get(new.rollup)
-        if rollup is None and (entry := _read_registered(system.get, new.rollup)) is not None:
-            rollup = entry.rollup
-        if rollup is None or new.seat >= len(rollup.executors):
-            raise Revert("UNKNOWN_SEAT", "a seat of an external rollup", f"seat {new.seat} of rollup {new.rollup}")
-        if (owner := rollup.executors[new.seat].account or b"") != context.signer:
-            raise Revert("NOT_ALLOWED", f"the seat's account 0x{owner.hex()}", f"0x{context.signer.hex()}")
+        system = context.journal
+        seats.set_key(system, self._find_seat(system, new.rollup, new.seat), new, context.signer)
         record_key = make_executor_record_key(new.public_key)
         consensus_key = ledger.make_record_key(KeyRole.CONSENSUS, new.public_key)
         if new.public_key in self._keys or system.get(record_key) or system.get(consensus_key):
             raise Revert("KEY_TAKEN", "a key that no executor or validator has ever had", f"0x{new.public_key.hex()}")
-        epoch = system.get_amount(ledger.EPOCH_KEY)
-        current = read_seat(system.get, rollup, new.seat).get_key(epoch)
-        system.set(make_seat_key(new.rollup, new.seat), SeatKeys(current, new.public_key, epoch + 1).to_bytes())
         system.set(record_key, context.signer)
-        system.set(_CHANGED_KEY, epoch + 1)
+        system.set(_CHANGED_KEY, system.get_amount(ledger.EPOCH_KEY) + 1)
 
 
 def make_executor_record_key(public_key: bytes) -> str:
@@ -115,16 +156,25 @@ def make_executor_record_key(public_key: bytes) -> str:
     return f"key/executor/{public_key.hex()}"
 
 
+def _read_listing(read: ReadState, rollup: RollupId) -> Listing | None:
+    data = read(make_listing_key(rollup))
+    return decode(data, Listing, "listing") if isinstance(data, bytes) else None
+
+
 def _read_registered(read: ReadState, rollup: RollupId) -> DirectoryEntry | None:
-    if not isinstance(data := read(make_listing_key(rollup)), bytes):
+    if (listing := _read_listing(read, rollup)) is None:
         return None
-    return decode(data, Listing, "listing").to_entry(rollup, ledger.read_amount(read, make_start_key(rollup)))
+    entry = listing.to_entry(rollup, ledger.read_amount(read, make_start_key(rollup)))
+    if (kept := read(make_dormant_key(rollup))) is None:
+        return entry
+    quota = min(entry.rollup.state_quota, kept) if isinstance(kept, int) else 0
+    return structs.replace(entry, rollup=structs.replace(entry.rollup, state_quota=quota), is_dormant=True)
 
 
-def read_seat(read: ReadState, rollup: Rollup, seat: int) -> SeatKeys:
-    """Return a seat's keys. One whose account has set none has the key that `rollup` lists."""
-    data = read(make_seat_key(rollup.id, seat))
-    return SeatKeys.from_bytes(data) if isinstance(data, bytes) else SeatKeys(newest=rollup.executors[seat].public_key)
+def read_dormant_entry(read: ReadState, rollup: RollupId) -> ExecutionEntry | None:
+    """Return the last certified roots of a dormant external rollup, which are not under the exec root (A53)."""
+    data = read(make_dormant_key(rollup))
+    return decode(data, ExecutionEntry, "entry") if isinstance(data, bytes) else None
 
 
 def list_rollups(read: ReadState, genesis: Genesis, epoch: Epoch) -> list[tuple[DirectoryEntry, bool]]:
@@ -133,28 +183,47 @@ def list_rollups(read: ReadState, genesis: Genesis, epoch: Epoch) -> list[tuple[
     ids = range(first_id, first_id + ledger.read_amount(read, _COUNT_KEY))
     found = []
     for entry in (*list_entries(genesis.original), *filter(None, (_read_registered(read, each) for each in ids))):
-        rollup = entry.rollup
-        keys = (read_seat(read, rollup, seat).get_key(epoch) for seat in range(len(rollup.executors)))
-        seats = tuple(structs.replace(each, public_key=key) for each, key in zip(rollup.executors, keys, strict=True))
-        has_started = rollup.id < first_id or entry.first_height > 0
-        found.append((structs.replace(entry, rollup=structs.replace(rollup, executors=seats)), has_started))
+        has_started = entry.rollup.id < first_id or entry.first_height > 0
+        found.append((structs.replace(entry, rollup=seats.fill_seats(read, entry.rollup, epoch)), has_started))
     return found
 
 
-def record_directory(system: Journal, genesis: Genesis, closing: BlockHeader) -> None:
-    """Start the rollups whose seats all have keys, and record the next epoch's directory if it may have changed."""
-    if system.get_amount(_CHANGED_KEY) != closing.epoch + 1:
-        return
-    directory = []
+def record_directory(
+    system: Journal, genesis: Genesis, closing: BlockHeader, entries: Mapping[RollupId, ExecutionEntry]
+) -> list[RollupId]:
+    """Record the next epoch's directory, and return the rollups that start. `entries` has the certified roots."""
+    if not system.get(_CHANGED_KEY):
+        return []
+    for entry, _ in list_rollups(system.get, genesis, closing.epoch + 1):
+        seats.complete_transfers(system, entry.rollup, closing)
+        _check_rent(system, entry, closing, entries)
+    directory, started = [], []
     for entry, has_started in list_rollups(system.get, genesis, closing.epoch + 1):
         # mutant: rollup_starts_with_vacant_seat
         is_staffed = all(each.public_key != NO_KEY for each in entry.rollup.executors)
         if has_started:
             directory.append(entry)
-        elif is_staffed:
+        elif is_staffed and system.get(make_paid_key(entry.rollup.id)):
             system.set(make_start_key(entry.rollup.id), closing.height + 1)
             directory.append(structs.replace(entry, first_height=closing.height + 1))
+            started.append(entry.rollup.id)
     system.set(DIRECTORY_KEY, hash_directory(encode(directory)))
+    return started
+
+
+def _check_rent(
+    system: Journal, entry: DirectoryEntry, closing: BlockHeader, entries: Mapping[RollupId, ExecutionEntry]
+) -> None:
+    """Make a rollup dormant if its rent has run out, and end its dormancy if it has been renewed."""
+    rollup = entry.rollup.id
+    if (paid_ms := system.get_amount(make_paid_key(rollup))) > closing.time_ms:
+        system.set(make_dormant_key(rollup), None)
+    elif paid_ms and (listing := _read_listing(system.get, rollup)):
+        if kept := rent.release(system, rollup, listing.request):
+            system.set(make_dormant_key(rollup), kept)
+        elif entry.first_height and not entry.is_dormant:
+            system.set(make_dormant_key(rollup), entries[rollup].to_bytes())
+            system_state.set_suspension(system, rollup, closing.height)
 
 
 def read_amended_genesis(read: ReadState, genesis: Genesis) -> Genesis:

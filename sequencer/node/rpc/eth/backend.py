@@ -117,6 +117,8 @@ class EvmBackend:
 
     async def read_state_at(self, rollup: RollupId, height: Height) -> StateTree | None:
         """Like `read_state`, for the state after one of the sequencer's heights."""
+        if height + 1 < self._replica.engine.genesis.get_first_height(rollup):
+            return None
         state = self._replica.engine.find_evm_state(rollup, height)
         if state is not None or self._archive is None:
             return state

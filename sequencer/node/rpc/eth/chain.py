@@ -87,7 +87,7 @@ class Chain:
     def __init__(
         self,
         backend: EvmBackend,
-        genesis: Genesis,
+        get_genesis: Callable[[], Genesis],
         rollup: Rollup,
         limits: RpcLimits,
         pool: Pool | None = None,
@@ -95,7 +95,8 @@ class Chain:
     ) -> None:
         """The `pool` defaults to the node's mempool. Without `open_pending`, the tag `pending` means the head."""
         self.backend = backend
-        self.genesis = genesis
+        self._get_genesis, genesis = get_genesis, get_genesis()
+        self._peers: tuple[Genesis, dict[int, Chain]] | None = None
         self.rollup = rollup
         self.limits = limits
         self.pool = pool or MempoolView(backend, rollup)
@@ -128,11 +129,19 @@ class Chain:
     def head(self) -> Header:
         return self.backend.get_head(self.rollup.id)
 
-    @cached_property
+    @property
+    def genesis(self) -> Genesis:
+        """The one with the current directory, because rollups can join the call group."""
+        return self._get_genesis()
+
+    @property
     def peers(self) -> dict[int, Chain]:
         """The other chains of this one's call group, by chain id."""
-        others = filter(self.rollup.can_call, self.genesis.rollups)
-        return {each.chain_id: Chain(self.backend, self.genesis, each, self.limits) for each in others}
+        if self._peers is None or self._peers[0] is not self.genesis:
+            others = filter(self.rollup.can_call, self.genesis.rollups)
+            chains = {each.chain_id: Chain(self.backend, self._get_genesis, each, self.limits) for each in others}
+            self._peers = self.genesis, chains
+        return self._peers[1]
 
     @cached_property
     def _genesis_state(self) -> StateTree:

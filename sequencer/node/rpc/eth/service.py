@@ -122,7 +122,7 @@ class EthereumService:
     def _make_embedded(self, rollup: Rollup) -> Endpoint:
         node, limits, miner = self._node, self._config.limits, self._miner
         pool = DevelopmentPool(self._backend, rollup, miner) if miner else None
-        chain = Chain(self._backend, node.genesis, rollup, limits, pool, miner.open_pending if miner else None)
+        chain = Chain(self._backend, lambda: node.genesis, rollup, limits, pool, miner.open_pending if miner else None)
         endpoint = Endpoint(node, source := LocalSource(node, chain))
         endpoint.add_chain(source, list_chain_methods(node))
         endpoint.add_pool(chain.pool, partial(submission.send_transaction, self._submit, chain), limits)
@@ -139,7 +139,7 @@ class EthereumService:
         gateway = Gateway(node, self._backend, rollup, role.gateway_signer, self._find_source, role.home, role.disk)
         self._gateway = gateway
         if role.client is None:
-            chain = Chain(self._backend, node.genesis, rollup, limits, gateway)
+            chain = Chain(self._backend, lambda: node.genesis, rollup, limits, gateway)
             gateway.source = local = LocalSource(node, chain)
             endpoint = Endpoint(node, local)
             endpoint.add_chain(local, list_chain_methods(node))

@@ -114,7 +114,9 @@ async def describe_bundle(chain: Chain, trace: BundleTrace) -> api.BundleReport 
     """Return the status of a bundle or plain transaction and its legs, or None if a test control has undone it."""
     await chain.backend.wait_until_stored()  # The client may next ask for the receipts or the new state.
     if chain.has_controls and trace.evm_bundle and trace.evm_receipts:
-        first = Chain(chain.backend, chain.genesis, chain.genesis.get_rollup(trace.evm_bundle.rollups[0]), chain.limits)
+        first = Chain(
+            chain.backend, lambda: chain.genesis, chain.genesis.get_rollup(trace.evm_bundle.rollups[0]), chain.limits
+        )
         if await first.find_block(trace.evm_bundle.transactions[0].hash) is None:
             return None
     legs: list[api.LegReport] = []

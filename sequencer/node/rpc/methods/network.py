@@ -12,12 +12,13 @@ from sequencer.api.results.rollups import DirectoryResponse, GenesisResponse, Li
 from sequencer.api.results.status import StatusResponse
 from sequencer.api.results.validators import EvidenceInfo, HostInfo, ValidatorInfo, ValidatorsResponse, ViewInfo
 from sequencer.execution.atomicity.audit import Dispute
-from sequencer.execution.atomicity.system.directory import list_rollups, read_seat
+from sequencer.execution.atomicity.system.directory import list_rollups
+from sequencer.execution.atomicity.system.seats import read_offer, read_seat
 from sequencer.execution.staking import ledger
 from sequencer.execution.staking.committees import read_epoch_start
 from sequencer.node.http.cpu_budget import run_metered_thread
 from sequencer.node.rpc.dispatch import CallContext, handles
-from sequencer.protocol.chain.directory import NO_KEY, list_entries
+from sequencer.protocol.chain.directory import NO_KEY, list_entries, make_paid_key
 from sequencer.protocol.chain.epoch_change import EpochChange
 from sequencer.protocol.chain.evidence import Evidence, encode_evidence
 from sequencer.protocol.chain.genesis import Genesis
@@ -122,10 +123,15 @@ async def get_directory(call: CallContext, params: NoParams) -> DirectoryRespons
     for entry, has_started in list_rollups(read, genesis, epoch):
         rollup, seats = entry.rollup, []
         for index, seat in enumerate(rollup.executors):
-            keys = (None if key == NO_KEY else key for key in (seat.public_key, read_seat(read, rollup, index).newest))
-            seats.append(SeatInfo(seat.name, seat.account or seat.public_key, *keys))
+            key, next_key = (
+                None if key == NO_KEY else key for key in (seat.public_key, read_seat(read, rollup, index).newest)
+            )
+            seats.append(
+                SeatInfo(seat.name, seat.account or seat.public_key, key, next_key, *read_offer(read, rollup.id, index))
+            )
         fields = rollup.chain_id or None, entry.first_height if has_started else None, tuple(seats)
-        rollups.append(ListedRollup(rollup.id, rollup.name, rollup.vm, rollup.kind, *fields))
+        rent = ledger.read_amount(read, make_paid_key(rollup.id)) or None, entry.is_dormant
+        rollups.append(ListedRollup(rollup.id, rollup.name, rollup.vm, rollup.kind, *fields, *rent))
     call.charge(sum(1 + len(each.seats) for each in rollups) // SEATS_PER_UNIT)
     end_ms = read_epoch_start(read, genesis, epoch).time_ms + genesis.parameters.epoch_ms
     directory = encode(list_entries(genesis)) if genesis.directory_digest else b""

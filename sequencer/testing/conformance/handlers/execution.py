@@ -92,7 +92,8 @@ class _Chain:
         return {self.names[each]: _render_state(self.engine.get_state(each)) for each in namespaces}
 
     def render_roots(self) -> dict[str, Json]:
-        return {name: _render_roots(self.engine.get_committed_entry(each)) for each, name in self.names.items()}
+        entries = (each.entry for each in self.engine.capture_snapshot().namespaces)
+        return {self.names[each.namespace]: _render_roots(each) for each in entries}
 
     def render_commitment(self) -> Json:
         fields = "batch_root pending_root outcome_root exec_root claims_root next_validators_hash digest"

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
-from itertools import count, zip_longest
+from itertools import zip_longest
 from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import asdict, astuple
@@ -20,7 +20,7 @@ from sequencer.execution.staking.ledger import read_amount, read_stake
 from sequencer.execution.staking.slashing import SLASHINGS_KEY, read_slashings
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate
-from sequencer.protocol.chain.directory import Listing, make_listing_key
+from sequencer.protocol.chain.directory import RollupRequest
 from sequencer.protocol.codec import decode
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.item import CheckedItem
@@ -30,7 +30,7 @@ from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.simulation.checkers.assets import AssetChecker
 from sequencer.testing.simulation.checkers.history import RunHistory, format_value
 from sequencer.testing.simulation.log_fuzzer.checks import find_markers
-from sequencer.testing.simulation.reference import ReferenceInterpreter
+from sequencer.testing.simulation.reference import ReferenceInterpreter, translate_back
 from sequencer.testing.simulation.runtime.node import Observer
 
 if TYPE_CHECKING:
@@ -171,6 +171,7 @@ class AtomicityChecker(Observer):
         self._counts = counts
         self._height = 0
         genesis = history.genesis
+        self._reference, self._rents = reference, 0
         self._initial_fee_total = sum(amount for _, amount in genesis.fee_balances)
         self._initial_fee_total += genesis.committee.total_power * genesis.parameters.stake_unit
         self._initial_fee_total += sum(map_genesis_bonds(genesis).values())
@@ -186,6 +187,7 @@ class AtomicityChecker(Observer):
             self._fees.update((result.item_id, result.fee) for result in block.results if result.fee)
             self._fees.update((decision.item_id, decision.fee) for decision in block.decisions)
             self._count_bundles(block)
+            self._count_rents()
             self._pending += [result.item_id for result in block.results if result.status is Status.PENDING]
             decided = {decision.item_id for decision in block.decisions}
             self._pending = [item_id for item_id in self._pending if item_id not in decided]
@@ -200,6 +202,19 @@ class AtomicityChecker(Observer):
             if bundle is not None and len(bundle.legs) > 1:
                 name = "bundles_committed" if result.status is Status.COMMIT else "bundles_aborted"
                 self._counts[name] += 1
+
+    def _count_rents(self) -> None:
+        reference = self._reference
+        for bundle in (each.bundle for each in reference.decided if each.item_id in reference.committed):
+            for operation in bundle.legs[0].operations if bundle and bundle.is_system else ():
+                match operation.name, operation.arguments:
+                    case "register", (bytes(data),):
+                        request = decode(data, RollupRequest, "request")
+                    case "renew", (int(rollup),):
+                        request = translate_back(reference.directory.requests[rollup], RollupRequest)
+                    case _:
+                        continue
+                self._rents += request.compute_rent(self._history.genesis.parameters)
 
     def _check_results(self, engine: ExecutionEngine, block: ExecutedBlock) -> None:
         statuses = dict.fromkeys(self._pending, Status.PENDING) | {
@@ -226,12 +241,7 @@ class AtomicityChecker(Observer):
         fee_total = sum(map(engine.get_fee_balance, accounts)) + sum(each.bonded + each.unbonding for each in stakes)
         fee_total += sum(each.amount - each.reward for each in slashings)
         fee_total += read_amount(read, "upload_deposits") + self._uploads.forfeited
-        fee_total -= sum(each.paid_rewards for each in self._secured.values())
-        genesis = self._history.genesis
-        for rollup in count(genesis.rollups[-1].id + 1):
-            if not isinstance(listing := read(make_listing_key(rollup)), bytes):
-                break
-            fee_total += decode(listing, Listing, "listing").request.compute_deposit(genesis.parameters)
+        fee_total += self._rents - sum(each.paid_rewards for each in self._secured.values())
         if (total := fee_total + sum(self._fees.values())) != self._initial_fee_total:
             detail = f"fee balances, stakes and burned fees should add up to {self._initial_fee_total}, not {total}"
             self._history.report_shared("A17", engine.height, detail)

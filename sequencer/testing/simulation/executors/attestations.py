@@ -7,6 +7,7 @@ from sequencer.protocol.host.events import Event
 from sequencer.protocol.items.attestation import Attestation, HeartbeatAttestation, RootAttestation, VerdictAttestation
 from sequencer.protocol.primitives import Digest, Height
 from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.replica.attestation.attestation_pool import IDLE_HEIGHTS
 from sequencer.replica.replica import Replica
 from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.executors.behaviours import Executor
@@ -50,6 +51,9 @@ class AttestationChecker(Observer):
             return  # The executor may have had no seat in the epoch that this block ends (A52).
         if node.geth is not None:
             return  # It signs once its geth has built the sealed blocks (A38).
+        genesis, idle = replica.engine.genesis, height - replica.engine.get_active_height(rollup)
+        if rollup in genesis.dormant_rollups or (genesis.get_first_height(rollup) and idle >= IDLE_HEIGHTS):
+            return  # It may have used its allowance (A14).
         kinds = {type(each) for each in signed if each.number == height}
         if replica.engine.is_suspended(rollup) and height % 2 == 0 and HeartbeatAttestation not in kinds:
             self._history.report("A13", height, node.index, "signed no heartbeat for a suspended rollup")

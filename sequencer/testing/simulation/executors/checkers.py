@@ -16,6 +16,7 @@ from sequencer.protocol.results.executed import Decision, ExecutedBlock
 from sequencer.testing.simulation.checkers.history import Difference, RunHistory, list_differences
 from sequencer.testing.simulation.clients import RETRY_US, Clients
 from sequencer.testing.simulation.executors.behaviours import Executor
+from sequencer.testing.simulation.executors.hostile import HOSTILE
 from sequencer.testing.simulation.executors.workload import make_marked_leg
 from sequencer.testing.simulation.log_fuzzer.checks import MARKER, State, find_markers
 from sequencer.testing.simulation.reference import ReferenceInterpreter
@@ -75,6 +76,7 @@ class ExecutorChecker(Observer):
                 self._markers.update(find_markers(self._bundles[decision.item_id]))
         self.counts["false_verdicts_certified"] = len(reference.false_verdicts)
         self.counts["rollups_frozen"] = len(reference.frozen)
+        self._compromised |= {each.id for each in reference.network.rollups if each.name.startswith(HOSTILE)}
         if any(rollup not in self._compromised for _, rollup in reference.false_verdicts):
             self._history.report_shared("A9", height, "an honest majority certified a false verdict")
         live = reference.network.item_rules.executor_sets.keys() - reference.frozen.keys()
@@ -186,7 +188,8 @@ class RecoveryChecker(Observer):
         keys = {key for executors in sets.values() for key in executors.public_keys}
         seated = (node for node in self._honest if node.identity.signer.public_key in keys)
         able = Counter(node.identity.rollup for node in seated if self._can_sync(node))
-        return [rollup for rollup, count in able.items() if count >= sets[rollup].threshold]
+        dormant = self._reference.network.dormant_rollups
+        return [rollup for rollup, count in able.items() if count >= sets[rollup].threshold and rollup not in dormant]
 
     def _find_probed(self) -> list[RollupId]:
         """Leave out the Ethereum and validity rollups, which cannot run a probe's operations."""

@@ -10,10 +10,11 @@ from sequencer.protocol.chain.directory import QUOTA_UNIT, RollupRequest, make_e
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.kinds import DATA_VM
 from sequencer.protocol.codec import encode
-from sequencer.protocol.items.bundle import REGISTER, SET_EXECUTOR, Bundle, Leg, Operation
+from sequencer.protocol.items.bundle import REGISTER, RENEW, SET_EXECUTOR, Bundle, Leg, Operation
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE
 from sequencer.replica.attestation.attester import ExecutorIdentity
 from sequencer.testing.simulation.allocation import REKEYED_ROLLUP
+from sequencer.testing.simulation.executors.hostile import HOSTILE
 from sequencer.testing.simulation.executors.workload import make_marked_leg
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.runtime.node import SimulatedNode
@@ -23,7 +24,7 @@ from sequencer.testing.simulation.workload import ASSETS, FOREVER, Workload
 
 NONCE_KEY = 3
 """Neither the workload nor the probes use it."""
-ROLLUP_DEPOSIT = 1_000
+ROLLUP_RENT = 1_000
 
 
 def list_newcomers(genesis: Genesis, scheme: SimulatedScheme) -> list[ExecutorIdentity]:
@@ -55,6 +56,7 @@ class RollupTeam:
         ]
         self._operations = [Operation(REGISTER, (encode(each),)) for each in requests]
         self._operations += [Operation(SET_EXECUTOR, (encode(each),)) for each in rng.sample(keys, len(keys))]
+        self._operations += [Operation(RENEW, (each.rollup,)) for each in newcomers[:1]]
 
     def start(self, nodes: Sequence[SimulatedNode]) -> None:
         """Schedule the first operation."""
@@ -84,7 +86,9 @@ class RollupTeam:
     def _draw_legs(self, key: str) -> list[Leg]:
         """Return legs that move an asset into or out of a new rollup, and publish an entry."""
         founders, account = self._workload.genesis.rollups, self._account
-        started = self._reference.network.rollups[len(founders) :]
+        started = [
+            each for each in self._reference.network.rollups[len(founders) :] if not each.name.startswith(HOSTILE)
+        ]
         legs = [Leg(each.id, account, (), (), (), (key.encode(),)) for each in started if each.supports.entries]
         if ledgers := [each.id for each in started if each.supports.operations]:
             source, target = self._rng.sample((founders[0].id, self._rng.choice(ledgers)), 2)

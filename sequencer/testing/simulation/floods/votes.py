@@ -85,7 +85,7 @@ def attest_unknown_bundles(harness: FloodHarness) -> None:
         harness.receive_attestation(_make_verdict(0, number), 0)
     seats = [(each.id, seat) for each in harness.simulation.genesis.rollups for seat in range(len(each.executors))]
     for index, (rollup, seat) in enumerate(seats):
-        for number in range(1, 100 + MAX_EARLY_WEIGHT // (2 * len(seats) if index else 2)):
+        for number in range(1, 100 + MAX_EARLY_WEIGHT // (2 * len(seats) if index else 1)):
             harness.receive_attestation(replace(_make_verdict(number, 0), rollup=rollup), seat)
         harness.check_bounds()
 

@@ -69,6 +69,8 @@ def list_legs(state: ChainState, item: EvmBundle) -> list[tuple[EvmRollup, Trans
 def check_evm_admission(state: ChainState, entry: LogEntry, item: EvmBundle) -> str:
     """Apply the five checks in order (A31, A43, A44, B8)."""
     legs = list_legs(state, item)
+    if not (entry.is_forced or entry.is_decrypted) and any(map(state.directory.is_dormant, item.rollups)):
+        return "UNKNOWN_ROLLUP"
     if not item.is_plain and item.terms.valid_until < state.block.time_ms // 1_000:
         return "EXPIRED"
     limited = {evm: sum(leg.gas for other, leg in legs if other is evm) for evm, _ in legs if evm.has_controls}
@@ -180,7 +182,8 @@ def seal_blocks(state: ChainState) -> None:
     """Seal a block on each rollup that has transactions or deposits, or whose last block is 2 s old (A33)."""
     for rollup, evm in state.evms.items():
         timestamp = get_timestamp(state, evm)
-        if evm.included or evm.has_deposits or timestamp >= evm.head.timestamp + IDLE_SECONDS:
+        is_due = timestamp >= evm.head.timestamp + IDLE_SECONDS and not state.directory.is_dormant(rollup)
+        if evm.included or evm.has_deposits or is_due:
             state.sealed[rollup] = seal_block(evm, timestamp, compute_gas_excess(state, rollup))
 
 

@@ -8,24 +8,33 @@ from typing import Any
 from eth_hash.auto import keccak
 
 from sequencer_spec.encoding import U32_MAX, encode
+from sequencer_spec.ethereum import EvmTerms
+from sequencer_spec.execution.security.execution import make_true_assertion
 from sequencer_spec.generators.execution.network import (
     ALICE,
     ALPHA,
     BOB,
+    CAROL,
     DELTA,
     EPSILON,
     ZETA,
     make_genesis,
     make_rollup,
 )
-from sequencer_spec.generators.execution.scenario import Scenario, Suite, leg, op, put
-from sequencer_spec.generators.samples import get_key, get_seed
+from sequencer_spec.generators.execution.scenario import Scenario, Suite, fail, leg, op, put
+from sequencer_spec.generators.inbox import deposit
+from sequencer_spec.generators.samples import fill, get_key, get_seed, make_transaction, sign_as_sender
 from sequencer_spec.signatures import sign
+from sequencer_spec.types.attestation import HeartbeatAttestation, RootAttestation
 from sequencer_spec.types.directory import ExecutorKey, RollupRequest, compute_possession_bytes
-from sequencer_spec.types.genesis import Genesis, Plugin, RegistrationRules
+from sequencer_spec.types.genesis import Genesis, Plugin, RegistrationRules, Security
 
 NEW = ZETA + 1
 OPEN = RegistrationRules(None, (1,), 20_000_000, 16 << 30)
+OPTIMISTIC: dict[str, Any] = {"seats": (BOB,), "gas_per_second": 4_000_000, "security": Security.OPTIMISTIC}
+VALIDITY = OPTIMISTIC | {"security": Security.VALIDITY}
+SECURED: dict[str, Any] = {"executor_bond": 1_000_000, "challenge_ms": 1_000, "challenge_heights": 1}
+REFUSED = "NO:system:NOT_ALLOWED@*"
 CONTRACT = bytes(19) + b"\x01"
 STANDARD_STATE = (
     (f"a/{CONTRACT.hex()}", (1).to_bytes(8) + bytes(32) + keccak(b"\x00")),
@@ -35,7 +44,7 @@ STANDARD_STATE = (
 
 def make_network(last_id: int = 0, registration: RegistrationRules = OPEN, **options: Any) -> Genesis:
     """Return a genesis in which bob owns all seats, and every third block closes an epoch."""
-    genesis = make_genesis(has_executors=True, **{"epoch_ms": 3_000, "rollup_deposit": 1_000_000, **options})
+    genesis = make_genesis(has_executors=True, **{"epoch_ms": 3_000, "rollup_rent": 1_000_000, **options})
     rollups = [
         replace(rollup, executors=tuple(replace(each, account=BOB) for each in rollup.executors))
         for rollup in genesis.rollups
@@ -65,7 +74,7 @@ def set_executor(
 @DIRECTORY.case("embedded rollups start with the next epoch", "A50.1 A50.2 A50.3 A51.3 A53.1")
 def _(s: Scenario) -> None:
     register(s, "news", "data")
-    register(s, "notes", "key_value", state_quota=(4 << 20) + 1)
+    register(s, "notes", "key_value", state_quota=(512 << 20) + 1)
     s.advance(2)
     s.bundle(leg(NEW, entries=[b"early"]), expect="UNKNOWN_ROLLUP")
     s.advance(restart=True)
@@ -159,6 +168,12 @@ def _(s: Scenario) -> None:
         ("transfer", {"seats": (BOB,), "funded_address": CONTRACT}),
         ("evm", {"seats": (BOB,), "gas_per_second": gas - 1}),
         ("evm", {"seats": (BOB,), "gas_per_second": gas, "funded_address": b"short"}),
+        ("transfer", {"state_quota": 1, "call_group": 1}),
+        ("transfer", {"state_quota": 1, "gas_per_second": gas, "security": Security.OPTIMISTIC}),
+        ("transfer", {"seats": (BOB,), "security": Security.OPTIMISTIC}),
+        ("counter", {"plugin": plugin, **OPTIMISTIC}),
+        ("geth", OPTIMISTIC),
+        ("amm", VALIDITY),
         ("data", {"seats": (BOB,)}),
         ("data", {"recovery_address": b"short"}),
     ]
@@ -167,7 +182,7 @@ def _(s: Scenario) -> None:
     register(s, "system", "data", "MALFORMED")
 
 
-@DIRECTORY.case("names and state quotas are handed out once", "A51.2", rollup_deposit=1_000)
+@DIRECTORY.case("names and state quotas are handed out once", "A51.2", rollup_rent=1_000)
 def _(s: Scenario) -> None:
     register(s, "alpha", "data", "NO:system:NAME_TAKEN@*")
     register(s, "new", "transfer", seats=(BOB,))
@@ -186,7 +201,7 @@ def _(s: Scenario) -> None:
     register(s, "news", "data", payer=BOB)
 
 
-@DIRECTORY.case("the deposit is due for each seat", "A51.2 A51.3", fee_balances={ALICE: 2_500_000})
+@DIRECTORY.case("the rent is due for each seat", "A51.2 A51.3", fee_balances={ALICE: 2_500_000})
 def _(s: Scenario) -> None:
     register(s, "new", "transfer", "NO:system:INSUFFICIENT@*", seats=(BOB,) * 3)
     register(s, "new", "transfer", seats=(BOB,) * 2)
@@ -242,3 +257,165 @@ def _(s: Scenario) -> None:
     register(s, "news", "data", "STATE_FULL", BOB)
     s.advance(3)
     set_executor(s, DELTA, 0, "second")
+
+
+def _run(s: Scenario, name: str, *arguments: Any, payer: bytes = ALICE, expect: str = "COMMIT") -> None:
+    s.bundle(leg(0, op(name, *arguments), signer=payer), payer=payer, expect=expect)
+
+
+def _pay_ether(s: Scenario, nonce: int, expect: str = "COMMIT") -> None:
+    transaction = sign_as_sender(make_transaction(chain_id=s.state.genesis.get_rollup(NEW).chain_id, nonce=nonce))
+    s.add(encode((7, EvmTerms(0), [transaction.raw])), "a payment on the new chain", expect)
+
+
+@DIRECTORY.case(
+    "an embedded EVM rollup has a gas budget while its rent is paid",
+    "A51.2 A51.4 A53.4 A53.5 A53.6",
+    unbonding_ms=5_000,
+)
+def _(s: Scenario) -> None:
+    register(s, "one", "evm", REFUSED, state_quota=1, call_group=2)
+    register(s, "one", "evm", state_quota=1 << 30, call_group=1, funded_address=make_transaction().sender)
+    register(s, "two", "evm", state_quota=1, call_group=1)
+    register(s, "three", "evm", "NO:system:QUOTA_FULL@*", state_quota=1)
+    s.advance(3)
+    _pay_ether(s, 0)
+    s.advance(3, restart=True)
+    _pay_ether(s, 1, "UNKNOWN_ROLLUP")
+    register(s, "three", "evm", state_quota=1)
+    _run(s, "renew", NEW, payer=BOB)
+    _run(s, "renew", NEW + 1, expect="NO:system:QUOTA_FULL@*")
+    s.advance(3)
+    _pay_ether(s, 1)
+
+
+@DIRECTORY.case("with an L1, the ether of a new chain comes from deposits", "A51.2 A53.4", has_l1=True)
+def _(s: Scenario) -> None:
+    register(s, "one", "evm", REFUSED, state_quota=1 << 20, funded_address=CONTRACT)
+    register(s, "one", "evm", REFUSED, funded_address=CONTRACT, **OPTIMISTIC)
+    register(s, "one", "evm", state_quota=1 << 20)
+    s.advance(3)
+    with s.inbox_range():
+        s.entry(deposit(NEW, bytes(12) + make_transaction().sender, 10**9), "a deposit")
+    _pay_ether(s, 0)
+    s.advance(3, restart=True)
+
+
+@DIRECTORY.case("a genesis without gas admits no secured rollup", "A51.2", registration=RegistrationRules(None, (), 0))
+def _(s: Scenario) -> None:
+    register(s, "new", "transfer", REFUSED, **OPTIMISTIC)
+
+
+@DIRECTORY.case(
+    "places whose rent has run out are free again",
+    "A51.2 A51.4 A53.5",
+    unbonding_ms=2_000,
+    registration=RegistrationRules(None, state_bytes=1 << 40),
+)
+def _(s: Scenario) -> None:
+    register(s, "large", "amm", state_quota=255 << 29)
+    register(s, "news", "data")
+    register(s, "late", "data", "NO:system:DIRECTORY_FULL@*")
+    _run(s, "renew", NEW + 1)
+    for arguments in ((ALPHA,), (NEW + 2,), ("news",), ()):
+        _run(s, "renew", *arguments, expect="NO:system:BAD_ARGUMENT@*")
+    s.advance(3)
+    s.bundle(put(NEW), expect="UNKNOWN_ROLLUP")
+    register(s, "late", "data")
+    _run(s, "renew", NEW, expect="NO:system:DIRECTORY_FULL@*")
+    s.advance(3)
+    s.bundle(leg(NEW + 1, entries=[b"dormant"]))
+
+
+@DIRECTORY.case("a dormant external rollup keeps its roots and its assets", "A51.4 A53.5 A53.7", unbonding_ms=5_000)
+def _(s: Scenario) -> None:
+    register(s, "new", "transfer", seats=(BOB,))
+    set_executor(s, NEW, 0, "new-a")
+    s.advance(3)
+    s.bundle(leg(ALPHA, op("send", NEW, "usd", ALICE, 5)))
+    s.advance(2)
+    s.certify(RootAttestation(NEW, 5, 5, fill(1), fill(2)), "roots")
+    s.advance(2, restart=True)
+    s.bundle(put(NEW), expect="SUSPENDED:new")
+    s.certify(RootAttestation(NEW, 7, 7, fill(3), fill(4)), "roots", expect="STALE")
+    s.certify(HeartbeatAttestation(NEW, 7), "heartbeat", expect="STALE")
+    _run(s, "renew", NEW)
+    s.advance(2)
+    s.certify(HeartbeatAttestation(NEW, 9), "heartbeat")
+    s.yes(s.bundle(leg(NEW, op("send", ALPHA, "usd", ALICE, 5))), NEW)
+    s.expected_credits = {4: [5], 10: [5]}
+
+
+@DIRECTORY.case(
+    "secured rollups register, and users escape from a dormant one", "A53.4 A53.5", unbonding_ms=5_000, **SECURED
+)
+def _(s: Scenario) -> None:
+    register(s, "new", "transfer", **OPTIMISTIC)
+    register(s, "chain", "evm", **OPTIMISTIC)
+    register(s, "proven", "transfer", **VALIDITY)
+    for index, name in enumerate(("new", "chain", "proven")):
+        set_executor(s, NEW + index, 0, f"{name}-a")
+    s.advance(3)
+    s.bundle(leg(ALPHA, op("send", NEW, "usd", ALICE, 5), op("send", NEW + 2, "usd", ALICE, 6)))
+    s.advance(3, restart=True)
+    s.certify(make_true_assertion(s.state, NEW, 0), "assertion", expect="UNBONDED")
+    _run(s, "bond", 1_000_000, payer=BOB)
+    s.certify(make_true_assertion(s.state, NEW, 0), "assertion")
+    s.bundle(leg(NEW, op("send", ALPHA, "usd", ALICE, 5)), within=0)
+    s.advance(2)
+    s.certify(make_true_assertion(s.state, NEW, 1), "assertion")
+    s.advance(3)
+    s.expected_credits = {4: [5, 6], 11: [5]}
+
+
+@DIRECTORY.case("a seat passes to the account that has accepted it", "A52.6 A52.7")
+def _(s: Scenario) -> None:
+    _run(s, "transfer_seat", EPSILON, 0, ALICE, expect=REFUSED)
+    _run(s, "transfer_seat", EPSILON, 1, ALICE, payer=BOB, expect="NO:system:UNKNOWN_SEAT@*")
+    _run(s, "transfer_seat", EPSILON, 0, b"short", payer=BOB, expect="NO:system:BAD_ARGUMENT@*")
+    _run(s, "transfer_seat", EPSILON, 0, ALICE, payer=BOB)
+    s.advance(3)
+    set_executor(s, EPSILON, 0, "epsilon-b", payer=ALICE)
+    set_executor(s, EPSILON, 0, "epsilon-c")
+    s.advance(3, restart=True)
+    s.yes(s.bundle(put(EPSILON)), EPSILON, signers={0: 1})
+    set_executor(s, EPSILON, 0, "epsilon-d", REFUSED)
+
+
+@DIRECTORY.case(
+    "the other owners refill a slashed seat where it is not liable",
+    "A52.6 A52.7",
+    is_negative=True,
+    fee_balances=dict.fromkeys((ALICE, BOB, CAROL), 10**9),
+    **SECURED,
+)
+def _(s: Scenario) -> None:
+    for rollup, name in enumerate(("new", "other"), NEW):
+        register(s, name, "transfer", **OPTIMISTIC | {"seats": (BOB, ALICE)})
+        set_executor(s, rollup, 0, f"{name}-a")
+        set_executor(s, rollup, 1, f"{name}-b", payer=ALICE)
+    s.advance(3)
+    for account in (BOB, CAROL):
+        _run(s, "bond", 1_000_000, payer=account)
+    s.yes(s.bundle(fail(NEW)), NEW, is_false=True)
+    s.advance(2)
+    s.certify(make_true_assertion(s.state, NEW, 0), "assertion")
+    _run(s, "transfer_seat", NEW, 0, CAROL, expect=REFUSED)
+    s.advance(2)
+    _run(s, "transfer_seat", NEW, 0, CAROL, payer=BOB, expect=REFUSED)
+    for rollup, name in enumerate(("new", "other"), NEW):
+        _run(s, "transfer_seat", rollup, 0, CAROL)
+        set_executor(s, rollup, 0, f"{name}-c", payer=CAROL)
+    s.advance(3)
+    s.certify(HeartbeatAttestation(NEW, 1), "heartbeat", signers={0: 2}, expect="BAD_SIGNATURE")
+    s.yes(s.bundle(put(NEW + 1)), NEW + 1, signers={0: 2})
+
+
+@DIRECTORY.case(
+    "bundles cannot take the room of deliveries", "A19", max_pending_items_per_rollup=4, max_joint_bundles_per_rollup=4
+)
+def _(s: Scenario) -> None:
+    for _ in range(4):
+        s.bundle(leg(DELTA, op("transfer", "usd", BOB, 1)), expect="PENDING")
+    s.bundle(leg(ALPHA, *(op("send", DELTA, "usd", to, n) for n, to in enumerate((BOB, CAROL, BOB, CAROL), 1))))
+    s.expected_credits = {1: [2]}

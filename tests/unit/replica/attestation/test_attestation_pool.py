@@ -208,7 +208,7 @@ def test_A14_early_votes_are_verified_only_once_their_bundle_waits(
     state.unknown.update(map(name_digest, ("b", *flood)))
     pool.on_votes([sign_vote(make_verdict(name, DELTA), 0) for name in flood])
     pool.on_votes(sign_votes(make_verdict("b"), (0, 1)))
-    assert (pool.counters.stored, pool.counters.postponed) == (0, 12)
+    assert (pool.counters.stored, pool.counters.postponed) == (0, 10)
     state.unknown.remove(name_digest("b"))
     pool.on_executed([], [name_digest("b")])
     assert (pool.counters.stored, len(pool.drain_new_candidates())) == (2, 1)

@@ -1,0 +1,34 @@
+"""A mapping whose values are created when they are first needed, so that a block pays only for the rollups it uses."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator, Mapping
+from typing import TypeVar
+
+_Key = TypeVar("_Key")
+_Value = TypeVar("_Value")
+
+
+class LazyMap(Mapping[_Key, _Value]):
+    """Has the given keys, and calls `create` at most once for each."""
+
+    def __init__(self, keys: Collection[_Key], create: Callable[[_Key], _Value]) -> None:
+        self._keys, self._create = keys, create
+        self.created: dict[_Key, _Value] = {}
+        """The values so far. One that is deleted here is created again on demand."""
+
+    def __getitem__(self, key: _Key) -> _Value:
+        if key not in self.created:
+            if key not in self._keys:
+                raise KeyError(key)
+            self.created[key] = self._create(key)
+        return self.created[key]
+
+    def __contains__(self, key: object) -> bool:
+        return key in self._keys
+
+    def __iter__(self) -> Iterator[_Key]:
+        return iter(self._keys)
+
+    def __len__(self) -> int:
+        return len(self._keys)

@@ -1,0 +1,104 @@
+"""Check that an attacker neither delays a bystander nor causes work for which nobody has paid (I31).
+
+The checker knows nothing about the attack. The bystander writes keys of its own on one embedded rollup, and accepts a
+high price. An attacker only has to list the signatures that deserve no check.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Sequence
+
+from sequencer.execution.atomicity.pending_record import MAX_CERTIFICATES_PER_PARTICIPANT
+from sequencer.protocol.crypto.signatures import Signer, Verifier
+from sequencer.protocol.items.attestation import AttestationKind, ExecutorCertificate
+from sequencer.protocol.items.bundle import Bundle, Leg, Operation
+from sequencer.protocol.items.item import CheckedItem, SignedBundle
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.primitives import Digest, Height, RollupId, Signature
+from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.testing.simulation.checkers.history import RunHistory
+from sequencer.testing.simulation.checkers.log import LogObserver
+from sequencer.testing.simulation.runtime.node import SimulatedNode
+from sequencer.testing.simulation.runtime.scheduler import HEAL_US, SECOND, Scheduler
+from sequencer.testing.simulation.workload import FOREVER
+
+BYSTANDER = "bystander"
+"""The name of its account, which the genesis must fund."""
+START_US = HEAL_US + 10 * SECOND
+MAX_PRICE = 1_000_000
+
+
+class IsolationChecker(LogObserver):
+    """Sends the bystander's transactions one at a time after the faults have ended, and counts unpaid items."""
+
+    def __init__(
+        self, history: RunHistory, check: Callable[[bytes], CheckedItem], scheduler: Scheduler, bystander: Signer
+    ) -> None:
+        super().__init__(history, check)
+        self._scheduler, self._bystander = scheduler, bystander
+        self._probe: tuple[SignedBundle, Height] | None = None
+        """The undecided transaction, and the height by which it must commit."""
+        self._legs: Counter[RollupId] = Counter()
+        """The bundles that have paid for waiting on each rollup."""
+        self._certified: dict[tuple[RollupId, AttestationKind], set[Digest]] = {}
+        self.unpaid: set[Signature] = set()
+        """Signatures that no validator may verify."""
+        self.probes = 0
+        """The number of the bystander's transactions that have committed."""
+
+    def watch(self, verifier: Verifier) -> Verifier:
+        """Return a verifier that reports the `unpaid` signatures."""
+
+        def verify(public_key: bytes, message: bytes, signature: bytes) -> bool:
+            if signature in self.unpaid:
+                self._report("a node has verified a signature for which nobody has paid")
+            return verifier(public_key, message, signature)
+
+        return verify
+
+    def start(self, validators: Sequence[SimulatedNode]) -> None:
+        """Schedule the bystander, which sends to all of these correct validators."""
+        self._scheduler.call_at(START_US, self._send, validators)
+
+    def _send(self, validators: Sequence[SimulatedNode]) -> None:
+        genesis, account = self._history.genesis, self._bystander.public_key
+        if self._probe is None:
+            leg = Leg(genesis.rollups[0].id, account, (), (Operation("set", ("kv/bystander", 1)),), None)
+            bundle = Bundle(genesis.network_id, account, 0, self.probes, 0, FOREVER, 0, (), (leg,), max_price=MAX_PRICE)
+            signed = SignedBundle(bundle, (self._bystander.sign(bundle.signing_bytes),))
+            # This outlasts the faulty leaders of two epochs (A21).
+            self._probe = signed, max(self._history.log, default=0) + 2 * genesis.item_rules.min_decide_within
+        for node in validators:
+            node.submit(-self._scheduler.now_us, (self._probe[0].item_bytes,))
+        self._scheduler.call_after(2 * SECOND, self._send, validators)
+
+    def on_block(self, block: ExecutedBlock) -> None:
+        self._check_latency(block)
+        for result in block.results:
+            if result.status is Status.PENDING and isinstance(bundle := self._ordered[result.item_id], Bundle):
+                self._legs.update(bundle.rollups)
+        items = map(self._check_item, self._history.get_items(self._height))
+        for attestation in (each.attestation for each in items if isinstance(each, ExecutorCertificate)):
+            rollup, kind = attestation.rollup, attestation.KIND
+            (ordered := self._certified.setdefault((rollup, kind), set())).add(attestation.digest)
+            verdicts = (MAX_CERTIFICATES_PER_PARTICIPANT + 1) * self._legs[rollup]
+            if len(ordered) > len(block.header.cut) * (verdicts if kind is AttestationKind.VERDICT else self._height):
+                self._report(f"rollup {rollup} has had {len(ordered)} certificates of the kind {kind.name} ordered")
+
+    def _check_latency(self, block: ExecutedBlock) -> None:
+        if self._probe is None:
+            return
+        signed, deadline = self._probe
+        if any(each.item_id == signed.id and each.status is Status.COMMIT for each in block.results):
+            self._probe, self.probes = None, self.probes + 1
+        elif self._height >= deadline:
+            self._report(f"the bystander's transaction {signed.id.hex()[:8]} has not committed in time")
+
+    def check_end(self) -> None:
+        """Check that the bystander has been served at all, since a stalled network passes no deadline."""
+        if not self.probes:
+            self._report("no transaction of the bystander has committed")
+
+    def _report(self, detail: str) -> None:
+        self._history.report_shared("I31", self._height, detail)

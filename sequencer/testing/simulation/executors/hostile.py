@@ -1,0 +1,164 @@
+"""An account that registers rollups of each kind, owns all their seats, and runs no executor (A14, A50-A53).
+
+It fills their backlogs, certifies whatever it likes, floods the validators with votes, and lets most rents run out.
+"""
+
+from __future__ import annotations
+
+import random
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from sequencer.protocol.chain.directory import QUOTA_UNIT, RollupRequest, make_executor_key
+from sequencer.protocol.chain.genesis import Genesis, Rollup
+from sequencer.protocol.chain.kinds import EVM_VM, MIN_GAS_PER_SECOND, PAYMENT_VM, Security
+from sequencer.protocol.codec import encode
+from sequencer.protocol.host.events import ExecutorVotesReceived
+from sequencer.protocol.items.attestation import (
+    Assertion,
+    Attestation,
+    ExecutorVote,
+    HeartbeatAttestation,
+    RootAttestation,
+    Verdict,
+    VerdictAttestation,
+    compute_attestation_signing_bytes,
+)
+from sequencer.protocol.items.bundle import BOND, REGISTER, RENEW, SET_EXECUTOR, Argument, Leg, Operation
+from sequencer.protocol.items.steps import Applied, Void
+from sequencer.protocol.items.transfer import Transfer
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address, Signature
+from sequencer.testing.simulation.checkers.isolation import BYSTANDER
+from sequencer.testing.simulation.reference import ReferenceInterpreter
+from sequencer.testing.simulation.runtime.node import SimulatedNode
+from sequencer.testing.simulation.runtime.scheduler import SECOND, Scheduler
+from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
+from sequencer.testing.simulation.senders import Draft, Senders
+from sequencer.testing.simulation.workload import ASSETS
+
+HOSTILE = "hostile"
+"""The name of its account, and the start of its rollups' names."""
+MAX_PENDING = 48
+"""A backlog that is cheap to fill in the reference interpreter."""
+_DEAD, _LIAR, _BALANCE = f"{HOSTILE}-dead", f"{HOSTILE}-liar", 10**13
+
+
+def add_hostile_registrant(genesis: Genesis, scheme: SimulatedScheme) -> Genesis:
+    """Fund the registrant and the bystander, and shorten the backlogs."""
+    balances = [(scheme.make_signer(name).public_key, _BALANCE) for name in (HOSTILE, BYSTANDER)]
+    parameters = replace(
+        genesis.parameters, max_pending_items_per_rollup=MAX_PENDING, max_joint_bundles_per_rollup=MAX_PENDING
+    )
+    return replace(genesis, parameters=parameters, fee_balances=tuple(sorted((*genesis.fee_balances, *balances))))
+
+
+class HostileRegistrant:
+    """Adds the signatures of its votes that deserve no check to `unpaid`."""
+
+    def __init__(
+        self,
+        scheduler: Scheduler,
+        rng: random.Random,
+        scheme: SimulatedScheme,
+        reference: ReferenceInterpreter,
+        unpaid: set[Signature],
+    ) -> None:
+        self._scheduler, self._rng, self._scheme, self._reference = scheduler, rng, scheme, reference
+        self._unpaid, self._signer = unpaid, scheme.make_signer(HOSTILE)
+        self.counts: Counter[str] = Counter()
+
+    def start(self, nodes: Sequence[SimulatedNode]) -> None:
+        """Schedule its transactions and its votes."""
+        Senders(self._scheduler, self._rng, self._reference, nodes, 0).add(self._signer, self._draw)
+        self._scheduler.call_after(SECOND, self._vote, nodes)
+
+    def _list_started(self) -> list[Rollup]:
+        return [each for each in self._reference.network.rollups if each.name.startswith(HOSTILE) and each.executors]
+
+    def _draw(self, account: Address) -> list[Draft]:
+        reference, rng = self._reference, self._rng
+        own = [each.rollup for each in reference.directory.rollups.values() if each.rollup.name.startswith(HOSTILE)]
+        if not own:  # The team's executor expects the first free id.
+            return [
+                self._call(REGISTER, encode(each)) for each in _list_requests(account) if reference.directory.requests
+            ]
+        if vacant := [
+            each for each in own if each.executors and f"seat/{each.id}/0" not in reference.directory.entries
+        ]:
+            keys = (
+                make_executor_key(
+                    reference.network.network_id, account, each.id, 0, self._scheme.make_signer(each.name)
+                )
+                for each in vacant
+            )
+            bond = max(reference.parameters.executor_bond, reference.parameters.stake_unit)
+            return [*(self._call(SET_EXECUTOR, encode(each)) for each in keys), self._call(BOND, bond)]
+        drafts = [self._call(RENEW, rng.choice(own).id)] if rng.random() < 0.2 else []
+        for rollup in self._list_started():
+            leg = Leg(rollup.id, account, (), (), ())
+            if rollup.name == _DEAD and not self.counts["hostile_backlog"]:
+                self.counts["hostile_backlog"] = 1
+                drafts += [((leg,), True)] * MAX_PENDING
+            elif rollup.name != _DEAD and not rollup.supports.validity_proofs:
+                theft = Operation("send", (reference.network.rollups[0].id, ASSETS[0], account, 1))
+                drafts.append(((rng.choice((leg, replace(leg, operations=(theft,)))),), True))
+        return drafts
+
+    def _call(self, name: str, argument: Argument) -> Draft:
+        return (Leg(SYSTEM_NAMESPACE, self._signer.public_key, (), (Operation(name, (argument,)),), None),), False
+
+    def _vote(self, nodes: Sequence[SimulatedNode]) -> None:
+        for rollup in self._list_started():
+            if rollup.name != _DEAD:
+                votes = [self._sign(rollup, each) for each in self._list_unsolicited(rollup)]
+                self._unpaid.update(each.signature for each in votes)
+                votes += [self._sign(rollup, each) for each in self._list_lies(rollup)]
+                self.counts["hostile_votes"] += len(votes)
+                for node in self._rng.sample(nodes, 2):
+                    node.handle(ExecutorVotesReceived(tuple(votes)))
+        self.counts["rollups_dormant"] = len(self._reference.network.dormant_rollups)
+        self._scheduler.call_after(SECOND, self._vote, nodes)
+
+    def _sign(self, rollup: Rollup, attestation: Attestation) -> ExecutorVote:
+        message = compute_attestation_signing_bytes(self._reference.network.hash, attestation)
+        return ExecutorVote(attestation, 0, self._scheme.make_signer(rollup.name).sign(message))
+
+    def _list_unsolicited(self, rollup: Rollup) -> Iterator[Attestation]:
+        """Yield verdicts on bundles that do not exist or are for other rollups, and a heartbeat from the future."""
+        others = [each.item_id for each in self._reference.undecided if rollup.id not in each.access]
+        for bundle_id in (*others[:4], *(self._rng.randbytes(32) for _ in range(8))):
+            yield VerdictAttestation(rollup.id, bundle_id, Verdict.YES, "", (), bundle_id)
+        yield HeartbeatAttestation(rollup.id, self._reference.height + 10_000)
+
+    def _list_lies(self, rollup: Rollup) -> Iterator[Attestation]:
+        reference, rng, key = self._reference, self._rng, rollup.id
+        height, account = reference.height, self._signer.public_key
+        yield HeartbeatAttestation(key, height)
+        for _ in range(8):
+            yield RootAttestation(key, height, rng.randint(0, height), rng.randbytes(32), rng.randbytes(32))
+        for entry in (each for each in reference.undecided if key in each.access):
+            assumption = entry.compute_assumption(key) if key in entry.ready else rng.randbytes(32)
+            verdict, reason = (Verdict.NO, "LIE@legs") if rng.random() < 0.2 else (Verdict.YES, "")
+            yield VerdictAttestation(key, entry.item_id, verdict, reason, (), assumption)
+        secured = reference.secured.get(key)
+        if secured is not None and (number := len(secured.assertions)) < secured.closed:
+            theft = Transfer(
+                key, reference.network.rollups[0].id, ASSETS[0], account, account, 1, rng.randbytes(32), 0, 0
+            )
+            results = (
+                Void(rng.randbytes(32)) if rng.random() < 0.2 else Applied(rng.randbytes(32), theft)
+                for _ in secured.segments[number].signers
+            )
+            self.counts["hostile_assertions"] += 1
+            yield Assertion(key, height, number, secured.asserted_root, tuple(results))
+
+
+def _list_requests(account: Address) -> Iterator[RollupRequest]:
+    yield RollupRequest(f"{HOSTILE}-evm", EVM_VM, state_quota=QUOTA_UNIT)
+    yield RollupRequest(_LIAR, PAYMENT_VM, (account,))
+    for security in (Security.OPTIMISTIC, Security.VALIDITY):
+        yield RollupRequest(
+            f"{HOSTILE}-{security.value}", PAYMENT_VM, (account,), gas_per_second=MIN_GAS_PER_SECOND, security=security
+        )
+    yield RollupRequest(_DEAD, PAYMENT_VM, (account,))
