@@ -37,8 +37,6 @@ from sequencer.vm.builtin.assets import verify_genesis_assets
 from sequencer.vm.discovery import describe_plugin
 
 MAX_LOCAL_VALIDATORS = 32
-EXECUTOR_BOND = 500_000_000
-"""Half of a user's fee balance, so that any user can assert and leave an optimistic rollup without its executors."""
 TOTAL_GAS_PER_SECOND = 10_000_000
 """The rate that all gas budgets of any other network share. One thread runs the slowest code at about 35 million."""
 
@@ -117,11 +115,7 @@ def make_genesis(config: NetworkConfig, members: Sequence[Member], accounts: Seq
     owners = [each.account for each in validators] + [each.stake_account for each in executors if each.stake_account]
     # Encrypted bundles have a budget besides those of the rollups (A34).
     budgets = 1 + sum(each.evm_bundles for each in kinds.values())
-    parameters = Parameters(
-        evm_gas_per_second=TOTAL_GAS_PER_SECOND // budgets,
-        system_state_quota=DEFAULT_STATE_QUOTA,
-        executor_bond=EXECUTOR_BOND,
-    )
+    parameters = Parameters(evm_gas_per_second=TOTAL_GAS_PER_SECOND // budgets, system_state_quota=DEFAULT_STATE_QUOTA)
     parameters = override_parameters(parameters, config.parameters)
     genesis = Genesis(
         name=config.name,
