@@ -16,11 +16,12 @@ from sequencer.protocol.crypto.signatures import Signer
 from sequencer.protocol.host.effects import PublishItems
 from sequencer.protocol.items.attestation import Assertion
 from sequencer.protocol.items.bundle import ANY_PRICE, Bundle
-from sequencer.protocol.items.fees import NONCE_KEY_BYTES
+from sequencer.protocol.items.fees import NONCE_KEY_BYTES, VERIFICATION_BYTES, Usage, compute_surcharge
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.secured_bundle import MAX_PART_BYTES, MAX_UPLOAD_BYTES
 from sequencer.protocol.parameters import MAX_ITEM_BYTES, Parameters
-from sequencer.protocol.primitives import Height, RollupId
+from sequencer.protocol.pricing import MIN_PRICE, Resource
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Height, RollupId
 from sequencer.protocol.security.records import Progress, read_assertion, read_upload
 from sequencer.protocol.security.uploads import AccountAssertion, UploadContent, make_announced_legs, make_upload_legs
 from sequencer.vm.steps import StepVM
@@ -36,10 +37,12 @@ NONCE_KEY = 0
 """A full system state still lets an account open this nonce key (A28)."""
 
 
-def compute_max_upload_fee(parameters: Parameters) -> int:
-    """Return an upper bound on the fees of all parts of one upload at the lowest prices, without its deposit."""
+def compute_max_upload_fee(parameters: Parameters, price: int = MIN_PRICE) -> int:
+    """Return an upper bound on the fees of one announced upload at this price of uploads, without its deposit."""
     part_fee = parameters.fee_base + parameters.fee_per_byte * MAX_ITEM_BYTES
-    return -(-MAX_UPLOAD_BYTES // MAX_PART_BYTES) * part_fee + parameters.fee_per_state_byte * NONCE_KEY_BYTES
+    lowest = -(-MAX_UPLOAD_BYTES // MAX_PART_BYTES) * part_fee + parameters.fee_per_state_byte * NONCE_KEY_BYTES
+    usage = Usage(SYSTEM_NAMESPACE, Resource.UPLOADS, MAX_UPLOAD_BYTES + 2 * VERIFICATION_BYTES)
+    return lowest + compute_surcharge(usage, price, parameters)
 
 
 class Watcher:
@@ -72,8 +75,10 @@ class Watcher:
         self._follow_fraud(log, context.progress)
         assertion = self._find_assertion(log, context, engine.height)
         fallback = assertion if assertion is not None and may_assert(context, self._account) else None
-        self._shortfall = self._find_shortfall(engine, is_asserting=fallback is not None)
-        if self._has_upload_ended(engine) and self._shortfall is None:
+        price = engine.meters.get_price(SYSTEM_NAMESPACE, Resource.UPLOADS)
+        self._shortfall = self._find_shortfall(engine, price, is_asserting=fallback is not None)
+        # Most challenges are far below the largest size, so one is worth trying at any price.
+        if self._has_upload_ended(engine) and self._find_shortfall(engine, MIN_PRICE, is_asserting=False) is None:
             if log.fraud is not None:
                 vm = engine.create_vms()[self._rollup]
                 assert isinstance(vm, StepVM)
@@ -82,7 +87,7 @@ class Watcher:
                     log.make_challenge(vm, engine.get_state(self._rollup)),
                     _has_time_to_announce(context, log.fraud),
                 )
-            elif fallback is not None:
+            elif fallback is not None and self._shortfall is None:
                 self._upload(engine, AccountAssertion(fallback))
         return assertion if assertion is not None and self._is_due(assertion) else None
 
@@ -111,11 +116,11 @@ class Watcher:
         upload = read_upload(engine.get_system_value, self._account)
         return not self._parts and (upload is None or not upload.is_complete)
 
-    def _find_shortfall(self, engine: ExecutionEngine, is_asserting: bool) -> str | None:
+    def _find_shortfall(self, engine: ExecutionEngine, price: int, is_asserting: bool) -> str | None:
         """Return what the account lacks for any challenge, or for an assertion and the reserved challenges."""
         parameters, balance = engine.genesis.parameters, engine.get_fee_balance(self._account)
         deposit = 0 if read_upload(engine.get_system_value, self._account) else parameters.upload_deposit
-        fee, duty = compute_max_upload_fee(parameters), "a challenge"
+        fee, duty = compute_max_upload_fee(parameters, price), "a challenge"
         needed = deposit + fee
         if is_asserting and balance >= needed:
             needed, duty = needed + RESERVED_CHALLENGES * fee, "an assertion"
