@@ -153,6 +153,7 @@ def open_external_rollups(
     def create(rollup: RollupId) -> ExternalRollup[Any]:
         kind: type[ExternalRollup[Any]] = GethRollup if rollup in config.geth_rollups else ExternalRollup
         kind = SecuredRollup if rollup in config.security.rollups else kind
-        return kind(rollup, height, system, supervisor, auditors, vms.get(rollup))
+        vm: Any = vms.get(rollup)  # Its class follows from the same kind of rollup.
+        return kind(rollup, height, system, supervisor, auditors, vm)
 
     return LazyMap(config.external_rollups, create)
