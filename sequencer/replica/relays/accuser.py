@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.staking.slashing import find_offender
 from sequencer.execution.staking.unbonding import StakingRules
-from sequencer.ordering.mempool.mempool import AddToLane
+from sequencer.ordering.mempool.interface import AddToLane
 from sequencer.protocol.committee import Committee
 from sequencer.protocol.crypto.hashing import Tag, hash_tagged
 from sequencer.protocol.items.accusation import Accusation, ConsensusOffence

@@ -12,7 +12,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import NamedTuple
 
-from sequencer.ordering.mempool.mempool import AddToLane
+from sequencer.ordering.mempool.interface import AddToLane
 from sequencer.protocol.committee import Committee
 from sequencer.protocol.crypto.signatures import Signer, Verifier
 from sequencer.protocol.host.effects import BanPeer, Broadcast, Effect, OutputQueue, Send

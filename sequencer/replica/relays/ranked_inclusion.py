@@ -15,7 +15,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from sequencer.ordering.mempool.mempool import AddToLane
+from sequencer.ordering.mempool.interface import AddToLane
 from sequencer.ordering.mempool.ranking import compute_rank
 from sequencer.protocol.primitives import Digest, Epoch, Height, Instant, ValidatorIndex
 
