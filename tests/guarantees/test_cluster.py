@@ -191,7 +191,7 @@ def test_flood_of_a_gas_budget_lets_its_users_through_and_does_not_slow_another_
 
     def measure() -> tuple[float, int]:
         """Return the median wait on another rollup, and the longest one on the flooded rollup."""
-        others, users = [], []
+        others, users = list[int](), list[int]()
         for _ in range(7):
             is_external = flood is flood_with_wrappers
             own = (

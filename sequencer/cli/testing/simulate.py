@@ -61,6 +61,7 @@ def simulate(
     stored_states: Annotated[_Selection, _feature("States that are kept in the database.")] = None,
     init_economics: Annotated[_Selection, _feature("The gas budgets and deposits of `init`.")] = None,
     hostile_registrant: Annotated[_Selection, _feature("Rollups that register to harm the others.")] = None,
+    paying_attacker: Annotated[_Selection, _feature("A rich account that raises prices.")] = None,
     unreliable: Annotated[
         _Selection, _feature("A faulty disk and clock, if need be in place of a Byzantine validator.")
     ] = None,

@@ -36,6 +36,7 @@ FEATURES = {
     "init_economics": Feature(0.25),
     "upgrades": Feature(0.3),
     "hostile_registrant": Feature(0.17, "epochs", is_native=True),
+    "paying_attacker": Feature(0.2),
     "unreliable": Feature(0.17),
 }
 """By the name of its field in `SimulationOptions`. The rarest pair occurs about nine times in 300 seeds."""

@@ -17,6 +17,7 @@ from sequencer.testing.simulation.evm.allocation import make_evm_rollups, make_e
 from sequencer.testing.simulation.executors.hostile import add_hostile_registrant
 from sequencer.testing.simulation.executors.registration import ROLLUP_RENT
 from sequencer.testing.simulation.features import WITH_EXECUTORS
+from sequencer.testing.simulation.floods.paying_attacker import add_paying_attacker
 from sequencer.testing.simulation.l1 import L1_CONFIG, make_l1_key
 from sequencer.testing.simulation.operators import make_hosts
 from sequencer.testing.simulation.optimistic.allocation import add_optimistic_rollup
@@ -105,6 +106,8 @@ def make_genesis(
         genesis = replace(genesis, rollups=(*genesis.rollups, make_geth_rollup(scheme)))
     if options.has("hostile_registrant", seed):
         genesis = add_hostile_registrant(genesis, scheme)
+    if options.has("paying_attacker", seed):
+        genesis = add_paying_attacker(genesis, scheme)
     return _use_init_economics(genesis) if options.has("init_economics", seed) else genesis
 
 

@@ -114,6 +114,8 @@ class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
     """Two upgrades of a copy of the network, which run after it."""
     hostile_registrant: Selection = "never"
     """An account that registers rollups in order to harm the others."""
+    paying_attacker: Selection = "never"
+    """A rich account that raises the prices of shared resources."""
     unreliable: Selection = "never"
     """A validator with unreliable hardware, even if it has to take the place of a Byzantine one."""
 

@@ -69,6 +69,7 @@ from sequencer.testing.simulation.faults.finalization_gap import FinalizationGap
 from sequencer.testing.simulation.faults.injector import FaultInjector
 from sequencer.testing.simulation.faults.plan import plan_faults
 from sequencer.testing.simulation.faults.roles import draw_roles
+from sequencer.testing.simulation.floods.paying_attacker import PayingAttacker
 from sequencer.testing.simulation.genesis import make_genesis
 from sequencer.testing.simulation.l1 import SimulatedL1, make_l1_key
 from sequencer.testing.simulation.operators import Operators
@@ -218,6 +219,7 @@ class Simulation:
         if self.isolation is not None and options.has("hostile_registrant", seed):
             rng = random.Random(f"{seed}/hostile")
             self.hostile = HostileRegistrant(self.scheduler, rng, scheme, self.reference, self.isolation.unpaid)
+        self.attacker = PayingAttacker(self.scheduler, random.Random(f"{seed}/attacker"), scheme, self.reference)
         profile, followers = self._rng.choice(DELAY_PROFILES), sum(len(each.executors) for each in self.genesis.rollups)
         newcomers = list_newcomers(self.genesis, scheme) if self._has_external and self._has_epochs else []
         watchers = [ExecutorIdentity(OPTIMISTIC_ROLLUP, 0, scheme.make_signer(WATCHER))] * self._has_optimistic
@@ -466,6 +468,8 @@ class Simulation:
             self.l1.start(self.nodes, self.roles.byzantine | self.roles.unreliable)
         if self.hostile is not None:
             self.hostile.start(self.nodes)
+        if self.options.has("paying_attacker", self.seed):
+            self.attacker.start(self.nodes)
         if self.isolation is not None:
             self.isolation.start(self.correct)
         self.executors.recovery.start(self.correct)
@@ -562,7 +566,7 @@ class Simulation:
             rare += self.light_client.counts
         if self.hostile is not None:
             rare += self.hostile.counts
-        rare += self.upgrades.counts
+        rare += self.upgrades.counts + self.attacker.counts
         rare += self.staking.count_changes() + self.team.count_changes() + self.l1.fired + self.inbox.counts
         return dict(sorted((self.injector.fired + self.adversary.fired + self.executors.fired + rare).items()))
 

@@ -105,3 +105,11 @@ def test_I31_hostile_registrant_does_no_harm_and_an_unpaid_check_is_noticed(monk
     assert {"hostile_backlog", "hostile_votes", "hostile_assertions", "rollups_dormant"} <= result.fired.keys()
     monkeypatch.setattr("sequencer.execution.engine.executed_state.ExecutedState.is_waiting_on", lambda *_: True)
     assert run_seed(0, options).violations[0].rule == "I31"
+
+
+@pytest.mark.slow
+@needs_engine
+def test_I31_paying_attacker_raises_prices_without_delaying_a_bystander() -> None:
+    result = run_seed(0, SimulationOptions(faults=(), paying_attacker="always", evm="always"))
+    assert result.violations == ()
+    assert {"raised_price_of_gas", "raised_price_of_state"} <= result.fired.keys()

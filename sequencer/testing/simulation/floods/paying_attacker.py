@@ -1,0 +1,99 @@
+"""A rich account that raises prices by using state, keys, slots and gas, and pays for all of it (A54)."""
+
+from __future__ import annotations
+
+import random
+from collections import Counter
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.ethereum.binding import add_marker, compute_binding
+from sequencer.protocol.ethereum.transaction import Transaction, get_address, sign_transaction
+from sequencer.protocol.items.bundle import AccessMode, Leg, Operation
+from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS, compute_extra, make_legs
+from sequencer.protocol.primitives import Address, RollupId
+from sequencer.testing.simulation.checkers.isolation import BYSTANDER
+from sequencer.testing.simulation.reference import ReferenceInterpreter
+from sequencer.testing.simulation.runtime.node import SimulatedNode
+from sequencer.testing.simulation.runtime.scheduler import SECOND, Scheduler
+from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
+from sequencer.testing.simulation.senders import Draft, Senders
+from sequencer.testing.simulation.workload import FOREVER
+
+ATTACKER = "paying attacker"
+"""The name of its account."""
+_TARGET: RollupId = 3
+_QUOTA, _VALUES = 96 << 10, 56
+"""Half of this quota has the lowest price, and this many values of a KiB exceed that but leave room for others."""
+_BALANCE, _PENNILESS_KEY = 10**13, bytes([9]) * 32
+
+
+def add_paying_attacker(genesis: Genesis, scheme: SimulatedScheme) -> Genesis:
+    """Fund the attacker and the bystander, and lower the quota of the rollup that it grows."""
+    balances = dict(genesis.fee_balances) | {
+        scheme.make_signer(each).public_key: _BALANCE for each in (ATTACKER, BYSTANDER)
+    }
+    rollups = (replace(each, state_quota=_QUOTA) if each.id == _TARGET else each for each in genesis.rollups)
+    return replace(genesis, rollups=tuple(rollups), fee_balances=tuple(sorted(balances.items())))
+
+
+class PayingAttacker:
+    """Attacks each resource from a nonce key of its own. `counts` names the resources whose price has risen."""
+
+    def __init__(
+        self, scheduler: Scheduler, rng: random.Random, scheme: SimulatedScheme, reference: ReferenceInterpreter
+    ) -> None:
+        self._scheduler, self._rng, self._reference = scheduler, rng, reference
+        self._signer, self._written = scheme.make_signer(ATTACKER), 0
+        self.counts: Counter[str] = Counter()
+
+    def start(self, nodes: Sequence[SimulatedNode]) -> None:
+        """Schedule its transactions."""
+        for nonce_key, draw in enumerate((self._grow_state, self._hold_key, self._declare_gas)):
+            Senders(self._scheduler, self._rng, self._reference, nodes, nonce_key).add(self._signer, draw)
+        self._note_prices(nodes)
+
+    def _note_prices(self, nodes: Sequence[SimulatedNode]) -> None:
+        if replica := self._rng.choice(nodes).replica:
+            for _, resource, _ in replica.engine.meters.list_raised_prices():
+                self.counts[f"raised_price_of_{resource}"] = 1
+        self._scheduler.call_after(SECOND, self._note_prices, nodes)
+
+    def _grow_state(self, account: Address) -> list[Draft]:
+        numbers = range(self._written, min(self._written + 14, _VALUES))
+        writes, self._written = (
+            tuple(Operation("set", (f"kv/fill/{each}", bytes(1_024))) for each in numbers),
+            numbers.stop,
+        )
+        return [((Leg(_TARGET, account, (), writes, None),), False)] if writes else []
+
+    def _hold_key(self, account: Address) -> list[Draft]:
+        """Wait for any external rollup with a key of the target, and queue further bundles behind that key."""
+        slow = [
+            each.id
+            for each in self._reference.network.rollups
+            if each.executors and not (each.chain_id or each.supports.steps)
+        ]
+        held = Leg(_TARGET, account, (), (), (("kv/held", AccessMode.WRITE),))
+        return (
+            [((held, Leg(self._rng.choice(slow), account, (), (), ())), True), *[((held,), False)] * 8] if slow else []
+        )
+
+    def _declare_gas(self, account: Address) -> list[Draft]:
+        """Take a second of an embedded EVM rollup's gas per bundle, with transactions that can never run."""
+        rules, rate = self._reference.network.item_rules, self._reference.parameters.evm_gas_per_second
+        if not rules.evm_rollups:
+            return []
+        unsigned = Transaction(
+            chain_id=next(iter(rules.evm_rollups)),
+            sender=get_address(_PENNILESS_KEY),
+            gas=min(rate, MAX_WRAPPER_GAS),
+            max_fee_per_gas=10**15,
+            to=bytes(20),
+        )
+        other = Leg(_TARGET, account, (), (), ())
+        binding = compute_binding(rules.network_id, FOREVER, compute_extra([other, unsigned]), [unsigned])
+        signed = sign_transaction(add_marker(unsigned, binding), _PENNILESS_KEY)
+        return [(make_legs([other, signed], {}, account, FOREVER, rules), False)] * 3
