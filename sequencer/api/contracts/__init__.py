@@ -21,6 +21,13 @@ GATEWAY_ADDRESS = (0xB0D5).to_bytes(20)
 """The ERC-7786 gateway of every embedded EVM rollup."""
 TOKEN_BRIDGE_ADDRESS = (0xB0D7).to_bytes(20)
 """The bridge for ERC-7802 tokens of every embedded EVM rollup."""
+SUPERCHAIN_PREDEPLOYS = {
+    b"\x42" + number.to_bytes(19): {0x23: "SuperchainMessenger", 0x28: "SuperchainBridge"}.get(
+        number, "SuperchainUnsupported"
+    )
+    for number in range(0x22, 0x29)
+}
+"""The contract that a development genesis has at the address of each of the Superchain's interop predeploys."""
 
 
 class Contract(NamedTuple):

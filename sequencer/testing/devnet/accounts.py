@@ -8,6 +8,7 @@ from sequencer.api.contracts import (
     MULTICALL_ADDRESS,
     load_contract,
 )
+from sequencer.api.contracts.__init__ import SUPERCHAIN_PREDEPLOYS
 from sequencer.api.mnemonic import ACCOUNT_COUNT, MNEMONIC, derive_accounts
 from sequencer.node.genesis.evm_accounts import (
     ACCOUNT_BALANCE,
@@ -63,7 +64,10 @@ class FundedAccounts:
 
 def make_development_contracts() -> dict[str, bytes]:
     """Return the entries of the further contracts that a development genesis has."""
-    return dict(list_account_entries(MULTICALL_ADDRESS, code=load_contract("Multicall").deployed_bytecode))
+    entries: dict[str, bytes] = {}
+    for address, name in {MULTICALL_ADDRESS: "Multicall", **SUPERCHAIN_PREDEPLOYS}.items():
+        entries.update(list_account_entries(address, code=load_contract(name).deployed_bytecode))
+    return entries
 
 
 def make_evm_state(has_public_keys: bool = True) -> dict[str, bytes]:
