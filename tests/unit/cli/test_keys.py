@@ -57,7 +57,9 @@ def test_alice_can_afford_the_largest_registration_on_a_network_from_init(tmp_pa
     assert init(tmp_path / "net") == 0
     genesis = Genesis.from_bytes((tmp_path / "net" / "genesis.bin").read_bytes())
     alice = Account(read_key(tmp_path / "net" / "accounts" / "alice.pem")).address
-    assert dict(genesis.fee_balances)[alice] > 2 * MAX_EXECUTORS * genesis.parameters.rollup_rent
+    assert dict(genesis.fee_balances)[alice] > MAX_EXECUTORS * (
+        genesis.parameters.rollup_rent + genesis.parameters.executor_bond
+    )
 
 
 def test_genesis_funds_named_keys_and_addresses(tmp_path: Path) -> None:
