@@ -1,7 +1,7 @@
 """Nobody can keep a resource of a network from `init` to themselves at a flat price (A54).
 
-Each attacker takes all of one resource that it can get, at any price. Its funds end the attack long before ten minutes
-have passed, so each test stops once the cost is a hundred times that of the first minute.
+Each attacker uses one resource at about twice its target or more, at any price. Its funds end the attack long before
+ten minutes have passed, so each test stops once the cost is a hundred times that of the first minute.
 """
 
 from __future__ import annotations
@@ -116,7 +116,7 @@ def fill_decryptions(net: Network) -> Items:
 
 def send_void_escapes(net: Network) -> Items:
     leg = Leg(OPTIMISTIC, net.attacker.public_key, (), (Operation("x", ()),) * 64, None)
-    return [*(net.attack(leg, leg) for _ in range(4)), net.pay(OPTIMISTIC)]
+    return [*(net.attack(leg, leg, leg) for _ in range(3)), net.pay(OPTIMISTIC)]
 
 
 def send_to_validity_rollup(net: Network) -> Items:

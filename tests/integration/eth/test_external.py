@@ -142,6 +142,4 @@ async def test_O5_transaction_that_waits_in_a_gateway_survives_its_restart(clust
     await cluster.start("left-0")
     async with EvmClient(cluster.nodes["left-0"].client) as evm:
         await evm.submit(first)
-        with trio.fail_after(SECONDS):
-            while await evm.request("left", "eth_getTransactionReceipt", second.id) is None:  # noqa: ASYNC110
-                await trio.sleep(0.05)
+        assert (await evm.wait(second, SECONDS)).is_committed

@@ -78,7 +78,7 @@ class Client:
 async def run_geth(path: Path, rollup: RollupId = GAMMA) -> AsyncIterator[Client]:
     genesis = make_geth_genesis(GENESIS, GENESIS.get_rollup(rollup))
     with closing(PayloadStore(path.with_suffix(".sqlite"), compute_first_block_hash(genesis))) as store:
-        async with Geth(GAS_LIMIT) as geth, trio.open_nursery() as nursery:
+        async with Geth(2 * GAS_LIMIT) as geth, trio.open_nursery() as nursery:
             yield Client(nursery, path, genesis, geth, store)
             nursery.cancel_scope.cancel()
 
@@ -214,7 +214,7 @@ async def test_A37_geth_that_has_kept_its_blocks_but_lost_its_whole_state_import
     ("flag", "value"), [("--miner.gaslimit", "9000000"), ("--rpc.gascap", "7000000"), ("--rpc.http-body-limit", "1")]
 )
 async def test_A37_wrong_flag_is_named(flag: str, value: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    flags = list_required_flags(GAS_LIMIT)
+    flags = list_required_flags(2 * GAS_LIMIT)
     flags[flags.index(flag) + 1] = value
     monkeypatch.setattr(geth_process, "list_required_flags", lambda _: flags)
     async with run_geth(tmp_path / "a") as client:

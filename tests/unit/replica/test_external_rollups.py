@@ -139,8 +139,8 @@ def test_A13_rollup_is_suspended_after_a_timeout_and_resumes_when_its_executors_
     assert cluster.run_until_decided(third, until_ms=cluster.now_ms + 20_000)[0].status is Status.COMMIT
 
 
-def test_A13_suspension_provoked_by_a_short_deadline_is_lifted_within_a_few_blocks(cluster: ExecutorCluster) -> None:
-    """Correct executors that are 100 ms away cannot meet the shortest deadline."""
+def test_A55_fast_blocks_do_not_time_out_distant_executors(cluster: ExecutorCluster) -> None:
+    """Correct executors that are 100 ms away meet the shortest deadline."""
     post = cluster._post
 
     def post_far(index: int, delay_ms: int, event: events.Event) -> None:
@@ -150,17 +150,10 @@ def test_A13_suspension_provoked_by_a_short_deadline_is_lifted_within_a_few_bloc
     cluster._post = post_far  # type: ignore[method-assign]  # adds latency to the executors
     for index in range(3):
         cluster.start_executor(index)
-    engine = cluster.replicas[0].engine
-    for attempt in range(3):
-        while not engine.is_suspended(GAMMA):
-            cluster.submit_all(cluster.chain.sign(put(GAMMA, "short"), decide_within=6))
-            cluster.run(cluster.now_ms + 50)
-            assert cluster.now_ms < 10_000 * (attempt + 1)
-        height = engine.height
-        while engine.is_suspended(GAMMA):
-            cluster.submit_all(cluster.chain.sign(put(ALPHA, "a"), decide_within=0))
-            cluster.run(cluster.now_ms + 50)
-        assert engine.height - height <= 16
+    for _ in range(100):
+        cluster.submit_all(cluster.chain.sign(put(GAMMA, "short"), decide_within=6))
+        cluster.run(cluster.now_ms + 50)
+        assert not cluster.replicas[0].engine.is_suspended(GAMMA)
     bundle = cluster.chain.sign(put(ALPHA, "a"), put(GAMMA, "x"), decide_within=64)
     cluster.submit_all(bundle)
     assert cluster.run_until_decided(bundle, until_ms=cluster.now_ms + 5_000)[0].status is Status.COMMIT

@@ -74,7 +74,11 @@ class HostileRegistrant:
         self._scheduler.call_after(SECOND, self._vote, nodes)
 
     def _list_started(self) -> list[Rollup]:
-        return [each for each in self._reference.network.rollups if each.name.startswith(HOSTILE) and each.executors]
+        return [
+            each
+            for each in self._reference.network.rollups
+            if each.name.startswith(HOSTILE) and each.supports.attestations
+        ]
 
     def _draw(self, account: Address) -> list[Draft]:
         reference, rng = self._reference, self._rng
@@ -84,7 +88,9 @@ class HostileRegistrant:
                 self._call(REGISTER, encode(each)) for each in _list_requests(account) if reference.directory.requests
             ]
         if vacant := [
-            each for each in own if each.executors and f"seat/{each.id}/0" not in reference.directory.entries
+            each
+            for each in own
+            if each.supports.attestations and f"seat/{each.id}/0" not in reference.directory.entries
         ]:
             keys = (
                 make_executor_key(

@@ -74,7 +74,7 @@ class PayingAttacker:
         slow = [
             each.id
             for each in self._reference.network.rollups
-            if each.executors and not (each.chain_id or each.supports.steps)
+            if each.supports.attestations and not (each.chain_id or each.supports.steps)
         ]
         held = Leg(_TARGET, account, (), (), (("kv/held", AccessMode.WRITE),))
         return (

@@ -23,7 +23,9 @@ def test_entries_change_only_the_named_parameters() -> None:
 
 def test_only_a_devnet_has_the_larger_gas_budget() -> None:
     assert generate() == Parameters(evm_gas_per_second=10**8, evm_gas_burst=10**8, **DEVNET_PARAMETERS)
-    assert create_network(NetworkConfig("real", parse_rollups("alpha")), ["a"]).genesis.parameters == Parameters()
+    assert create_network(NetworkConfig("real", parse_rollups("alpha")), ["a"]).genesis.parameters == Parameters(
+        system_state_quota=4 << 30
+    )
 
 
 @pytest.mark.parametrize("count", [1, 2, 7])
