@@ -42,7 +42,8 @@ def register(
         list[str] | None, Option(metavar="ACCOUNT", help="Add a seat that another account owns. Repeatable.")
     ] = None,
     state_quota: Annotated[
-        int | None, Option(metavar="BYTES", min=1, help="The state size of an embedded rollup (default 512 MiB).")
+        int | None,
+        Option(metavar="BYTES", min=1, help="The state size of an embedded rollup (default 512 MiB, EVM 4 GiB)."),
     ] = None,
     gas_per_second: Annotated[
         int | None,
@@ -71,7 +72,7 @@ def register(
     from sequencer.cli.commands.stake import get_signer, send_operation
     from sequencer.cli.sending.evm import parse_address
     from sequencer.cli.sending.wallet import run_with_wallet
-    from sequencer.node.genesis.rollups import DEFAULT_GAS_PER_SECOND
+    from sequencer.node.genesis.rollups import DEFAULT_GAS_PER_SECOND, DEFAULT_STATE_QUOTA
     from sequencer.protocol.chain.directory import QUOTA_UNIT, RollupRequest
     from sequencer.protocol.codec import convert
     from sequencer.sdk.builder import BundleBuilder
@@ -79,13 +80,15 @@ def register(
 
     supports = find_kind(vm, bool(executors or seat), security)
     default_rate = MIN_GAS_PER_SECOND if supports.steps else DEFAULT_GAS_PER_SECOND * supports.gas_rate
+    # Encrypted transactions grow an EVM rollup at the system's target, which would fill one unit in ten days (A54).
+    default_quota = DEFAULT_STATE_QUOTA if supports.evm_bundles else QUOTA_UNIT * supports.state_quota
     if wait and (executors or seat):
         raise CommandError("--wait: the rollup starts only once its seats have keys; pass --wait to `set-executor`")
     draft = RollupRequest(
         name,
         vm,
         plugin=describe_plugin(vm),
-        state_quota=state_quota or QUOTA_UNIT * supports.state_quota,
+        state_quota=state_quota or default_quota,
         gas_per_second=gas_per_second or default_rate,
         call_group=call_group,
         security=security,

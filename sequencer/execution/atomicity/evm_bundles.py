@@ -28,7 +28,6 @@ from sequencer.execution.atomicity.state_quota import (
     find_full_namespace,
     measure_growth,
     record_growth,
-    sum_growth,
 )
 from sequencer.protocol.ethereum import admission
 from sequencer.protocol.ethereum.block import IncludedTransaction
@@ -207,7 +206,8 @@ class EvmRunner:
             charged, growth = spent, _measure_growth(savepoints)
         record_growth(self.system, growth)
         if origin is Origin.DECRYPTED:  # It has paid the system's price, so it must not raise any other (H8).
-            self.meters.add(SYSTEM_NAMESPACE, Resource.STATE, sum_growth(growth))
+            # Counting deletions would let the target of any rollup be spent on another state.
+            self.meters.add(SYSTEM_NAMESPACE, Resource.STATE, sum(max(0, each.total) for each in growth.values()))
         else:
             self.meters.add_growth(growth, origin)
             for rollup, gas in zip(bundle.rollups, spent, strict=True):

@@ -60,7 +60,7 @@ MAX_DIRECTORY_ENTRIES = 4_000
 MAX_PLACES = 256
 """The places that registered rollups can rent at one time."""
 QUOTA_UNIT = 512 << 20
-"""The state quota in bytes that one place includes. At rising prices, it takes over 30 days to fill (A54)."""
+"""The state quota in bytes that one place includes. A built-in VM takes over 30 days to fill it (A54)."""
 EVM_PLACES = 16
 """The fewest places of an embedded EVM rollup, because validators have gas for only a few."""
 MIN_RESERVED_BYTES = 256 << 20

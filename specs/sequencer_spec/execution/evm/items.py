@@ -52,7 +52,7 @@ def apply_evm_item(state: ChainState, entry: LogEntry, item: EvmBundle) -> ItemR
         decide(state, entry, Status.ABORT, failure or "STATE_FULL")
     growth = record_growth(state, before)
     if entry.is_decrypted:
-        count_use(state, SYSTEM, "state", sum(growth.values()))
+        count_use(state, SYSTEM, "state", sum(max(0, each) for each in growth.values()))
     else:
         for rollup, size in growth.items():
             count_use(state, rollup, "state", size, entry.is_forced)

@@ -15,8 +15,9 @@ from sequencer.execution.proofs import build_receipt
 from sequencer.protocol.crypto import pvss
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import LocalError
+from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.items import fees
-from sequencer.protocol.items.assets import make_fee_balance_key, make_sequence_key
+from sequencer.protocol.items.assets import make_fee_balance_key, make_sequence_key, make_size_key
 from sequencer.protocol.items.bundle import DECRYPT, PAY, Bundle, BundleHeader, HeightWindow, Operation
 from sequencer.protocol.items.encrypted_bundle import (
     MAX_ENCRYPTED_PER_BLOCK,
@@ -274,6 +275,19 @@ def test_ethereum_bundle_commits_on_both_rollups(harness: DecryptingHarness) -> 
     assert list_results(block) == ["COMMIT", "COMMIT"]
     assert [harness.get_account(chain, evm.ALICE).nonce for chain in evm.ROLLUPS] == [1, 1]
     assert matches_commitment(block)
+
+
+def test_A54_plaintext_that_frees_a_rollups_state_makes_no_room_in_the_systems_target(
+    harness: DecryptingHarness,
+) -> None:
+    initcode = bytes.fromhex("60015f55625f5f555f526003601df3")  # It sets a slot, which each call clears.
+    harness.execute(encrypt_evm(harness, 0, to=b"", data=initcode)[0])
+    read, contract = harness.engine.get_system_value, keccak(b"\xd6\x94" + evm.ALICE + b"\x80")[12:]
+    keys = [make_size_key(rollup) for rollup in GENESIS.item_rules.evm_rollups.values()]
+    meter, sizes = read("meter/0/state"), [int(read(key) or 0) for key in keys]
+    assert list_results(harness.execute(encrypt_evm(harness, 1, to=contract)[0])) == ["COMMIT", "COMMIT"]
+    assert [int(read(key) or 0) for key in keys] < sizes
+    assert read("meter/0/state") == meter
 
 
 def test_revealed_ethereum_bundle_is_invalid_outside_its_encrypted_bundle(harness: DecryptingHarness) -> None:
