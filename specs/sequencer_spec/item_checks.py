@@ -245,6 +245,10 @@ def check_bundle(bundle: Bundle, genesis: Genesis) -> None:
     if is_external:
         check(all(leg.access is not None or leg.rollup in external for leg in bundle.legs), Reason.ACCESS_REQUIRED)
     _check_secured_legs(bundle, genesis)
+    sends = [each.arguments[:1] for leg in bundle.legs for each in leg.operations if each.name == "send"]
+    for rollup in genesis.secured_rollups:  # W4
+        limit = 5 if genesis.get_rollup(rollup).security is Security.VALIDITY else 250
+        check(sends.count((rollup,)) <= limit, Reason.OVERSIZE)
 
 
 def _check_secured_legs(bundle: Bundle, genesis: Genesis) -> None:

@@ -7,6 +7,7 @@ from dataclasses import replace
 
 import pytest
 
+from sequencer.execution.security import segments
 from sequencer.execution.security.segments import MAX_UNPROVEN_STEPS
 from sequencer.execution.staking.ledger import read_stake
 from sequencer.node.prover.folding import fold_backlog, make_ledger
@@ -16,7 +17,9 @@ from sequencer.protocol.items.attestation import Assertion
 from sequencer.protocol.items.bundle import ANY_PRICE
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.steps import Applied
-from sequencer.protocol.security.payments import read_backlog
+from sequencer.protocol.items.transfer import Transfer
+from sequencer.protocol.pricing import MIN_PRICE, Resource
+from sequencer.protocol.security.payments import read_backlog, read_validity
 from sequencer.protocol.security.records import Progress, read_progress
 from sequencer.protocol.security.uploads import (
     AccountAssertion,
@@ -89,6 +92,14 @@ class Network(InitNetwork):
         false = replace(true, results=(replace(result, transfer=replace(result.transfer, amount=500)),))
         self.run(self.certify(false, *self.get_seats(OPTIMISTIC)[:2]))
         return self.engine.get_step_log(OPTIMISTIC).make_challenge(vm, self.engine.get_state(OPTIMISTIC))
+
+    def prove(self) -> ValidityProof:
+        rollup = self.genesis.get_rollup(VALIDITY)
+        backlog = read_backlog(self.engine.get_system_value, VALIDITY)
+        folded = fold_backlog(
+            SimulatedCircuits(), rollup, backlog, make_ledger(rollup, backlog, ()), None, lambda _: None
+        )
+        return ValidityProof((folded.segments,), folded.saved.fold)
 
     def pass_window(self, further_blocks: int = 1) -> None:
         parameters = self.genesis.parameters
@@ -169,12 +180,10 @@ def test_flood_of_deliveries_neither_outruns_a_prover_nor_shuts_out_escapes(net:
 
 
 def test_prover_is_paid_although_a_copy_of_its_proof_comes_first(net: Network) -> None:
-    funds, rollup = net.get_funds(net.worker), net.genesis.get_rollup(VALIDITY)
+    funds = net.get_funds(net.worker)
     for _ in range(20):
         net.leave(VALIDITY)
-    backlog = read_backlog(net.engine.get_system_value, VALIDITY)
-    folded = fold_backlog(SimulatedCircuits(), rollup, backlog, make_ledger(rollup, backlog, ()), None, lambda _: None)
-    proof = ValidityProof((folded.segments,), folded.saved.fold)
+    proof = net.prove()
     net.run(net.bundle(net.worker, make_announced_legs(proof, net.worker.public_key)[0]))
     net.run(*net.upload(net.attacker, proof))
     net.run(*net.upload(net.worker, proof))
@@ -195,7 +204,67 @@ def test_raised_price_of_uploads_is_reported_and_cannot_drain_a_watcher_through_
     watcher.on_executed(net.engine)
     assert (watcher.poll(net.engine.height), "could not pay" in (watcher.problem or "")) == ([], True)
     net.run(net.certify(replace(net.make_assertion(), results=(Applied(bytes(32)),))))
-    for _ in range(2):
+    for _ in range(60):
         watcher.on_executed(net.engine)
-        net.run(*[item for each in watcher.poll(net.engine.height) for item in each.items])
+        net.run(*[item for each in watcher.poll(net.engine.height) for item in each.items], step_ms=1_000)
+    assert net.progress.frauds == 1
+
+
+def test_W4_one_bundle_of_sends_cannot_take_minutes_of_a_budget_at_the_lowest_price(net: Network) -> None:
+    leg = make_leg(ALPHA, net.attacker, "send", VALIDITY, "gold", RECIPIENT, 0)
+    (result,) = net.run(net.bundle(net.attacker, *[replace(leg, operations=leg.operations * 64)] * 16))
+    assert (net.engine.describe_prices(), result) == ({}, "OVERSIZE")
+    assert [net.run(net.bundle(net.attacker, *[leg] * count)) == ["OVERSIZE"] for count in (6, 5)] == [True, False]
+    net.leave(VALIDITY)
+
+
+def test_W7_unchallenged_transfer_reaches_no_rollup_whose_prices_its_bundle_has_not_paid(net: Network) -> None:
+    net.leave(OPTIMISTIC)
+    (result,) = (true := net.make_assertion()).results
+    assert isinstance(result, Applied)
+    assert isinstance(result.transfer, Transfer)
+    false = replace(result, transfer=replace(result.transfer, destination=VALIDITY))
+    net.run(net.certify(replace(true, results=(false,))))
+    net.pass_window()
+    assert (net.progress.final, read_validity(net.engine.get_system_value, VALIDITY).steps) == (1, 0)
+
+
+@pytest.mark.parametrize("is_blocked", [False, True])
+def test_Z8_transfers_that_become_final_together_arrive_no_faster_than_they_are_proven(
+    net: Network, monkeypatch: pytest.MonkeyPatch, is_blocked: bool
+) -> None:
+    monkeypatch.setattr(segments, "MAX_UNPROVEN_STEPS", 8)
+    leg = make_leg(OPTIMISTIC, net.attacker, "send", VALIDITY, "gold", RECIPIENT, 1)
+    for _ in range(7):
+        assert net.run(net.bundle(net.attacker, leg), step_ms=1_000) == ["COMMIT"]
+    for _ in range(2):
+        net.run(step_ms=1_000)
+        net.assert_closed_segments()
+    net.pass_window(-4)
+    payment = make_leg(VALIDITY, net.attacker, "transfer", "gold", RECIPIENT, 1)
+    net.run(*[net.bundle(net.attacker, payment, decide_within=256)] * is_blocked)
+    for _ in range(40):
+        net.run(step_ms=2_000)
+    waiting = sum(each.transfer is not None for each in net.engine.pending)
+    assert (read_validity(net.engine.get_system_value, VALIDITY).steps, waiting) == ((0, 4) if is_blocked else (4, 0))
+    for _ in range(256):
+        net.run(step_ms=2_000)
+    net.run(*net.upload(net.worker, net.prove()))
+    net.run()
+    assert read_validity(net.engine.get_system_value, VALIDITY).steps == 7
+
+
+@pytest.mark.parametrize("is_kept_high", [False, True])
+def test_W13_raised_price_of_uploads_cannot_take_the_deposit_of_a_watcher(net: Network, is_kept_high: bool) -> None:
+    """The watcher has the funds that the guide recommends. It waits out a short rise, and pays a lasting one."""
+    key, rich = Ed25519Signer(RECIPIENT), net.keys["faucet"]
+    net.run(net.bundle(rich, make_leg(0, rich, "pay", key.public_key, 200_000_000)))
+    watcher, (leg,) = Watcher(OPTIMISTIC, key), make_upload_legs(AccountAssertion(net.lie().assertion), rich.public_key)
+    for second in range(240):
+        goal = 50 if is_kept_high else 0 if second else 2_000
+        while net.engine.meters.get_price(0, Resource.UPLOADS) < goal * MIN_PRICE:
+            net.run(*[net.bundle(rich, leg, max_price=ANY_PRICE) for _ in range(8)], step_ms=1)
+        watcher.on_executed(net.engine)
+        net.run(*[item for each in watcher.poll(net.engine.height) for item in each.items], step_ms=1_000)
+        assert net.get_funds(key) > 100_000_000
     assert net.progress.frauds == 1

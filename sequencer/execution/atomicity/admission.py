@@ -20,6 +20,7 @@ from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.inbox import FORCED_ONLY_HEIGHT
 from sequencer.protocol.items.outcome import Reason, Rejection, Status
 from sequencer.protocol.items.secured_bundle import list_gas_demands
+from sequencer.protocol.items.transfer import Transfer
 
 
 def check_payer(block: OpenBlock, bundle: Bundle, origin: Origin, quote: Quote) -> Rejection | None:
@@ -85,3 +86,13 @@ def check_capacity(block: OpenBlock, item: PendingItem, bundle: Bundle, aborts_e
     if aborts_early:
         return None
     return block.table.check_capacity(item) or queues.check_sends(block.system, bundle, item.would_wait)
+
+
+def can_deliver(block: OpenBlock, transfer: Transfer) -> bool:
+    """Return whether the destination has room for a queued transfer (A19, Z8)."""
+    contexts, table = block.supervisor.contexts, block.table
+    if transfer.source in contexts and transfer.destination in contexts:
+        waiting = table.rollups[transfer.destination].delivery_count
+        if not segments.has_room_for_release(contexts[transfer.destination], waiting):
+            return False
+    return table.check_capacity(table.make_item(transfer, block.context, 0, block.tick)) is None

@@ -10,11 +10,11 @@ from dataclasses import replace
 
 from sequencer.execution.security import bonds, rewards
 from sequencer.execution.security.context import RollupContext
-from sequencer.execution.security.segments import make_sender_key
+from sequencer.execution.security.segments import encode_sender, make_sender_key
 from sequencer.execution.transfers import queues, reserves
 from sequencer.protocol.codec import decode
 from sequencer.protocol.items.inbox import ETHER
-from sequencer.protocol.items.steps import L1_DESTINATION, StepResult, Void
+from sequencer.protocol.items.steps import L1_DESTINATION, MIN_WITHDRAWAL_GWEI, StepResult, Void
 from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.primitives import Address, Digest, Height, StateValue
 from sequencer.protocol.security.records import Progress, make_effect_key, make_segment_key, make_void_key
@@ -50,8 +50,8 @@ def finalize_segment(context: RollupContext, root: Digest, accounts: Sequence[Ad
 def _release(context: RollupContext, transfer: Transfer, sender: StateValue | None) -> None:
     """Move a step's transfer out of the rollup's reserve, or drop it if it cannot be a true one.
 
-    A false transfer gets here only if nobody has challenged it. It must still neither create assets nor repeat an id,
-    so it has to name the step's bundle, whose id is `sender`.
+    A false transfer gets here only if nobody has challenged it. It must still not create assets, repeat an id or avoid
+    a price, so it has to match `sender`, which names the step's bundle and the destination that it has paid for.
     """
     system, reserve_key = context.system, reserves.make_reserve_key(transfer.source, transfer.asset)
     if transfer.source != context.rollup.id or transfer.destination not in context.destinations:
@@ -61,9 +61,9 @@ def _release(context: RollupContext, transfer: Transfer, sender: StateValue | No
         return
     if transfer.destination != L1_DESTINATION:
         # mutant: false_transfer_repeats_id
-        if transfer.bundle_id == sender:
+        if encode_sender(transfer.bundle_id, transfer.destination) == sender:
             queues.push(system, transfer)
-    elif transfer.asset == ETHER and any(payee := transfer.to[-20:]):
+    elif transfer.asset == ETHER and transfer.amount >= MIN_WITHDRAWAL_GWEI and any(payee := transfer.to[-20:]):
         system.add(reserve_key, -transfer.amount)
         reserves.record_withdrawal(system, payee, transfer.amount)
 

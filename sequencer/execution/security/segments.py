@@ -11,7 +11,7 @@ from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.items.secured_bundle import is_escape
 from sequencer.protocol.items.steps import MAX_SEGMENT_STEPS, Step, extend_chain
-from sequencer.protocol.primitives import RollupId
+from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.protocol.security.payments import read_validity
 from sequencer.protocol.security.records import SIGNER_BYTES, Segment, make_segment_key, read_segment
 
@@ -40,6 +40,17 @@ def check_room(context: RollupContext, bundle: Bundle) -> Rejection | None:
     return Rejection(Reason.PENDING_FULL, "item.body", detail)
 
 
+def has_room_for_release(context: RollupContext, waiting_deliveries: int) -> bool:
+    """Return whether the rollup takes the delivery of a transfer that a secured rollup has released (Z8).
+
+    Its source chooses when such transfers become final, and could release the proving work of many hours at once.
+    """
+    if not context.rollup.supports.validity_proofs:
+        return True
+    record = read_validity(context.system.get, context.rollup.id)
+    return record.steps - record.proven_steps + waiting_deliveries < MAX_UNPROVEN_STEPS // 2
+
+
 def add_step(context: RollupContext, step: Step, signers: int) -> int:
     """Append a step whose YES the seats with these bits have certified, and return the number of its segment."""
     progress, (height, time_ms) = context.progress, context.block
@@ -55,8 +66,9 @@ def add_step(context: RollupContext, step: Step, signers: int) -> int:
         segment = replace(segment, escapes=segment.escapes + 1)
         context.set_progress(replace(progress, escapes=progress.escapes + 1))
     context.system.set(make_segment_key(context.rollup.id, progress.closed), encode(segment))
-    if step.bundle and any(source == context.rollup.id for source, _ in step.bundle.sends):
-        context.system.set(make_sender_key(context.rollup.id, segment.steps[-1]), step.bundle.id)
+    if step.bundle and (destinations := [to for source, to in step.bundle.sends if source == context.rollup.id]):
+        sender = encode_sender(step.bundle.id, destinations[0])  # A step with several sends is void.
+        context.system.set(make_sender_key(context.rollup.id, segment.steps[-1]), sender)
     if len(segment.steps) == MAX_SEGMENT_STEPS:
         _close(context, segment)
     return progress.closed
@@ -82,5 +94,10 @@ def _close(context: RollupContext, segment: Segment) -> None:
 
 
 def make_sender_key(rollup: RollupId, step: int) -> str:
-    """Return the key that holds the bundle id of a step with a `send`, until the step is final (W7)."""
+    """Return the key that identifies the `send` of a step, until the step is final (W7)."""
     return f"sender/{rollup}/{step}"
+
+
+def encode_sender(bundle_id: Digest, destination: int) -> bytes:
+    """Return the value of that key."""
+    return bundle_id + destination.to_bytes(8)

@@ -28,7 +28,7 @@ from sequencer.protocol.items.bundle import (
 from sequencer.protocol.items.control import check_control
 from sequencer.protocol.items.encrypted_bundle import MAX_CIPHERTEXTS
 from sequencer.protocol.items.outcome import Reason, Rejection
-from sequencer.protocol.items.secured_bundle import check_part, check_secured_legs
+from sequencer.protocol.items.secured_bundle import check_delivery_gas, check_part, check_secured_legs
 from sequencer.protocol.items.wrapper import check_wrapper
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, RollupId
 
@@ -68,13 +68,14 @@ def check_bundle(bundle: Bundle, rules: ItemRules) -> Rejection | None:
             return Rejection(
                 Reason.BAD_DECIDE_WITHIN, "item.body.decide_within", "must be 0 if all rollups are embedded"
             )
-        return _check_legs(bundle)
+        return _check_legs(bundle) or check_delivery_gas(bundle, rules.securities)
     return (
         _check_external(bundle, rules)
         or _check_legs(bundle)
         or _check_cycles(bundle, rules.executor_sets)
         or _check_access(bundle, rules)
         or check_secured_legs(bundle, wrapper, rules)
+        or check_delivery_gas(bundle, rules.securities)
     )
 
 

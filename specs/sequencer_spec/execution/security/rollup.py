@@ -92,8 +92,8 @@ class SecuredRollup:
         self.final_root = genesis_root
         self.voids: list[tuple[Digest, Height]] = []
         """The item id and the segment's last height of each final void step."""
-        self.senders: dict[int, Digest] = {}
-        """The bundle id of each step that has a `send` and is not final."""
+        self.senders: dict[int, bytes] = {}
+        """The bundle id and the first destination of each step that has a `send` and is not final."""
         self.liable: dict[Address, Height] = {}
         self.step_fees = self.paid_rewards = 0
 
@@ -135,7 +135,7 @@ class SecuredRollup:
             }
         state[f"rewards/{key}"] = self.step_fees - self.paid_rewards
         state |= {f"effect/{key}/{step}": encode(result) for step, result in effects.items()}
-        state |= {f"sender/{key}/{step}": bundle_id for step, bundle_id in self.senders.items()}
+        state |= {f"sender/{key}/{step}": sender for step, sender in self.senders.items()}
         return state | {f"liable/{key}/{account.hex()}": height for account, height in self.liable.items()}
 
     def _count_steps(self, segments: int) -> int:
@@ -151,8 +151,8 @@ class SecuredRollup:
             self.segments.append(Segment(self._count_steps(self.closed), block))
         segment = self.segments[-1]
         segment.last_height, segment.chain = block.height, compute_chain([step.digest], segment.chain)
-        if step.bundle and any(source == self.rollup.id for source, _ in count_sends(step.bundle)):
-            self.senders[segment.first_step + len(segment.signers)] = step.bundle.id
+        if step.bundle and (sends := [to for source, to in count_sends(step.bundle) if source == self.rollup.id]):
+            self.senders[segment.first_step + len(segment.signers)] = step.bundle.id + sends[0].to_bytes(8)
         segment.escapes += step.bundle is not None and step.bundle.decide_within == 0
         segment.signers.append(signers)
         self.closed += len(segment.signers) == MAX_SEGMENT_STEPS

@@ -51,7 +51,7 @@ from sequencer_spec.types.uploads import MAX_UPLOAD_BYTES, AccountAssertion, Ann
 
 BOND, DEPOSIT, PAYEE, SEAT_KEY = 2_000_000, 500_000, b"\x77" * 20, get_key("delta-a")
 PAY, SEND = leg(DELTA, op("transfer", "usd", BOB, 5)), leg(DELTA, op("send", ALPHA, "usd", BOB, 5))
-THEFT = Transfer(DELTA, BETA, "usd", ALICE, BOB, 900, fill(1), 0, 0)
+THEFT = Transfer(DELTA, ALPHA, "usd", ALICE, BOB, 900, fill(1), 0, 0)
 FAULTY = {BOB, CAROL}
 
 
@@ -365,12 +365,13 @@ def _(s: Scenario) -> None:
 
 @SECURITY.case("unchallenged transfers that cannot be true are dropped", "W7.4", is_negative=True, has_l1=True)
 def _(s: Scenario) -> None:
-    small, ether = replace(THEFT, amount=1), replace(THEFT, destination=0, asset="eth", amount=5)
-    transfers = [replace(THEFT, amount=1_001), replace(small, source=ALPHA), small, replace(THEFT, amount=1_000)]
-    transfers += [replace(small, destination=each) for each in (0, GAMMA, 99)]
-    transfers += [replace(ether, amount=6), replace(ether, to=b"\1" * 12 + bytes(20))]
+    small, ether = replace(THEFT, amount=1), replace(THEFT, destination=0, asset="eth", amount=10**6)
+    transfers = [replace(THEFT, amount=1_001), replace(small, source=BETA), small, replace(THEFT, amount=1_000)]
+    transfers += [replace(small, destination=each) for each in (0, BETA, GAMMA, 99)]
+    transfers += [replace(ether, amount=10**6 + each) for each in (-1, 1)]
+    transfers += [replace(ether, to=b"\1" * 12 + bytes(20))]
     with s.inbox_range():
-        s.entry(deposit(DELTA, ALICE, 5), "deposit to alice on delta")
+        s.entry(deposit(DELTA, ALICE, 10**6), "deposit to alice on delta")
     transfers = [replace(each, bundle_id=_escape(s, SEND)) for each in transfers]
     transfers.append(replace(small, bundle_id=_escape(s, PAY)))
     s.advance(2)

@@ -276,3 +276,24 @@ def _(s: Scenario) -> None:
     s.bundle(PAY, expect="PENDING_FULL")
     s.bundle(leg(ALPHA, op("send", DELTA, "usd", BOB, 6)), expect="PENDING_FULL")
     s.bundle(PAY, within=0)
+
+
+@VALIDITY.case("a bundle has at most five sends to a validity rollup", "W4.3")
+def _(s: Scenario) -> None:
+    send = op("send", DELTA, "usd", BOB, 1)
+    s.bundle(leg(ALPHA, *[send] * 6), expect="OVERSIZE")
+    s.bundle(leg(ALPHA, *[send] * 5))
+    s.expected_credits = {1: [1] * 5}
+
+
+@VALIDITY.case("a secured rollup's transfer waits while 512 steps are not final", "Z8.3", has_l1=True, executes=None)
+def _(s: Scenario) -> None:
+    for count in (*[64] * 7, 63):
+        with s.inbox_range():
+            for _ in range(count):
+                s.entry(deposit(EPSILON, BOB, 1), "deposit")
+        s.advance()
+    _escape(s, SEND, SEND)
+    _expect(s, _prove(s), 1)
+    s.advance(2)
+    assert len(s.state.proven[EPSILON].payments) == 512
