@@ -141,6 +141,8 @@ def test_A53_embedded_and_secured_rollups_register_and_a_seat_is_transferred(tmp
         ):
             devnet.run_json("rollup", *command.split(), "--key", "bob")
         assert pay_ether(url) == 1
+        quotas = {each.state_quota for each in client.sync_rollups().rollups if each.vm == "evm"}
+        assert quotas == {4 << 30}
         with SyncEvmClient(url) as evm:
             evm.send_bundle(
                 [Call(name, RECIPIENT, key=KEY, value=1, gas=30_000) for name in ("old", "chain")],
