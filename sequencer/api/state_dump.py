@@ -19,6 +19,7 @@ from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.state import (
     Account,
+    State,
     read_account,
     read_code,
 )
@@ -65,10 +66,14 @@ def parse_accounts(data: bytes) -> dict[bytes, DumpedAccount]:
     return accounts
 
 
-def dump_accounts(state: StateTree) -> bytes:
-    """Return all accounts of an EVM rollup as the gzipped JSON that `anvil_loadState` takes."""
+def dump_accounts(tree: StateTree, state: State | None = None) -> bytes:
+    """Return all accounts of an EVM rollup as the gzipped JSON that `anvil_loadState` takes.
+
+    The `tree` of a forked rollup has only the changes, and its `state` completes the changed accounts.
+    """
+    state = tree if state is None else state
     storage: defaultdict[str, dict[str, str]] = defaultdict(dict)
-    for key, value in sorted(state.get_entries()):
+    for key, value in sorted(tree.get_entries()):
         match key.split("/"):
             case ["a", address]:
                 storage[address] = {}

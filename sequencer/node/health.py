@@ -38,6 +38,7 @@ class Problem(enum.StrEnum):
     JAILED = enum.auto()
     FROZEN = enum.auto()
     GETH_UNAVAILABLE = enum.auto()
+    UPSTREAM_UNAVAILABLE = enum.auto()
     NOT_WATCHING = enum.auto()
     NO_PEERS = enum.auto()
     NO_QUORUM = enum.auto()

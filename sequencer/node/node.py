@@ -14,8 +14,8 @@ The replica is the deterministic protocol core. The home is the directory with t
 from __future__ import annotations
 
 import time
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping
-from contextlib import ExitStack, asynccontextmanager, contextmanager
+from collections.abc import AsyncIterator, Callable, Collection, Iterator, Mapping
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, TypeAlias
@@ -33,6 +33,7 @@ from sequencer.node.executor.geth_runner import check_geth, run_geth
 from sequencer.node.executor.payloads import PAYLOADS_FILE, read_page
 from sequencer.node.executor.state_transfer import StateFetcher, StateServer
 from sequencer.node.file_limit import count_reserved_descriptors, fit_rpc_connections
+from sequencer.node.fork.loader import BlockLoader, RemoteUpstream, open_upstreams
 from sequencer.node.health import HealthMonitor
 from sequencer.node.home.config_file import ConfigError
 from sequencer.node.home.home import Home, check_storage, make_gateway_signer
@@ -47,6 +48,7 @@ from sequencer.node.peers.gossip import GossipBatcher
 from sequencer.node.peers.router import MessageRouter
 from sequencer.node.peers.verdict_gossip import VerdictGossip, VoteTransform
 from sequencer.node.rpc.eth.backend import EvmBackend
+from sequencer.node.rpc.eth.prefetch import prefetch_items
 from sequencer.node.rpc.eth.service import ExecutorRole
 from sequencer.node.rpc.node_backend import NodeBackend
 from sequencer.node.rpc.server import serve_rpc
@@ -63,7 +65,7 @@ from sequencer.node.store.node_store import NodeStore, StoreOptions
 from sequencer.protocol.chain.genesis import Genesis, ItemRules, Rollup
 from sequencer.protocol.crypto.signatures import verify_ed25519, verify_ed25519_batch
 from sequencer.protocol.ethereum.console import ConsoleOutput
-from sequencer.protocol.primitives import Height
+from sequencer.protocol.primitives import Height, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.replica import Replica
@@ -142,7 +144,7 @@ async def run_node(
     check_geth(home)
     rpc = _fit_file_limit(home, is_validator=home.keys.is_validator)
     store = await trio.to_thread.run_sync(open_store, home, hooks.sync_file)
-    with ExitStack() as stack:
+    async with AsyncExitStack() as stack:
         stack.callback(store.close)
         log = stack.enter_context(open_log(home.path / EVENT_LOG_FILE, home.config.log.level))
         if rpc != home.config.rpc:
@@ -155,10 +157,13 @@ async def run_node(
         registry.register(stops)
         with stops.record(hooks.describe_stop):
             await trio.to_thread.run_sync(store.open_database)
-            replica = await _load_replica(home, store)
+            upstreams = await stack.enter_async_context(open_upstreams(home))
+            replica = await _load_replica(home, store, upstreams.values())
             network_config = make_network_config(home, replica.membership.validators)
             network = hooks.make_network(replace(network_config, log_warning=log.warning))
-            await _run_services(home, rpc, store, replica, network, log, recorder, registry, hooks, task_status)
+            await _run_services(
+                home, rpc, store, replica, upstreams, network, log, recorder, registry, hooks, task_status
+            )
 
 
 def _fit_file_limit(home: Home, *, is_validator: bool) -> RpcConfig:
@@ -194,7 +199,7 @@ def open_store(home: Home, sync_file: SyncFile | None = None) -> NodeStore:
     return NodeStore(home.path, disk, is_validator=is_validator, options=options, is_consistent=matches_commitment)
 
 
-def make_replica_config(home: Home) -> ReplicaConfig:
+def make_replica_config(home: Home, upstreams: Collection[RemoteUpstream] = ()) -> ReplicaConfig:
     """Return the settings of a home's replica. Raise `LocalError` if a key or a VM does not match the genesis."""
     last_epoch = home.config.upgrade.last_epoch
     snapshot_bytes = min(SnapshotLimits().max_bytes, home.config.storage.retain_bytes // MIN_SNAPSHOTS_PER_RETENTION)
@@ -211,14 +216,14 @@ def make_replica_config(home: Home) -> ReplicaConfig:
         trust=home.config.sync.get_trust(),
         last_epoch=None if last_epoch < 0 else last_epoch,
         local_retain_heights=home.config.storage.retain_heights,
-        vms=load_node_vms(home.genesis, () if executor is None else (executor.rollup,)),
+        vms=load_node_vms(home.genesis, () if executor is None else (executor.rollup,), upstreams),
         is_archive=home.config.storage.archive,
     )
 
 
-async def _load_replica(home: Home, store: NodeStore) -> Replica:
+async def _load_replica(home: Home, store: NodeStore, upstreams: Collection[RemoteUpstream]) -> Replica:
     """Recover the replica from the store. Blocks are replayed in a thread so that signals can still stop the node."""
-    config = make_replica_config(home)
+    config = make_replica_config(home, upstreams)
     replica = await run_abandonable(lambda: Replica(config, store.load()))
     if config.last_epoch is not None and config.last_epoch < (epoch := replica.committee.epoch):
         raise ConfigError("upgrade.last_epoch", f"the node is already in epoch {epoch}; choose a later one, or -1")
@@ -232,6 +237,7 @@ async def _run_services(
     rpc: RpcConfig,
     store: NodeStore,
     replica: Replica,
+    upstreams: Mapping[RollupId, RemoteUpstream],
     network: Network,
     log: FilteringBoundLogger,
     recorder: WireRecorder | None,
@@ -268,6 +274,8 @@ async def _run_services(
         core, store, publisher, get_rules, verify_ed25519_batch, registry, network.coalesce, hooks.get_time_ns
     )
     driver.fetch_rollup_state = StateFetcher(config.executor, store.states, log).fetch
+    loader = BlockLoader(lambda: replica.engine.missing)
+    driver.find_execution_wait = loader.find_wait
     counters = (driver.counters, followers.counters, router.counters, gossip.counters, verdicts.counters)
     registry.register(NodeCollector(replica, driver, store, network, followers, counters))
     bridge = BridgeService(home, replica, store, registry, log)
@@ -277,7 +285,7 @@ async def _run_services(
         config.health.max_lag_seconds,
         partial(_observe_progress, replica, publisher, store),
         log,
-        [bridge.check_health, SeatChecker(home, replica).find_problems],
+        [bridge.check_health, SeatChecker(home, replica).find_problems, loader.find_problems],
         lambda: find_state_warnings(describe_state_usage(replica.engine)),
     )
     registry.register(health)
@@ -301,7 +309,8 @@ async def _run_services(
         read_geth_blocks=partial(read_page, home.path / PAYLOADS_FILE),
         state_server=None if identity is None else StateServer(genesis.hash, identity, store),
     )
-    evm = EvmBackend(replica, publisher, store.reader, store.archive, hooks.get_time_ns, hooks.on_console)
+    evm = EvmBackend(replica, publisher, store.reader, store.archive, hooks.get_time_ns, hooks.on_console, upstreams)
+    journal.prefetch = partial(prefetch_items, evm) if upstreams else None
     async with _run_executor(home, disk, driver, log) as executor, trio.open_nursery() as nursery:
         with _listening_on("p2p.listen"):
             await nursery.start(router.run, driver.event_queue)

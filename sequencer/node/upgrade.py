@@ -21,7 +21,7 @@ from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate
 from sequencer.protocol.chain.epoch_change import EpochChange
 from sequencer.protocol.chain.genesis import Genesis
-from sequencer.protocol.errors import DamagedStateError, StoreError
+from sequencer.protocol.errors import DamagedStateError, LocalError, StoreError
 from sequencer.protocol.light.trust import TrustedEpoch
 from sequencer.protocol.primitives import Height
 from sequencer.protocol.state.storage import MAX_INLINE_STATE_BYTES
@@ -132,6 +132,8 @@ def _find_top(store: NodeStore) -> Height:
 
 def _replay(home: Home, store: NodeStore, height: Height) -> ExecutionEngine | None:
     """Return the node's state after a block, or None if it has pruned or lost the data."""
+    if home.genesis.pins:
+        raise LocalError("a network with a forked rollup cannot be continued; copy its changes with anvil_dumpState")
     try:
         engine = recover(make_replica_config(home), store.load_until(height), lambda block, executed: None).engine
     except DamagedStateError:

@@ -22,6 +22,7 @@ from sequencer.vm.builtin import transfer
 from sequencer.vm.definition import VMDefinition
 from sequencer.vm.evm.engine import RESPONSIVE_WAIT_SECONDS
 from sequencer.vm.evm.factory import make_rollup_factory
+from sequencer.vm.evm.upstream import Upstream
 from sequencer.vm.registry import BUILTIN_VMS, check_version, is_builtin, list_executed, make_vm_factory
 
 ENTRY_POINT_GROUP = "sequencer.vms"
@@ -71,10 +72,14 @@ def load_rollup_vm(rollup: Rollup) -> VMDefinition:
     return definition
 
 
-def load_node_vms(genesis: Genesis, external_rollups: Collection[RollupId] = ()) -> dict[str, VMDefinition]:
+def load_node_vms(
+    genesis: Genesis, external_rollups: Collection[RollupId] = (), upstreams: Collection[Upstream] = ()
+) -> dict[str, VMDefinition]:
     """Return the VMs of a node that executes the embedded rollups and `external_rollups`, or raise `LocalError`."""
     # A node must keep voting while another thread computes an expensive precompile.
-    evm = VMDefinition(make_factory=partial(make_rollup_factory, wait_seconds=RESPONSIVE_WAIT_SECONDS))
+    evm = VMDefinition(
+        make_factory=partial(make_rollup_factory, wait_seconds=RESPONSIVE_WAIT_SECONDS, upstreams=upstreams)
+    )
     vms = {**BUILTIN_VMS, EVM_VM: evm}
     if genesis.registration.accounts != () and genesis.registration.gas_per_second:
         require_engine("registration")  # Otherwise the first EVM rollup that registers would stop this node.

@@ -12,6 +12,15 @@ from sequencer.protocol.chain.genesis import RollupKind
 from sequencer.protocol.chain.kinds import Security
 
 
+class PinStatus(Struct, frozen=True):
+    """The block of another chain from which a rollup is forked (A56)."""
+
+    chain_id: int
+    number: int
+    hash: Hex32
+    timestamp: int
+
+
 class RollupStatus(Struct, frozen=True):
     """The status of one rollup on a node."""
 
@@ -31,6 +40,8 @@ class RollupStatus(Struct, frozen=True):
     security: Security = Security.ATTESTED
     final_height: int | None = None
     """On a secured rollup, all steps up to this height are final and their transfers are released (W7)."""
+    pin: PinStatus | None = None
+    """None unless the rollup is a fork."""
 
 
 class StateUsage(Struct, frozen=True):

@@ -58,6 +58,13 @@ TESTING = "Options for protocol testing"
 def devnet(
     validators: Annotated[int | None, Option(metavar="N", help="Number of validators (default 4).")] = None,
     rollups: Rollups = None,
+    fork: Annotated[
+        list[str] | None,
+        Option(metavar="NAME=URL", help="Start this EVM rollup from the state of the chain at the URL. Repeatable."),
+    ] = None,
+    fork_block: Annotated[
+        list[str] | None, Option(metavar="NAME=N", help="Fork at this block instead of the latest. Repeatable.")
+    ] = None,
     mnemonic: Annotated[
         str | None, Option(metavar="WORDS", help="Fund and unlock the accounts of this mnemonic (default anvil's).")
     ] = None,
@@ -185,7 +192,7 @@ def devnet(
 
     Each node runs in its own process until you press Ctrl-C. Without --home, all data is deleted on exit. A resumed
     network cannot change its --validators, --rollups, --alloc, --genesis-state, --param, --epoch-seconds, --l1,
-    --mnemonic, --accounts, --balance, --base-fee, --code-size-limit, --profile or --seed.
+    --mnemonic, --accounts, --balance, --base-fee, --code-size-limit, --fork-block, --profile or --seed.
     """
     from sequencer.testing.devnet.temporary import temporary_directory
 
@@ -194,6 +201,8 @@ def devnet(
         param = [*(param or ()), f"epoch_ms={epoch_seconds * 1000:.0f}"]
     key = None if l1_key is None else parse_key("--l1-key", l1_key)
     chain_options = {
+        "fork": fork or None,
+        "fork_block": fork_block or None,
         "block_time": block_time,
         "no_mining": no_mining or None,
         "timestamp_interval": timestamp_interval,
@@ -228,6 +237,7 @@ def devnet(
         from sequencer.protocol.native import LOAD_ERROR
         from sequencer.testing.devnet.accounts import FundedAccounts
         from sequencer.testing.devnet.directory import RunOptions, check_genesis_options, create, is_devnet, resume
+        from sequencer.testing.devnet.forks import parse_fork_options, pin_forks
         from sequencer.testing.devnet.l1.anvil import DEFAULT_PORT
         from sequencer.testing.devnet.l1.bridge import STATE_FILE, L1Access, open_l1, settle_devnet
         from sequencer.testing.devnet.network import DevnetConfig, generate_network
@@ -298,14 +308,24 @@ def devnet(
             reject_options("requires an embedded EVM rollup; add NAME:evm to --rollups", **chain_options)
         if config.l1 is None:
             reject_options("requires --l1", freeze_delay=freeze_delay)
+        else:
+            reject_options("cannot be used with --l1, whose deposits must back all ether", fork=fork or None)
+        fork_options = parse_fork_options(fork or (), fork_block or (), config.rollups)
+        options = replace(options, forks=fork_options, is_temporary=home is None)
+        funded = {*config.accounts.keys, *FundedAccounts().keys}
+        forks = trio.run(pin_forks, fork_options, funded) if any(fork_options) and not is_resumed else {}
         commands = parse_commands(node or (), config.validators)
         key_source = "resumed" if is_resumed else "random keys" if seed is None else f"seed {seed}"
         lacks_evm = LOAD_ERROR is not None and rollups is None and not is_resumed
         warning = f"warning: this devnet has no EVM chains: {LOAD_ERROR}" if lacks_evm else None
+        if pruning := " and ".join(name for name, each in forks.items() if each.is_pruning):
+            warning = (
+                f"warning: the provider of {pruning} drops old states, so reads may soon fail; use an archive node"
+            )
         reporter = JsonReporter(warning) if as_json else TextReporter(key_source, warning)
 
         def start() -> None:
-            network = None if is_resumed else generate_network(config)
+            network = None if is_resumed else generate_network(config, forks=forks)
             if config.l1 is None:
                 return run(network, options, None)
             if network is not None:

@@ -80,6 +80,11 @@ class TextReporter:
                 print_result(fields, indent="  ")
         if self.warning:
             print_diagnostic(f"\n{self.warning}", "yellow")
+        for each in ready["rollups"]:
+            if "pin" in each and each["pin"]["chain_id"] == each["chain_id"]:
+                problem = f"what you sign for {each['name']} is also valid on the real chain {each['chain_id']}"
+                remedy = f"use no real key, or put {each['name']}:evm:chain_id=N in --rollups"
+                print_diagnostic(f"\nwarning: {problem}; {remedy}", "yellow")
         if ready["is_exposed"]:
             print_diagnostic("\nwarning: anyone who can reach the RPC ports controls this devnet", "yellow")
         print_line("\nPress Ctrl-C to stop.\n")
@@ -144,6 +149,8 @@ def _make_banner_sections(ready: Mapping[str, Any]) -> Iterator[tuple[str, Mappi
 
 def _describe_chain(rollup: Mapping[str, Any]) -> str:
     client = "" if rollup["kind"] == "embedded" else f", executed by {rollup['vm']}"
+    if pin := rollup.get("pin"):
+        client = f", fork of chain {pin['chain_id']} at block {pin['number']} ({pin['hash'][:10]})"
     return f"chain id {rollup['chain_id']}, {rollup['eth_rpc']}{client}"
 
 

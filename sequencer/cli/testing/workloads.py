@@ -40,6 +40,7 @@ def example(
             "external_swap",
             "route",
             "rebalance",
+            "fork",
             "mixed",
             "staking",
             "bridge",
@@ -70,6 +71,7 @@ def example(
     external_swap  A swap with a payout on an external rollup
     route          A trade through the best pools, then one with a solver
     rebalance      An agent restores a portfolio's target shares across a restart
+    fork           An arbitrage between the forks of two chains (starts its own devnets)
     mixed          One bundle on four kinds of rollup, and each way to abort it (starts its own devnet)
     staking        A validator joins, and a double voter is slashed (starts its own devnet)
     bridge         Deposits, withdrawals and an exit on an L1 (starts its own devnet and anvil)
@@ -84,7 +86,7 @@ def example(
         reject_options("applies only to the example frontrun", swaps=swaps)
     if name != "mixed":
         reject_options("applies only to the example mixed", geth=geth or None)
-    if name in ("mixed", "staking", "bridge", "frontrun", "fraud", "validity"):
+    if name in ("fork", "mixed", "staking", "bridge", "frontrun", "fraud", "validity"):
         reject_options("cannot be used with an example that starts its own devnet", rpc=url)
         options = {"uses_geth": True} if geth else {} if swaps is None else {"swaps": swaps}
         raise Exit(import_module(f"examples.{name}").main(as_json, **options))

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from itertools import count
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar
 
 from msgspec import structs
 
@@ -46,9 +46,11 @@ from sequencer.protocol.results.executed import Decision
 from sequencer.protocol.state.journal import Journal
 from sequencer.vm.evm.execution import Environment, Execution, Sliced
 from sequencer.vm.evm.legs import check_deadline, describe_output, make_receipt, run_legs, run_wrapper
+from sequencer.vm.evm.upstream import NotLoadedError
 from sequencer.vm.evm.vm import EvmVM
 from sequencer.vm.interface import VM, BlockContext, LegFailure
 
+_T = TypeVar("_T")
 _SUMMARIES = {
     "HALT": "out of gas or another exceptional halt",
     "INSUFFICIENT": "insufficient funds for gas * price + value",
@@ -86,6 +88,24 @@ class EvmRunner:
         self._linked: set[EvmVM] = set()
         self.is_suspended = False
         """Whether the block has a test control that excludes Ethereum transactions (A44)."""
+        self.missing: NotLoadedError | None = None
+        """The value of an upstream for which `run_loading` has paused."""
+
+    def run_loading(self, start: Callable[[], Sliced[_T]]) -> Sliced[_T]:
+        """Run a computation. Whenever it misses a value of an upstream, undo it, pause and start it again (A56).
+
+        Only its writes to the rollups are undone, so whatever else it does before its last read must be idempotent.
+        """
+        savepoints = {vm: vm.journal.savepoint() for vm in self.vms.values()}
+        while True:
+            try:
+                return (yield from start())
+            except NotLoadedError as error:
+                self.missing = error.with_traceback(None)
+            for vm, savepoint in savepoints.items():
+                vm.journal.revert(savepoint)
+            yield
+            self.missing = None
 
     @property
     def evm_block(self) -> BlockContext:

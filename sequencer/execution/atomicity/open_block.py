@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
+from functools import partial
 
 from sequencer.execution.atomicity import clock
 from sequencer.execution.atomicity.audit import Auditor
@@ -17,12 +18,14 @@ from sequencer.execution.atomicity.system.operations import SystemOperations
 from sequencer.execution.security.supervisor import Supervisor
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.item import CheckedItem
 from sequencer.protocol.items.leaves import ExecutionEntry
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.protocol.state.journal import Journal
-from sequencer.vm.interface import VM, BlockContext
+from sequencer.vm.evm.execution import Sliced
+from sequencer.vm.interface import VM, BlockContext, LegFailure
 
 
 class OpenBlock:
@@ -55,13 +58,17 @@ class OpenBlock:
         logs = {rollup: auditor.steps for rollup, auditor in auditors.items()}
         self.supervisor = Supervisor(config.security, context, system, config.vm_factories, logs)
         self.evm = EvmRunner(config, context, system, vms)
+        self.has_forks = bool(genesis.pins)
         self.meters = self.evm.meters
-        self.run_last_legs = self.evm.apply_mixed
-        """Runs the legs that wait until every other verdict of their bundle is YES (A48)."""
         self.controller = Controller(genesis, self.evm, items) if genesis.is_development else None
         self.system_operations = SystemOperations(system, config, self.supervisor, self.controller)
         self.runner = BundleRunner(vms)
         self.external = open_external_rollups(config, context.height, system, vms, auditors, self.supervisor)
+
+    def run_last_legs(self, bundle: Bundle, decide: Callable[[LegFailure | None, bool], bool]) -> Sliced[None]:
+        """Run the legs that wait until every other verdict of their bundle is YES (A48)."""
+        start = partial(self.evm.apply_mixed, bundle, decide)
+        return self.evm.run_loading(start) if self.has_forks else start()
 
     def advance_clock(self, header: BlockHeader, parent_ms: int) -> None:
         """Count the time since the parent's timestamp. Without this call, the block takes a whole tick."""

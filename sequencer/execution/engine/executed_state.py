@@ -37,10 +37,11 @@ from sequencer.execution.security.step_log import StepLog
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.commitment import Commitment
 from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.block import EvmBlock
 from sequencer.protocol.ethereum.block_inputs import BlockInputs
 from sequencer.protocol.ethereum.chain_settings import read_chain_settings
-from sequencer.protocol.ethereum.state import is_delegated, read_account, read_head
+from sequencer.protocol.ethereum.state import State, is_delegated, read_account, read_head
 from sequencer.protocol.host.executed_states import ExecutedStates
 from sequencer.protocol.items import fees
 from sequencer.protocol.items.assets import make_fee_balance_key, make_sequence_key, make_size_key
@@ -53,7 +54,7 @@ from sequencer.protocol.items.evm_bundle import (
     split_evm_account,
 )
 from sequencer.protocol.items.leaves import ExecutionEntry
-from sequencer.protocol.items.outcome import Rejection, Status
+from sequencer.protocol.items.outcome import Reason, Rejection, Status
 from sequencer.protocol.items.steps import Step
 from sequencer.protocol.pricing import Resource, round_price
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address, Digest, Height, RollupId, StateValue
@@ -63,6 +64,7 @@ from sequencer.protocol.state.state_tree import StateTree
 from sequencer.protocol.state.storage import MAX_INLINE_STATE_BYTES
 from sequencer.protocol.state.witness import PartialTree
 from sequencer.vm.evm.execution import Sliced
+from sequencer.vm.evm.upstream import NotLoadedError, Upstream
 from sequencer.vm.interface import BlockContext, LegFailure
 from sequencer.vm.steps import StepVM
 from sequencer.vm.versioned_journal import SealedBlock
@@ -306,7 +308,10 @@ class ExecutedState:
         """Return the next sequence number of a payer's nonce key (A6), or the nonce of an EVM account."""
         if len(payer) == EVM_ACCOUNT_BYTES:
             rollup, address = split_evm_account(payer)
-            return read_account(self._latest.states[rollup], address).nonce
+            try:
+                return read_account(self._get_evm_state(rollup), address).nonce
+            except NotLoadedError:
+                return 0  # The mempool does not keep this, because `check_evm_bundle` refuses the sender's items.
         return self._system.get_amount(make_sequence_key(payer, nonce_key))
 
     def get_fee_balance(self, payer: Address) -> int:
@@ -358,9 +363,19 @@ class ExecutedState:
 
     def check_evm_bundle(self, bundle: EvmBundle, reserved: Mapping[bytes, int]) -> Rejection | None:
         """Check Ethereum transactions for the mempool, as `EvmRunner.check` describes."""
+        try:
+            return self._get_admission_runner().check(bundle, reserved)
+        except NotLoadedError as error:  # A node loads these values before it submits an item, or gossips it (A56).
+            return Rejection(Reason.QUEUE_FULL, "item.transactions", f"{error}; send the item again")
+
+    def _get_evm_state(self, rollup: RollupId) -> State:
+        is_forked = rollup in self.genesis.pins
+        return self._get_admission_runner().vms[rollup].state if is_forked else self._latest.states[rollup]
+
+    def _get_admission_runner(self) -> EvmRunner:
         if self._admission_runner is None:  # Checks write nothing, so one runner serves them all until the next block.
             self._admission_runner = self.make_evm_runner()
-        return self._admission_runner.check(bundle, reserved)
+        return self._admission_runner
 
     @property
     def meters(self) -> Meters:
@@ -395,7 +410,8 @@ class ExecutedState:
     def is_delegated(self, account: bytes) -> bool:
         """Return whether an account from `make_evm_account` delegates to a contract (EIP-7702)."""
         rollup, address = split_evm_account(account)
-        return is_delegated(self._latest.states[rollup], read_account(self._latest.states[rollup], address))
+        state = self._get_evm_state(rollup)
+        return is_delegated(state, read_account(state, address))
 
     def get_failures(self, bundle_id: Digest) -> tuple[LegFailure, ...]:
         """Return the leg failures of a recently aborted bundle."""
@@ -418,6 +434,9 @@ class ExecutedState:
 
         `build_state_proof_file` adds the certificate that an offline verifier needs.
         """
+        is_covered = rollup in self.genesis.pins and Upstream(self.genesis.get_rollup(rollup)).covers(key)
+        if is_covered and self.read_state(height, rollup, key).value is None:
+            raise LocalError("key: has its value on the forked chain, which no proof covers; use the Ethereum methods")
         return self._history.prove(height, rollup, key)
 
     def prove_sequence(self, height: Height, payer: Address, nonce_key: int) -> bytes:

@@ -33,6 +33,7 @@ DurabilityName: TypeAlias = Literal["fsync", "os"]
 BEHAVIOURS = ("false-attestations", "forged-transfers")
 """Byzantine behaviours that a devnet executor can be given."""
 MAX_SEEDS = 128
+FORK_CACHE_NAME = "forks"
 ANY_LOOPBACK_PORT = HostPort("127.0.0.1", 0)
 
 
@@ -226,6 +227,23 @@ class L1Settings:
 
 
 @dataclass(frozen=True, slots=True)
+class ForkConfig:
+    """The `[fork]` table (A56)."""
+
+    cache_directory: str = f"../{FORK_CACHE_NAME}"
+    """The directory, relative to the home, with the values that have been loaded. All nodes must use the same one."""
+    urls: dict[str, str] = field(default_factory=dict, repr=False)
+    """The provider of each forked rollup, as NAME = "URL". A value has the same forms as l1.url."""
+
+    def __post_init__(self) -> None:
+        for name, url in self.urls.items():
+            try:
+                split_urls(url)
+            except LocalError as error:
+                raise ValueError(f"urls.{name}: {error}") from None
+
+
+@dataclass(frozen=True, slots=True)
 class LogConfig:
     """The `[log]` table."""
 
@@ -269,6 +287,8 @@ class NodeConfig:
     """Settings that only an executor accepts."""
     l1: L1Settings = field(default_factory=L1Settings)
     """The connection to the L1, on which the network settles."""
+    fork: ForkConfig = field(default_factory=ForkConfig)
+    """The chains that `sequencer devnet --fork` has forked. Other networks ignore this."""
     log: LogConfig = field(default_factory=LogConfig)
     """The event log, events.jsonl."""
     devnet: DevnetFaultsConfig = field(default_factory=DevnetFaultsConfig)

@@ -148,6 +148,8 @@ class Driver:
         """Must be set before `run` if the replica has an execution client."""
         self.fetch_rollup_state: Callable[[StateRequirement], Awaitable[RollupStateFetched]] | None = None
         """Must be set before `run` on an executor."""
+        self.find_execution_wait: Callable[[], Callable[[], Awaitable[None]] | None] = lambda: None
+        """Returns what the next slice of execution must wait for, if anything. Events are handled meanwhile."""
         self.event_queue = EventQueue()
         self.group_commit = GroupCommit(store, self._release, registry, coalesce)
         self.counters: Counter[str] = Counter()
@@ -261,6 +263,8 @@ class Driver:
         outgoing = []
         for effect in effects:
             match effect:
+                case Continue() if (wait := self.find_execution_wait()) is not None:
+                    self._start(self._continue_after, wait)
                 case Continue():
                     self._is_executing = True
                 case CheckItems():
@@ -313,6 +317,11 @@ class Driver:
     def _start(self, work: Callable[..., Awaitable[None]], *arguments: object) -> None:
         assert self._nursery is not None
         self._nursery.start_soon(work, *arguments)
+
+    async def _continue_after(self, wait: Callable[[], Awaitable[None]]) -> None:
+        await wait()
+        self._is_executing = True
+        self.event_queue.wake()
 
     async def _load(self, effect: LoadForPeer) -> None:
         data = await trio.to_thread.run_sync(load_requested, self._store, effect.request, limiter=self._load_limiter)

@@ -113,9 +113,13 @@ class MempoolJournal(TransactionJournal):
     def __init__(self, home: Path, disk: Disk, driver: Driver, list_waiting: Callable[[], list[bytes]]) -> None:
         super().__init__(home / JOURNAL_FILE, disk, self._submit_again, list_waiting)
         self._driver = driver
+        self.prefetch: Callable[[Sequence[bytes]], Awaitable[None]] | None = None
+        """Loads what a client's items need on a network with forked rollups (A56)."""
 
     async def submit(self, items: Sequence[bytes]) -> tuple[SubmissionResult, ...]:
         """Submit a client's items, and record those that are held. Raises `TooManyRequests` under overload."""
+        if self.prefetch is not None:
+            await self.prefetch(items)
         results = await self._driver.submit(items)
         if held := [item for item, each in zip(items, results, strict=True) if each.status is SubmissionStatus.HELD]:
             await self.record(held)

@@ -28,6 +28,7 @@ from sequencer.protocol.committee import Committee, EncryptionKey, OptionalL1Add
 from sequencer.protocol.crypto.hashing import Tag, hash_tagged
 from sequencer.protocol.crypto.signatures import SCHEME, is_valid_public_key
 from sequencer.protocol.errors import DecodeError, LocalError, UnknownEpochError
+from sequencer.protocol.ethereum.pin import PIN_KEY, Pin
 from sequencer.protocol.parameters import (
     BATCH_OVERHEAD_BYTES,
     MAX_COMMITTEE_SIZE,
@@ -337,6 +338,8 @@ class Genesis(WireStruct, frozen=True, dict=True):
             raise DecodeError("ethereum_state", "must hold only the bytes of accounts, code and storage")
         if self.predecessor is not None and self.time_ms < self.predecessor.commitment.time_ms:
             raise DecodeError("time_ms", "must not precede the predecessor's last block")
+        if self.pins and (self.l1 is not None or self.predecessor is not None):
+            raise DecodeError("rollups.state", "must have no pin in a network with an L1 or in a continuation")
         seats = {account for rollup in self.rollups if rollup.supports.steps for account in rollup.seat_accounts}
         if not seats.isdisjoint(each.account or each.public_key for each in self.validators):
             raise DecodeError("rollups.executors.account", "must not be a validator's account on a secured rollup")
@@ -409,6 +412,18 @@ class Genesis(WireStruct, frozen=True, dict=True):
     def has_controls(self, rollup: Rollup) -> bool:
         """Return whether test controls apply to a rollup (A43)."""
         return self.is_development and rollup.supports.controls
+
+    @cached_property
+    def pins(self) -> Mapping[RollupId, Pin]:
+        """The upstream block of each forked rollup (A56)."""
+        values = {each.id: dict(each.state).get(PIN_KEY) for each in self.original.rollups if self.has_controls(each)}
+        path = f"rollups.state.{PIN_KEY}"
+        return {rollup: decode(value, Pin, path) for rollup, value in values.items() if isinstance(value, bytes)}
+
+    @property
+    def pinned_time_ms(self) -> int | None:
+        """The time of the latest pin, at which the clock of the EVM rollups starts, or None without a fork (A56)."""
+        return max((1_000 * pin.timestamp for pin in self.pins.values()), default=None)
 
     @cached_property
     def committee(self) -> Committee:

@@ -28,6 +28,8 @@ class ConsoleRecorder:
         self._calls = self._bytes = 0
 
     def add(self, digest: bytes, output: ConsoleOutput) -> None:
+        if digest in self.outputs:  # Its bundle has started again (A56).
+            return
         if self._calls >= MAX_CONSOLE_CALLS or self._bytes >= MAX_CONSOLE_BYTES:
             output = ConsoleOutput((), len(output.calls) + output.omitted)
         self._calls += len(output.calls)

@@ -58,7 +58,8 @@ class Journal:
     def set(self, key: str, value: StateValue | None) -> None:
         """Write a key. Zero, empty bytes and None all delete it."""
         buffered = self._writes.get(key, _UNWRITTEN)
-        previous = self.get(key) if isinstance(buffered, _Unwritten) else buffered
+        # Sizes count only what the tree stores, whereas a subclass may read further values.
+        previous = Journal.get(self, key) if isinstance(buffered, _Unwritten) else buffered
         is_same_size = value and type(value) is type(previous) is int
         growth = 0 if is_same_size else measure_entry(key, value) - measure_entry(key, previous)
         self._undo.append((key, buffered, growth))

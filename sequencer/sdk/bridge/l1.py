@@ -222,13 +222,14 @@ class L1Client(AsyncResource):
     async def _send(self, index: int, result: type[_T], method: str, parameters: list[Any]) -> _T:
         endpoint = self._endpoints[index]
 
-        def clean(text: str) -> str:
-            return remove_secrets(text, self._urls[index])[:MAX_MESSAGE_LENGTH]
+        def clean(text: str, is_data: bool = False) -> str:
+            text = remove_secrets(text, self._urls[index])
+            return text if is_data and re.fullmatch("0x[0-9a-fA-F]*", text) else text[:MAX_MESSAGE_LENGTH]
 
         try:
             return from_json(await endpoint.call(method, parameters), result)
         except ResponseError as error:
-            data = {"data": clean(str(error.data["data"]))} if "data" in error.data else {}
+            data = {"data": clean(str(error.data["data"]), is_data=True)} if "data" in error.data else {}
             raise ResponseError(error.code, f"{endpoint.url}: {method}: {clean(error.message)}", data) from None
         except DecodeError as error:
             raise UnreachableError(f"{endpoint.url}: {method}: unexpected result: {clean(str(error))}") from None

@@ -535,9 +535,14 @@ class EvmClient(AsyncResource):
             rollup, key, backoff = self.get_rollup(call.rollup).name, make_account_key(call.sender), Backoff()
             pending = await self.get_nonce(rollup, call.sender)
             while True:
-                proof = await self.client.get_state_proof("state", rollup=rollup, key=key)
-                accounts[sender] = read_account({key: proof.value}, call.sender)
-                if accounts[sender].nonce >= pending and proof.height >= self._newest_outcome_height:
+                if self.get_rollup(rollup).id in self.client.genesis.pins:  # No proof covers an upstream (A56).
+                    nonce = int(await self.request(rollup, "eth_getTransactionCount", call.sender, "latest"), 16)
+                    accounts[sender], is_recent = EvmAccount(nonce, await self.get_balance(rollup, call.sender)), True
+                else:
+                    proof = await self.client.get_state_proof("state", rollup=rollup, key=key)
+                    accounts[sender] = read_account({key: proof.value}, call.sender)
+                    is_recent = proof.height >= self._newest_outcome_height
+                if accounts[sender].nonce >= pending and is_recent:
                     break
                 if anyio.current_time() > deadline:
                     problem = f"{to_hex(call.sender)} has pending transactions on {rollup}, or the node is behind"

@@ -6,9 +6,9 @@ from dataclasses import dataclass
 
 from sequencer.api.contracts import (
     MULTICALL_ADDRESS,
+    SUPERCHAIN_PREDEPLOYS,
     load_contract,
 )
-from sequencer.api.contracts.__init__ import SUPERCHAIN_PREDEPLOYS
 from sequencer.api.mnemonic import ACCOUNT_COUNT, MNEMONIC, derive_accounts
 from sequencer.node.genesis.evm_accounts import (
     ACCOUNT_BALANCE,

@@ -7,6 +7,7 @@ Each node has a home, the subdirectory that holds its keys, settings and data:
     peers.txt           the validators' public addresses, for `sequencer init --full-node`
     accounts/NAME.pem   keys of the funded accounts, including val0-stake.pem, which owns the stake of val0
     anvil.json          the state of the L1, with `--l1 anvil`
+    forks/              the values that the nodes have loaded from other chains, with `--fork`
     val0/, val1/, ...   validator homes
     gamma-0/, ...       executor homes, here for an external rollup named gamma
     full0/, ...         full node homes
@@ -16,7 +17,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Sequence
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 
 import msgspec
@@ -48,6 +49,7 @@ from sequencer.testing.byzantine.registry import find_behaviour
 from sequencer.testing.devnet.accounts import FundedAccounts
 from sequencer.testing.devnet.configs import make_configs
 from sequencer.testing.devnet.errors import DevnetError
+from sequencer.testing.devnet.forks import ForkOptions, check_resumed_forks, create_caches
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
 from sequencer.testing.devnet.ports import HOST, find_free_addresses, is_port_free
 from sequencer.testing.devnet.profile import Profile, make_development_settings
@@ -88,6 +90,9 @@ class RunOptions:
     """`NAME=VALUE` entries for every node's `config.toml`, which take precedence over the other options."""
     evm_port: int | None = None
     """First of the consecutive ports that each serve one Ethereum rollup. 0 picks free ports."""
+    forks: ForkOptions = field(default_factory=lambda: ForkOptions({}, {}))
+    is_temporary: bool = False
+    """Whether the directory is deleted on exit. The cache of a `--fork-block` is then kept outside it."""
 
     @property
     def is_pruned(self) -> bool:
@@ -127,6 +132,7 @@ def create(
     for node in configs[count:]:
         keys = make_full_node_keys(config.seed, node.name)
         write_home(directory / node.name, node, keys, network.genesis, network.accounts)
+    create_caches(directory, network.genesis, options.forks.blocks if options.is_temporary else ())
     (directory / CONFIG_FILE).write_text(json.dumps(asdict(config)) + "\n")
     return tuple(read_home(directory / node.name) for node in configs)
 
@@ -185,6 +191,7 @@ def resume(directory: Path, options: RunOptions) -> tuple[Home, ...]:
     validators = _read_homes(directory, "val")
     if not validators:
         raise DevnetError(f"{directory} contains {CONFIG_FILE} but no validator homes", "invalid_directory")
+    check_resumed_forks(directory, validators[0].genesis, options.forks)
     _add_full_nodes(directory, validators, options)
     genesis = validators[0].genesis
     executors = [read_home(directory / name) for name in sorted(get_executor_rollups(genesis))]
@@ -259,6 +266,7 @@ def apply_options(configs: Sequence[NodeConfig], genesis: Genesis, options: RunO
             "storage.retain_bytes": options.retain_bytes,
             "l1.url": options.l1_url,
             "l1.poll_seconds": L1_POLL_SECONDS if options.l1_url else None,
+            "fork.urls": configs[0].fork.urls | config.fork.urls | options.forks.urls,
             "devnet.mutant": options.mutant,
             "validator.lane": config.name not in options.disabled_lanes,
             "executor.behaviour": "",

@@ -36,6 +36,7 @@ from sequencer.testing.devnet.accounts import (
     FundedAccounts,
     make_development_contracts,
 )
+from sequencer.testing.devnet.forks import Fork, adopt_chain_ids
 from sequencer.testing.devnet.profile import DEVELOPMENT_PARAMETERS
 from sequencer.vm.discovery import load_vm
 
@@ -84,17 +85,20 @@ class DevnetConfig:
     """The `--code-size-limit` option, in bytes."""
 
 
-def generate_network(config: DevnetConfig, funded: Sequence[Address] = ()) -> NetworkSpec:
+def generate_network(
+    config: DevnetConfig, funded: Sequence[Address] = (), forks: Mapping[str, Fork] | None = None
+) -> NetworkSpec:
     """Generate a devnet in memory. Raise `LocalError` if the configuration is invalid.
 
     Its validators are `val0`, `val1`, ... The `funded` addresses get fee units and `LOAD_ASSET`.
     """
     if not 1 <= config.validators <= MAX_LOCAL_VALIDATORS:
         raise LocalError(f"--validators: expected 1..{MAX_LOCAL_VALIDATORS}, got {config.validators}")
-    rollups = parse_rollups(config.rollups)
+    forks = forks or {}
+    rollups = parse_rollups(adopt_chain_ids(config.rollups, forks))
     parameters = [*(f"{name}={value}" for name, value in _choose_parameters(config).items()), *config.parameters]
     payers = [*funded, CONTROLLER.public_key] if config.is_development else funded
-    states = {rollup.name: _make_state(config, rollup, funded) for rollup in rollups}
+    states = {rollup.name: _make_state(config, rollup, funded, forks.get(rollup.name)) for rollup in rollups}
     network = create_network(
         NetworkConfig(config.name, rollups, config.allocations, config.state_files, parameters, payers, states),
         [f"val{index}" for index in range(config.validators)],
@@ -121,7 +125,9 @@ def _choose_parameters(config: DevnetConfig) -> dict[str, int]:
     return _scale_timing(config.validators) | profile | DEVNET_PARAMETERS | epochs | quota
 
 
-def _make_state(config: DevnetConfig, rollup: RollupConfig, funded: Sequence[Address]) -> Mapping[str, StateValue]:
+def _make_state(
+    config: DevnetConfig, rollup: RollupConfig, funded: Sequence[Address], fork: Fork | None
+) -> Mapping[str, StateValue]:
     """Return the entries that a devnet adds to the initial state of a rollup."""
     if not rollup.supports.ethereum:
         holders = funded if load_vm(rollup.vm).describe().has_balances else ()
@@ -133,6 +139,8 @@ def _make_state(config: DevnetConfig, rollup: RollupConfig, funded: Sequence[Add
         base_fee = None if config.base_fee is None else (1, config.base_fee)
         settings = ChainSettings(base_fee=base_fee, max_code_bytes=config.code_size_limit or MAX_CODE_BYTES)
         entries[CHAIN_SETTINGS_KEY] = encode(settings)
+    if fork is not None:
+        fork.apply(entries)
     return entries
 
 

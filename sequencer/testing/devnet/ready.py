@@ -73,6 +73,8 @@ def _describe_rollup(rollup: Rollup, homes: Sequence[Home], children: Sequence[N
     rpc, port = children[index].rpc, homes[index].config.rpc.evm_ports.get(rollup.name)
     url = f"{rpc.rpartition(':')[0]}:{port}" if port else f"{rpc}/evm/{rollup.name}"
     ethereum = {"chain_id": rollup.chain_id, "eth_rpc": url} if rollup.chain_id else {}
+    if (pin := homes[0].genesis.pins.get(rollup.id)) is not None:
+        ethereum["pin"] = pin._asdict() | {"hash": "0x" + pin.hash.hex()}
     return {"name": rollup.name, "vm": rollup.vm, "kind": rollup.kind.value, **ethereum}
 
 

@@ -174,6 +174,7 @@ class Engine(NamedTuple):
             InvariantViolation: The caller has not checked the transaction, its fee or its sender's balance (A31), or
                 the state has a malformed value.
             LocalError: The tracer's options are invalid, or the trace exceeds its limit.
+            NotLoadedError: A journal lacks a value of its upstream.
         """
         slots = [(address, slot.to_bytes(32), value) for (address, slot), value in transient.items()]
         request = self.fork, environment, _list_fields(transaction), _CROSSING_RULES, slots

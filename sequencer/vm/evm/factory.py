@@ -2,20 +2,24 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from functools import partial
 
 from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.native import require_engine
 from sequencer.vm.evm.engine import Engine
 from sequencer.vm.evm.external import ExternalEvmVM
+from sequencer.vm.evm.upstream import Upstream
 from sequencer.vm.evm.vm import EvmVM, compute_gas_limit
 from sequencer.vm.interface import VMFactory
 
 
-def make_evm_factory(rollup: Rollup, genesis: Genesis, wait_seconds: float | None = None) -> partial[EvmVM]:
+def make_evm_factory(
+    rollup: Rollup, genesis: Genesis, wait_seconds: float | None = None, upstream: Upstream | None = None
+) -> partial[EvmVM]:
     """Return a factory of VMs that run single transactions. Raise `LocalError` if the engine is missing.
 
-    `Engine` explains the wait.
+    `Engine` explains the wait. A forked rollup without its `upstream` misses every value.
     """
     require_engine(rollup.name)
     engine = Engine(
@@ -24,13 +28,20 @@ def make_evm_factory(rollup: Rollup, genesis: Genesis, wait_seconds: float | Non
     parameters = rollup.apply_gas_rate(genesis.parameters)
     # An upgrade must not change the results of an external rollup's steps, which can be executed again later.
     limit = 0 if rollup.supports.attestations else compute_gas_limit(rollup, genesis, genesis.parameters)
-    return partial(EvmVM, rollup, parameters, engine, has_controls=genesis.has_controls(rollup), gas_limit=limit)
+    if upstream is None and rollup.id in genesis.pins:
+        upstream = Upstream(rollup)
+    return partial(
+        EvmVM, rollup, parameters, engine, has_controls=genesis.has_controls(rollup), gas_limit=limit, upstream=upstream
+    )
 
 
-def make_rollup_factory(rollup: Rollup, genesis: Genesis, wait_seconds: float | None = None) -> VMFactory:
+def make_rollup_factory(
+    rollup: Rollup, genesis: Genesis, wait_seconds: float | None = None, upstreams: Collection[Upstream] = ()
+) -> VMFactory:
     """Return the factory of the VMs with which the engine executes the rollup."""
     if rollup.supports.evm_bundles:
-        return make_evm_factory(rollup, genesis, wait_seconds)
+        upstream = next((each for each in upstreams if each.rollup.id == rollup.id), None)
+        return make_evm_factory(rollup, genesis, wait_seconds, upstream)
     # Only the replay of a secured rollup's step pauses between slices.
     make_vm = make_evm_factory(rollup, genesis, wait_seconds if rollup.supports.steps else None)
     return partial(ExternalEvmVM, rollup.id, make_vm)

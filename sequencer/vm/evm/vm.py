@@ -31,6 +31,7 @@ from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.vm.evm.engine import Engine
 from sequencer.vm.evm.execution import Environment, Execution, Sliced, Tracer, TransientStorage
+from sequencer.vm.evm.upstream import ForkedJournal, Upstream
 from sequencer.vm.interface import BlockContext, Outputs
 from sequencer.vm.journal_vm import JournalVM
 
@@ -51,7 +52,7 @@ def compute_gas_limit(rollup: Rollup, genesis: Genesis, parameters: Parameters) 
 
 
 def seal_genesis(state: StateTree, rollup: Rollup, genesis: Genesis) -> StateTree:
-    """Return a rollup's initial state with block 0, whose extra data makes its hash unique to the rollup."""
+    """Return a rollup's initial state with its first block. The extra data of a block 0 makes its hash unique."""
     header = Header(
         state_root=state.root,
         gas_limit=compute_gas_limit(rollup, genesis, genesis.first_parameters),
@@ -61,6 +62,11 @@ def seal_genesis(state: StateTree, rollup: Rollup, genesis: Genesis) -> StateTre
     if genesis.has_controls(rollup):
         _, base_fee = read_chain_settings(state, True).base_fee or (0, header.base_fee_per_gas)
         header = header._replace(base_fee_per_gas=base_fee)
+        if (time_ms := genesis.pinned_time_ms) is not None:
+            header = header._replace(timestamp=time_ms // 1_000)
+        if (pin := genesis.pins.get(rollup.id)) is not None:
+            # After block 0, the extra data holds the excess (A42).
+            header = header._replace(parent_hash=pin.hash, number=pin.number + 1, extra_data=b"")
     return state.update(dict(layout.list_head_entries(header)))
 
 
@@ -75,9 +81,12 @@ class EvmVM(JournalVM):
         state: StateTree,
         has_controls: bool = False,
         gas_limit: int = 0,
+        upstream: Upstream | None = None,
     ) -> None:
-        """Without a `gas_limit`, each block has that of its parent."""
+        """Without a `gas_limit`, each block has that of its parent. Only a forked rollup has an `upstream`."""
         super().__init__(state)
+        if upstream is not None:
+            self.journal = ForkedJournal(state, upstream)
         self._gas_limit = gas_limit
         self._has_controls = has_controls
         self.rollup = rollup

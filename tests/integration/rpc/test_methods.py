@@ -454,6 +454,7 @@ async def test_status_reports_embedded_rollups_as_executed_and_resolved(server: 
             "is_suspended": False,
             "is_frozen": False,
             "evm_chain_id": None,
+            "pin": None,
             "security": "attested",
             "final_height": None,
         }

@@ -26,6 +26,7 @@ from sequencer.protocol.items.item import CertifiedRange, CheckedItem, SignedBun
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId, StateValue
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import build_tree, iterate_changes
+from sequencer.vm.evm.execution import Sliced
 from sequencer.vm.evm.vm import EvmVM, seal_genesis
 from sequencer.vm.interface import BlockContext
 
@@ -54,6 +55,9 @@ class Controller:
         self._block, self._system, self._vms = runner.block, runner.system, runner.vms
         self._parents = {rollup: vm.journal.base for rollup, vm in self._vms.items()}
         self._settings = read_settings(self._system.get)
+        if self._block.height == 1 and genesis.pinned_time_ms is not None:
+            self._set_clock(genesis.pinned_time_ms)
+            self._system.set(SETTINGS_KEY, self._settings.to_bytes())
         self._log = UndoLog(self._system)
         self._control: Control | None = None
         """The control that has committed at this height. It takes effect in `end_block`."""
@@ -98,6 +102,13 @@ class Controller:
                 self._runner.is_suspended = False
         self._control = control
         return None
+
+    def read_edited_accounts(self) -> Sliced[None]:
+        """Read what `end_block` will need from an upstream, because that cannot pause (A56)."""
+        if isinstance(control := self._control, controls.EditAccounts):
+            for edit in control.edits:
+                layout.read_account(self._vms[control.rollup].state, edit.address)
+            yield
 
     def end_block(self) -> None:
         """Apply the control, or else seal the blocks that are due."""
@@ -180,7 +191,8 @@ class Controller:
             self._write(rollup, dict(iterate_changes(self._parents[rollup], initial)))
         settings = self._settings
         self._settings = settings._replace(revert_count=settings.revert_count + 1, reset_count=settings.reset_count + 1)
-        self._set_clock(self._block.time_ms if settings.timestamp_interval is None else self._read_head_time())
+        is_real_time = settings.timestamp_interval is None and not self._genesis.pins
+        self._set_clock(self._block.time_ms if is_real_time else self._read_head_time())
 
     def _edit_chain(self, edit: controls.EditChain) -> None:
         vm = self._vms[edit.rollup]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Set
+from collections.abc import Callable, Iterator, Mapping, Set
 from functools import partial
 from itertools import chain
 
@@ -10,6 +10,7 @@ import trio
 
 from sequencer.execution.atomicity.development.settings import read_settings
 from sequencer.execution.atomicity.evm_bundles import EvmRunner
+from sequencer.node.fork.loader import RemoteUpstream
 from sequencer.node.http.cpu_budget import cpu_checkpoint, run_metered_thread
 from sequencer.node.rpc.backend import UnavailableError
 from sequencer.node.rpc.eth.scheduling import ExecutionSlots
@@ -17,13 +18,13 @@ from sequencer.node.rpc.node_backend import READ_THREADS
 from sequencer.node.runtime.publisher import Publisher
 from sequencer.node.store.archive import Archive
 from sequencer.node.store.block_reader import BlockReader
-from sequencer.protocol.chain.genesis import Genesis, Rollup
+from sequencer.protocol.chain.genesis import Genesis, ItemRules, Rollup
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.block import EvmBlock, Header
 from sequencer.protocol.ethereum.block_inputs import BlockInputs
 from sequencer.protocol.ethereum.console import ConsoleOutput
 from sequencer.protocol.ethereum.hashing import keccak
-from sequencer.protocol.ethereum.state import HEAD_KEY, list_head_entries, read_head
+from sequencer.protocol.ethereum.state import HEAD_KEY, list_head_entries, make_account_key, read_head
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.items.evm_bundle import EvmBundle, make_evm_account
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address, Digest, Height, RollupId, StateValue
@@ -42,7 +43,10 @@ class EvmBackend:
         archive: Archive | None,
         get_time_ns: Callable[[], int],
         on_console: Callable[[Genesis, Rollup, str, ConsoleOutput], None],
+        upstreams: Mapping[RollupId, RemoteUpstream],
     ) -> None:
+        self.upstreams = upstreams
+        """Those of the forked rollups."""
         self._on_console = on_console
         self._get_time_ns = get_time_ns
         self._archive = archive
@@ -52,6 +56,10 @@ class EvmBackend:
         self._limiter = trio.CapacityLimiter(READ_THREADS)
         self.slots = ExecutionSlots()
         """Limits the calls and traces that run at once on all rollups."""
+
+    @property
+    def item_rules(self) -> ItemRules:
+        return self._replica.engine.genesis.item_rules
 
     def get_head(self, rollup: RollupId) -> Header:
         """Return the latest block that is on disk. The other queries can be ahead of it."""
@@ -201,6 +209,8 @@ class EvmBackend:
 
     def get_pending_nonce(self, rollup: RollupId, address: bytes) -> int:
         """Return the account's lowest nonce that is neither executed nor in the mempool."""
+        if rollup in self.upstreams:
+            self.upstreams[rollup].read(make_account_key(address))  # Unlike the mempool, this reports a miss.
         return self._replica.get_pending_sequence(make_evm_account(rollup, address), 0)
 
     def get_pending_transaction(self, digest: Digest) -> Transaction | None:

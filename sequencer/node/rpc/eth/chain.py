@@ -8,11 +8,12 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import cached_property
-from typing import TypeAlias
+from typing import Any, TypeAlias
 
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.ethereum import BlockId, BlockNumber
 from sequencer.execution.atomicity.evm_bundles import EvmRunner
+from sequencer.node.fork.provider import UpstreamBlock
 from sequencer.node.http.limits import RpcLimits
 from sequencer.node.rpc.eth.backend import EvmBackend
 from sequencer.node.rpc.eth.pool import MempoolView, Pool
@@ -20,12 +21,13 @@ from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.ethereum.admission import Problem
 from sequencer.protocol.ethereum.block import EMPTY_LIST_ROOT, EvmBlock, Header
 from sequencer.protocol.ethereum.chain_settings import ChainSettings, read_chain_settings
-from sequencer.protocol.ethereum.state import read_head
+from sequencer.protocol.ethereum.state import State, read_head
 from sequencer.protocol.ethereum.transaction import InvalidTransactionError
 from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS
 from sequencer.protocol.primitives import Digest, Height
 from sequencer.protocol.state.state_tree import StateTree, build_tree
 from sequencer.vm.evm.engine import RESPONSIVE_WAIT_SECONDS, Engine
+from sequencer.vm.evm.upstream import ForkedJournal
 from sequencer.vm.evm.vm import EvmVM, seal_genesis
 
 PeerStates: TypeAlias = Mapping[int, StateTree | None]
@@ -102,6 +104,9 @@ class Chain:
         self.pool = pool or MempoolView(backend, rollup)
         self.parameters = rollup.apply_gas_rate(genesis.parameters)
         self.has_controls = genesis.has_controls(rollup)
+        self.upstream = backend.upstreams.get(rollup.id)
+        self.first_number = 0 if self.upstream is None else self.upstream.pin.number + 1
+        """That of the block in the genesis. The earlier blocks of a fork are the upstream's."""
         self.open_pending = open_pending
         """Runs the waiting transactions of a development network in the next blocks."""
 
@@ -150,7 +155,27 @@ class Chain:
     def make_vm(self, state: StateTree) -> EvmVM:
         """Return a VM for a client, whose slices do not wait long for an expensive precompile."""
         engine = Engine(wait_seconds=RESPONSIVE_WAIT_SECONDS, records_console=self.genesis.is_development)
-        return EvmVM(self.rollup, self.parameters, engine, state, self.has_controls)
+        return EvmVM(self.rollup, self.parameters, engine, state, self.has_controls, upstream=self.upstream)
+
+    def add_upstream(self, state: StateTree) -> State:
+        """Return a state from which accounts can be read even if the rollup is a fork."""
+        return state if self.upstream is None else ForkedJournal(state, self.upstream)
+
+    async def get_accounts(self, block: BlockId | None) -> State:
+        """Like `get_state`, for reading accounts and their storage."""
+        return self.add_upstream(await self.get_state(block))
+
+    async def is_upstream(self, block: BlockId | None) -> bool:
+        """Return whether a block precedes those of a fork. The provider is asked about an unknown hash."""
+        if self.upstream is None:
+            return False
+        if not isinstance(block, bytes):
+            return self.resolve_number(block) < self.first_number
+        if await self.get_block(block) is not None:
+            return False
+        kind: Any = UpstreamBlock | None
+        found = await self.upstream.provider.query(kind, "eth_getBlockByHash", block, False)
+        return found is not None and found.number < self.first_number
 
     def resolve_number(self, block: BlockNumber | None) -> int:
         """Return the number of a tag. Blocks are final at once, so all tags but `earliest` mean the head."""
@@ -164,7 +189,7 @@ class Chain:
             runner = await self.open_pending()
             return runner.vms[self.rollup.id].preview(runner.evm_block)
         if isinstance(block, bytes):
-            known = (self._derive_block(number) for number in (self.head.number, 0))
+            known = (self._derive_block(number) for number in (self.head.number, self.first_number))
             found = next((each for each in known if each and each.hash == block), None) or await self.find_block(block)
             return found if found and found.hash == block else None
         number = self.resolve_number(block)
@@ -182,6 +207,9 @@ class Chain:
         self, numbers: range, is_wanted: Callable[[int], bool] = _accept_all
     ) -> tuple[list[EvmBlock], int]:
         """Return the wanted blocks in a non-empty prefix of `numbers`, which must exist, and the end of that prefix."""
+        if numbers.start < self.first_number:
+            message = f"block {numbers.start} precedes the fork; start at {self.first_number}, or ask the provider"
+            raise RpcError(ErrorCode.PRUNED_HISTORY, message)
         derived, end = self._derive_block(numbers.start), numbers.start
         if derived is None or len(numbers) > 1:
             blocks, end = await self.backend.read_blocks(self.rollup.id, numbers, is_wanted)
@@ -196,7 +224,7 @@ class Chain:
 
     def _derive_block(self, number: int) -> EvmBlock | None:
         """Return an empty block from the header in its state. This also covers block 0 and a snapshot's head."""
-        if number == 0:
+        if number == self.first_number:
             return self._make_empty_block(read_head(self._genesis_state))
         return self._make_empty_block(self.backend.get_recent_header(self.rollup.id, number))
 
@@ -208,7 +236,7 @@ class Chain:
     async def read_state(self, number: int) -> StateTree | None:
         """Return the state after a block up to the head, or None if the node does not have it."""
         state = await self.backend.read_state(self.rollup.id, number)  # A test control can edit block 0.
-        return self._genesis_state if state is None and number == 0 else state
+        return self._genesis_state if state is None and number == self.first_number else state
 
     async def get_state(self, block: BlockId | None) -> StateTree:
         """Return the state after a block, or raise `RpcError` with geth's message."""
@@ -232,7 +260,7 @@ class Chain:
             return {}
         if (height := await self.backend.find_height(self.rollup.id, number)) is not None:
             return await self.read_peer_states_at(height)
-        is_genesis = number == 0
+        is_genesis = number == self.first_number
         return {chain_id: peer._genesis_state if is_genesis else None for chain_id, peer in self.peers.items()}
 
     async def read_peer_states_at(self, height: Height) -> PeerStates:

@@ -12,6 +12,7 @@ from sequencer import __version__
 from sequencer.api import ethereum as api
 from sequencer.api.encoding import from_json
 from sequencer.api.methods import Method, NoParams
+from sequencer.node.fork.loader import run_loading
 from sequencer.node.http.limits import RpcLimits
 from sequencer.node.rpc.backend import RpcBackend
 from sequencer.node.rpc.dispatch import CallContext, Handler
@@ -50,7 +51,7 @@ def make_handler(method: Method[Any, Any], function: Callable[[Any], Awaitable[o
 
 
 async def _run(function: Callable[[Any], Awaitable[object]], call: CallContext, params: Struct) -> object:
-    return await function(params)
+    return await run_loading(partial(function, params))
 
 
 class Endpoint:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 from sequencer.api import ethereum as api
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.node.http.cpu_budget import cpu_checkpoint
@@ -74,6 +76,8 @@ async def get_logs(chain: Chain, params: api.LogParams) -> list[Json]:
     if criteria.block_hash is not None:
         if (criteria.from_block, criteria.to_block) != (None, None):
             raise DecodeError("$.filter", "cannot specify both blockHash and fromBlock/toBlock")
+        if await chain.is_upstream(criteria.block_hash):
+            return await _ask_upstream(chain, criteria, blockHash=criteria.block_hash)
         if (block := await chain.get_block(criteria.block_hash)) is None:
             raise make_error("unknown block")
         return (await run_on_block(block, matcher.collect))[0]
@@ -82,7 +86,7 @@ async def get_logs(chain: Chain, params: api.LogParams) -> list[Json]:
         raise DecodeError("$.filter", "invalid block range params: fromBlock is after toBlock")
     if last > chain.head.number:
         raise DecodeError("$.filter.toBlock", f"block range extends beyond current head block {chain.head.number}")
-    numbers, count_blocks = range(first, last + 1), chain.backend.count_blocks_with_logs
+    numbers, count_blocks = range(max(first, chain.first_number), last + 1), chain.backend.count_blocks_with_logs
     if (
         len(numbers) > MAX_BLOCK_RANGE
         and await count_blocks(chain.rollup.id, numbers, MAX_BLOCK_RANGE + 1) > MAX_BLOCK_RANGE
@@ -93,4 +97,16 @@ async def get_logs(chain: Chain, params: api.LogParams) -> list[Json]:
     if end <= last:
         message = f"query returned more than {len(found) - 1} results; try the block range [{first:#x}, {end - 1:#x}]"
         raise RpcError(ErrorCode.LIMIT_EXCEEDED, message, {"limit": "results"})
+    if first < chain.first_number:
+        last = min(last, chain.first_number - 1)
+        return await _ask_upstream(chain, criteria, fromBlock=hex(first), toBlock=hex(last)) + found
     return found
+
+
+async def _ask_upstream(chain: Chain, criteria: api.LogCriteria, **query: object) -> list[Json]:
+    """Return the matches in the blocks up to a fork's pin that the `query` names."""
+    assert chain.upstream is not None
+    query["topics"] = [sorted(each) if each else None for each in criteria.topics or ()]
+    if criteria.address:
+        query["address"] = sorted(criteria.address)
+    return await chain.upstream.provider.query(list[dict[str, Any]], "eth_getLogs", query)

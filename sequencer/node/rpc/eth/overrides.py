@@ -40,7 +40,8 @@ class _ClearedState(StateTree):
     def get(self, key: str) -> StateValue | None:
         if key in self._writes:
             return self._writes[key]
-        return None if key[:_PREFIX_LENGTH] in self._prefixes else self._base.get(key)
+        # None would uncover the upstream of a fork.
+        return b"" if key[:_PREFIX_LENGTH] in self._prefixes else self._base.get(key)
 
 
 def override_accounts(chain: Chain, vm: EvmVM, overrides: api.Overrides | None, path: str) -> EvmVM:

@@ -25,32 +25,32 @@ async def get_sync_state(chain: Chain, params: NoParams) -> Json | bool:
 
 async def get_balance(chain: Chain, params: api.AccountParams) -> str:
     """Return an account's balance in wei."""
-    return hex(read_account(await chain.get_state(params.block), params.address).balance)
+    return hex(read_account(await chain.get_accounts(params.block), params.address).balance)
 
 
 async def get_nonce(chain: Chain, params: api.AccountParams) -> str:
     """Return an account's nonce. The tag `pending` also counts its gapless transactions in the mempool."""
     if params.block == "pending":
         return hex(await chain.pool.get_pending_nonce(params.address))
-    return hex(read_account(await chain.get_state(params.block), params.address).nonce)
+    return hex(read_account(await chain.get_accounts(params.block), params.address).nonce)
 
 
 async def get_code(chain: Chain, params: api.AccountParams) -> bytes:
     """Return an account's code."""
-    state = await chain.get_state(params.block)
+    state = await chain.get_accounts(params.block)
     return read_code(state, read_account(state, params.address).code_hash)
 
 
 async def get_storage(chain: Chain, params: api.StorageParams) -> bytes:
     """Return the 32 bytes of a storage slot."""
-    return read_storage(await chain.get_state(params.block), params.address, params.slot).to_bytes(32)
+    return read_storage(await chain.get_accounts(params.block), params.address, params.slot).to_bytes(32)
 
 
 async def get_storage_values(chain: Chain, params: api.StorageValuesParams) -> dict[str, list[bytes]]:
     """Return several storage slots of several accounts."""
     if sum(max(1, len(slots)) for slots in params.requests.values()) > api.MAX_STORAGE_SLOTS:
         raise DecodeError("$.requests", f"must have at most {api.MAX_STORAGE_SLOTS} slots; split the request")
-    state, values = await chain.get_state(params.block), {}
+    state, values = await chain.get_accounts(params.block), {}
     for key, slots in params.requests.items():
         address = api.read_address(key, f"$.requests.{key[:42]}")
         values[key.lower()] = [read_storage(state, address, slot).to_bytes(32) for slot in slots]

@@ -35,6 +35,7 @@ from sequencer.node.rpc.eth.simulation import bundles
 from sequencer.node.rpc.eth.sources import geth, relay
 from sequencer.node.rpc.eth.sources.interface import ChainSource
 from sequencer.node.rpc.eth.sources.local import LocalSource
+from sequencer.node.rpc.eth.upstream_history import forward_history
 from sequencer.node.rpc.methods.security import describe_steps
 from sequencer.node.store.disk import Disk
 from sequencer.protocol.chain.genesis import Rollup
@@ -125,6 +126,8 @@ class EthereumService:
         chain = Chain(self._backend, lambda: node.genesis, rollup, limits, pool, miner.open_pending if miner else None)
         endpoint = Endpoint(node, source := LocalSource(node, chain))
         endpoint.add_chain(source, list_chain_methods(node))
+        if chain.upstream is not None:
+            forward_history(endpoint, chain, chain.upstream, [name for name, _, _ in list_chain_methods(node)])
         endpoint.add_pool(chain.pool, partial(submission.send_transaction, self._submit, chain), limits)
         send_conditional = partial(submission.send_conditional, self._submit, chain)
         endpoint.add("eth_sendRawTransactionConditional", api.ConditionalParams, send_conditional)

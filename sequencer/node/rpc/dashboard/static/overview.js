@@ -27,9 +27,9 @@ export function renderOverview(chain, error) {
 }
 
 function renderEndpoints({ status, nodeUrl }) {
-  const rows = status.rollups.filter((each) => each.evm_chain_id).map(({ name, kind, evm_chain_id: chainId }) => [
+  const rows = status.rollups.filter((each) => each.evm_chain_id).map(({ name, kind, evm_chain_id: chainId, pin }) => [
     html("span", { class: "name" }, name),
-    chainId,
+    pin ? html("span", { title: pin.hash }, `${chainId} (fork of chain ${pin.chain_id} at block ${pin.number})`) : chainId,
     nodeUrl && html("code", { class: "url" }, new URL(`evm/${name}`, nodeUrl).href),
     kind === "external" ? "Run by executors" : html("a", { href: searchUrl(`${name} latest`) }, "Latest block"),
   ]);

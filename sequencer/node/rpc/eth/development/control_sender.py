@@ -10,6 +10,7 @@ from sequencer.execution.atomicity.development.controller import BUSY, NO_SNAPSH
 from sequencer.node.rpc.backend import RpcBackend
 from sequencer.node.rpc.eth.backend import EvmBackend
 from sequencer.node.rpc.eth.chain import make_error
+from sequencer.protocol.ethereum.state import make_account_key
 from sequencer.protocol.items import control as controls
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.control import CONTROLLER, MAX_PARTS, PART_BYTES, Control, Part
@@ -30,6 +31,9 @@ async def send_control(node: RpcBackend, backend: EvmBackend, control: Control) 
     entries = controls.split_control(control, secrets.randbits(63))
     if len(entries) > MAX_PARTS:
         raise make_error(f"this test control exceeds {MAX_PARTS * PART_BYTES >> 20} MiB; split it")
+    if isinstance(control, controls.EditAccounts) and control.rollup in backend.upstreams:
+        for edit in control.edits:
+            await backend.upstreams[control.rollup].load(make_account_key(edit.address))
     while True:
         for entry in entries:
             if reason := await _send_entry(node, backend, entry):

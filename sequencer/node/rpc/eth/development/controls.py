@@ -59,10 +59,10 @@ class Controls:
         return await self._apply(controls.RevertToSnapshot(params.id))
 
     async def reset(self, chain: Chain, params: api.ResetParams) -> None:
-        """Return all EVM rollups to block 0."""
+        """Return all EVM rollups to their first blocks."""
         forking = (params.options or {}).get("forking", params.options)
         if any(forking.values()) if isinstance(forking, dict) else forking:
-            raise DecodeError("$.options.forking", "is not supported; omit it to return to block 0")
+            raise DecodeError("$.options.forking", "is not supported; omit it, or start a devnet with --fork")
         if not await self._apply(controls.Reset()):
             raise make_error("a network that continues another one cannot return to block 0; use evm_snapshot")
 
@@ -181,7 +181,7 @@ class Controls:
 
     async def add_balance(self, chain: Chain, params: api.NumberParams) -> None:
         async with self._miner.take_turn():
-            balance = read_account(await chain.get_state(None), params.address).balance + params.value
+            balance = read_account(await chain.get_accounts(None), params.address).balance + params.value
             edit = AccountEdit(params.address, _encode_balance(balance))
             await self._miner.apply(controls.EditAccounts(chain.rollup.id, (edit,)))
 
@@ -200,24 +200,26 @@ class Controls:
         if params.has_history:
             raise DecodeError("$.has_history", "is not supported; start the devnet with --home to keep its history")
         state = chain.backend.get_latest_state(chain.rollup.id)
-        return await run_metered_thread(lambda: dump_accounts(state))
+        return await run_metered_thread(lambda: dump_accounts(state, chain.add_upstream(state)))
 
     async def load_state(self, chain: Chain, params: api.LoadParams) -> bool:
         """Merge the accounts of a dump into this rollup. As on anvil, no nonce decreases."""
         async with self._miner.take_turn():
-            state = chain.backend.get_latest_state(chain.rollup.id)
+            state = chain.add_upstream(chain.backend.get_latest_state(chain.rollup.id))
             edits = await run_metered_thread(lambda: _read_dump(params.state, state))
             return await self._miner.apply(controls.EditAccounts(chain.rollup.id, edits))
 
     async def get_metadata(self, chain: Chain, params: NoParams) -> Json:
         """Describe the chain. Ignition discards its record of a deployment when the instance id changes."""
-        head = chain.head
+        head, pin = chain.head, chain.genesis.pins.get(chain.rollup.id)
+        forked = pin and {"chainId": pin.chain_id, "forkBlockNumber": pin.number, "forkBlockHash": pin.hash}
         return {
             "clientVersion": CLIENT_VERSION,
             "chainId": chain.rollup.chain_id,
             "instanceId": keccak(chain.genesis.network_id + self._miner.settings.reset_count.to_bytes(8)),
             "latestBlockNumber": head.number,
             "latestBlockHash": head.hash,
+            **({"forkedNetwork": forked} if forked else {}),
         }
 
 

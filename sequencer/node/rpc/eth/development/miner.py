@@ -19,6 +19,7 @@ from sequencer.node.rpc.backend import RpcBackend, UnavailableError
 from sequencer.node.rpc.eth.backend import EvmBackend
 from sequencer.node.rpc.eth.development.control_sender import send_control
 from sequencer.node.rpc.eth.development.waiting_list import WaitingList, compute_tip
+from sequencer.node.rpc.eth.prefetch import prefetch
 from sequencer.node.rpc.eth.scheduling import run_sliced
 from sequencer.node.rpc.eth.submission import Accepted
 from sequencer.protocol.items.control import Control, MineItems, Trigger
@@ -26,6 +27,7 @@ from sequencer.protocol.items.evm_bundle import EvmBundle
 from sequencer.protocol.items.item import check_mined_item
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.parameters import MAX_ITEM_BYTES
+from sequencer.vm.evm.upstream import NotLoadedError
 
 MAX_SEND_SECONDS = 10
 """After this time, a send returns its hash although the transaction is still pending, as on any network."""
@@ -66,9 +68,12 @@ class Miner:
 
     async def submit(self, item: bytes) -> Accepted | Rejection:
         """Accept an item, and wait for it if it is mined automatically. Hardhat's tests rely on that wait."""
-        bundle, runner = check_mined_item(item, self._node.genesis.item_rules), self._backend.make_runner()
+        bundle = check_mined_item(item, self._node.genesis.item_rules)
         if isinstance(bundle, Rejection):
             return bundle
+        if self._backend.upstreams:
+            await prefetch(self._backend, bundle)
+        runner = self._backend.make_runner()
         if bundle.id in self.waiting.bundles or self._backend.is_undecided(bundle.id):
             return Accepted(bundle.id, is_known=True)
         if rejection := runner.check(bundle, reserved={}) or runner.check_fees(bundle):
@@ -171,7 +176,7 @@ class Miner:
             await trio.sleep(POLL_SECONDS)
             try:
                 await self._mine_if_due()
-            except (RpcError, UnavailableError) as error:
+            except (RpcError, UnavailableError, NotLoadedError) as error:
                 _LOG.warning("cannot mine the waiting transactions: %s", error)
                 await trio.sleep(RETRY_SECONDS)
 

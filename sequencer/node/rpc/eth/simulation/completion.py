@@ -17,7 +17,7 @@ async def complete_call(chain: Chain, call: api.CallObject) -> Transaction:
     """Return an unsigned transaction for the next block, or raise the error of `eth_estimateGas`."""
     gas = call.gas or int(await calls.estimate_gas(chain, api.CallParams(call)), 16)
     base_fee = chain.next_base_fee
-    transaction = calls.read_call(call, await chain.get_state(None), base_fee, gas, "$.transaction")
+    transaction = calls.read_call(call, await chain.get_accounts(None), base_fee, gas, "$.transaction")
     if call.gas_price is None:
         tip = suggest_tip(base_fee) if call.max_priority_fee_per_gas is None else call.max_priority_fee_per_gas
         max_fee = 2 * base_fee + tip if call.max_fee_per_gas is None else call.max_fee_per_gas

@@ -32,7 +32,7 @@ async def simulate(base: EvmRunner, bundle: EvmBundle, offered: Mapping[int, int
         for index, gas in offered.items()
     }
     bundle = replace(bundle, transactions=set_gas(bundle.transactions, limits))
-    first = await _run(base, bundle)
+    first = await run_on_copy(base, bundle)
     limits = await _estimate(base, bundle, first, [*offered])
     if offered and any(_repeats_timestamp(base, rollup) for rollup in bundle.rollups):
         limits = await _cover_next_second(base, bundle, first, limits)
@@ -57,14 +57,14 @@ async def _cover_next_second(
 ) -> dict[int, int]:
     """Raise the limits to those of the next second, in which contracts such as Uniswap's pairs use more gas."""
     later = _copy_runner(base, 1_000)
-    if later.check(bundle, reserved={}) or (result := await _run(later, bundle)).outcome != first.outcome:
+    if later.check(bundle, reserved={}) or (result := await run_on_copy(later, bundle)).outcome != first.outcome:
         return limits
     return {
         index: max(gas, limits[index]) for index, gas in (await _estimate(later, bundle, result, [*limits])).items()
     }
 
 
-async def _run(base: EvmRunner, bundle: EvmBundle) -> EvmResult:
+async def run_on_copy(base: EvmRunner, bundle: EvmBundle) -> EvmResult:
     """Run the bundle on a copy of the untouched runner `base`. Its nonces may be ahead of the state."""
     runner = _copy_runner(base)
     if rejection := base.check(bundle, reserved={}):
@@ -82,7 +82,7 @@ async def _estimate(base: EvmRunner, bundle: EvmBundle, first: EvmResult, open_l
         spent = first.executions[index].gas_spent if index < len(first.executions) else leg.min_gas
         limits[index] = min(guess_gas_limit(leg, spent), leg.gas)
     while growable := [index for index in open_legs if limits[index] < bundle.transactions[index].gas]:
-        result = await _run(base, replace(bundle, transactions=set_gas(bundle.transactions, limits)))
+        result = await run_on_copy(base, replace(bundle, transactions=set_gas(bundle.transactions, limits)))
         if result.outcome == first.outcome:
             break
         last = len(result.executions) - 1

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 
 from msgspec import structs
 
 from sequencer.api import ethereum as api
 from sequencer.execution.atomicity.evm_bundles import EvmRunner
+from sequencer.node.fork.loader import run_loading
 from sequencer.node.http.cpu_budget import cpu_checkpoint
 from sequencer.node.rpc.backend import RpcBackend
 from sequencer.node.rpc.eth import logs, receipts
@@ -62,12 +64,17 @@ class LocalSource:
         return self._chain.pool.list_arrivals(seen)
 
     async def read_account(self, address: bytes) -> layout.Account:
-        return read_sender(await self.chain.get_state(None), address)
+        if (upstream := self._chain.upstream) is not None:
+            await upstream.load(layout.make_account_key(address))
+        return read_sender(await self.chain.get_accounts(None), address)
 
     async def get_base_fee(self) -> int:
         return self.chain.next_base_fee
 
     async def run_steps(self, steps: Sequence[api.LegStep]) -> api.StepResult:
+        return await run_loading(partial(self._run_steps, steps))  # A gateway also calls this outside any request.
+
+    async def _run_steps(self, steps: Sequence[api.LegStep]) -> api.StepResult:
         async with self._chain.backend.slots.hold():
             runner = self._chain.backend.make_runner()
             chains, result = self._open_next_blocks(runner), api.StepResult()

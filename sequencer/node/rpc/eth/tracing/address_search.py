@@ -33,13 +33,15 @@ async def search_before(chain: Chain, params: api.SearchParams) -> Raw:
     """Return the latest transactions of an address below a block, newest first."""
     head = chain.head.number
     start = min(params.block - 1, head) if params.block else head
-    found, is_complete = await _search(chain, params, range(start, 0, -1))
+    found, is_complete = await _search(chain, params, range(start, chain.first_number, -1))
     return _join(found, is_newest=start == head, is_oldest=is_complete)
 
 
 async def search_after(chain: Chain, params: api.SearchParams) -> Raw:
     """Return the earliest transactions of an address above a block, newest first."""
-    found, is_complete = await _search(chain, params, range(params.block + 1, chain.head.number + 1))
+    found, is_complete = await _search(
+        chain, params, range(max(params.block, chain.first_number) + 1, chain.head.number + 1)
+    )
     return _join(found[::-1], is_newest=is_complete, is_oldest=params.block == 0)
 
 
@@ -81,9 +83,9 @@ async def _find_change(chain: Chain, address: bytes, is_changed: Callable[[Accou
     async def holds_after(number: int) -> bool:
         await cpu_checkpoint()
         state = await chain.read_state(number)
-        return state is not None and is_changed(read_account(state, address))
+        return state is not None and is_changed(read_account(chain.add_upstream(state), address))
 
-    low, high = 0, chain.head.number
+    low, high = chain.first_number, chain.head.number
     if not await holds_after(high) or await holds_after(low):
         return None
     while high - low > 1:

@@ -1,0 +1,153 @@
+"""Read the chain from which a rollup is forked. An error, a null or a malformed result never becomes a value."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from typing import Any, TypeVar
+
+import trio
+from msgspec import Struct
+
+from sequencer.api.errors import ErrorCode, RevertError, RpcError
+from sequencer.api.ethereum import Data, Hash, Quantity, Quantity64
+from sequencer.protocol.errors import SequencerError
+from sequencer.protocol.ethereum.hashing import keccak
+from sequencer.protocol.ethereum.pin import Pin
+from sequencer.protocol.ethereum.state import BLOCK_HASHES, Account, list_code_entries
+from sequencer.sdk.bridge.l1 import Failure, L1Client, classify_failure
+from sequencer.sdk.errors import ResponseError
+
+ATTEMPTS = 8
+"""A call fails after about two seconds of errors, or seven seconds of throttling."""
+MAX_CONCURRENT_CALLS = 8
+_T = TypeVar("_T")
+_ORIGIN = re.compile(r"(?i)https?://\S*[^\s:;]")
+"""What `L1Client` leaves of a URL. Some providers put the secret in the host name."""
+_PRUNED = re.compile(
+    r"(?i)prun|trie node|archive|historical|state.*available|(header|block|resource).*not found|OutOfRange"
+)
+
+
+class ProviderError(RpcError):
+    """The provider has not answered a call. The message is one line with a remedy, and has no part of the URL."""
+
+    def __init__(self, rollup: str, problem: str) -> None:
+        super().__init__(ErrorCode.SERVER_ERROR, f"fork of {rollup}: {' '.join(problem.split())}")
+
+
+class UpstreamBlock(Struct):
+    """The fields that the blocks of every chain have."""
+
+    number: Quantity64
+    hash: Hash
+    timestamp: Quantity64
+
+
+class Provider:
+    """The JSON-RPC endpoints of one rollup's upstream. Each method may raise `ProviderError`."""
+
+    def __init__(self, rollup: str, urls: Sequence[str], chain_id: int | None = None) -> None:
+        """With a `chain_id`, an endpoint of another chain counts as faulty."""
+        self.rollup = rollup
+        self._client = L1Client(urls, attempts=ATTEMPTS)
+        self._limiter = trio.Semaphore(MAX_CONCURRENT_CALLS)
+        if chain_id is not None:
+            self._client.require_chain(chain_id)
+
+    async def aclose(self) -> None:
+        await self._client.aclose()
+
+    async def query(self, result: type[_T], method: str, *parameters: object) -> _T:
+        """Return the decoded result of a call, which is repeated if it fails."""
+        try:
+            async with self._limiter:
+                return await self._client.query(result, method, *parameters)
+        except SequencerError as error:
+            raise self._explain(error) from None
+
+    async def query_all(self, calls: Sequence[tuple[Any, ...]]) -> list[Any]:
+        """Run `query` concurrently for each tuple of its arguments, and return the results in order."""
+        results: list[Any] = [None] * len(calls)
+        errors: list[ProviderError] = []
+
+        async def run(index: int) -> None:
+            try:
+                results[index] = await self.query(*calls[index])
+            except ProviderError as error:
+                errors.append(error)
+                nursery.cancel_scope.cancel()
+
+        await self.get_chain_id()  # Each call would otherwise check a new endpoint itself.
+        async with trio.open_nursery() as nursery:
+            for index in range(len(calls)):
+                nursery.start_soon(run, index)
+        if errors:
+            raise errors[0]
+        return results
+
+    async def forward(self, method: str, parameters: list[Any]) -> Any:
+        """Return the result of a client's call as it is, or raise `RevertError`."""
+        try:
+            async with self._limiter:
+                return await self._client.call(method, parameters)
+        except SequencerError as error:
+            if isinstance(error, ResponseError) and classify_failure(error) is Failure.REVERTED:
+                output = re.fullmatch(r"0x((?:[0-9a-fA-F]{2})*)", str(error.data.get("data")))
+                raise RevertError(
+                    error.message.split(": ", 2)[-1], bytes.fromhex(output[1] if output else "")
+                ) from None
+            raise self._explain(error) from None
+
+    def _explain(self, error: SequencerError) -> ProviderError:
+        problem = _ORIGIN.sub("the provider", str(error))
+        if classify_failure(error) is Failure.RATE_LIMIT:
+            remedy = "wait for its rate limit, or pass a provider with a higher one to --fork"
+        elif _PRUNED.search(problem):
+            remedy = "pass an archive node to --fork, or choose a later --fork-block"
+        else:
+            remedy = "check the provider and the URL of --fork"
+        return ProviderError(self.rollup, f"{problem}; {remedy}")
+
+    async def get_chain_id(self) -> int:
+        try:
+            return await self._client.get_chain_id()
+        except SequencerError as error:
+            raise self._explain(error) from None
+
+    async def get_block(self, number: int | None = None) -> UpstreamBlock:
+        """Return a block that must exist, by default the latest."""
+        return await self.query(
+            UpstreamBlock, "eth_getBlockByNumber", "latest" if number is None else hex(number), False
+        )
+
+    async def has_pruned(self, number: int) -> bool:
+        """Return whether the provider says, at the first attempt, that it lacks the state after a block."""
+        try:
+            await self._client.query_once(Quantity, "eth_getBalance", bytes(20), hex(number))
+        except SequencerError as error:
+            return _PRUNED.search(_ORIGIN.sub("", str(error))) is not None
+        return False
+
+    async def fetch(self, pin: Pin, key: str) -> dict[str, bytes]:
+        """Return the state entry of a slot, a block hash or an account, the last together with those of its code."""
+        kind, name, *slot = key.split("/")
+        address, block = f"0x{name}", {"blockHash": pin.hash}  # A number could name another block after a reorg.
+        if kind == "s":
+            value = await self.query(Quantity, "eth_getStorageAt", address, f"0x{slot[0]}", block)
+            return {key: value.to_bytes(32).lstrip(b"\0")}
+        if kind == "h":
+            return {key: await self._fetch_hash(pin, pin.number - (pin.number - int(name)) % BLOCK_HASHES)}
+        fields = (Quantity64, "eth_getTransactionCount"), (Quantity, "eth_getBalance"), (Data, "eth_getCode")
+        nonce, balance, code = await self.query_all([(*field, address, block) for field in fields])
+        account = Account(nonce, balance, keccak(code))
+        return {key: account.to_bytes(), **dict(list_code_entries(account.code_hash, code))}
+
+    async def _fetch_hash(self, pin: Pin, number: int) -> bytes:
+        if not 0 <= number < pin.number:
+            return b"" if number < 0 else pin.hash
+        block = await self.get_block(number)
+        if block.number != number or (await self.get_block(pin.number)).hash != pin.hash:
+            remedy = "start a new devnet with a --fork-block that is final"
+            raise ProviderError(self.rollup, f"the pinned block is no longer in the provider's chain; {remedy}")
+        return block.hash

@@ -1,0 +1,54 @@
+"""Load what an item needs from the upstreams before it is ordered (A56).
+
+A provider's fault is then an error for one client, whereas a miss in a block makes all rollups wait. The other nodes
+find the values in the shared cache.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+
+from sequencer.api.errors import RpcError
+from sequencer.node.fork.loader import run_loading
+from sequencer.node.fork.provider import ProviderError
+from sequencer.node.rpc.backend import UnavailableError
+from sequencer.node.rpc.eth.backend import EvmBackend
+from sequencer.node.rpc.eth.simulation.embedded import run_on_copy
+from sequencer.protocol.ethereum.state import make_account_key, make_storage_key
+from sequencer.protocol.items.evm_bundle import EvmBundle, EvmConditionKind
+from sequencer.protocol.items.item import check_mined_item
+
+_ACCOUNT_CONDITIONS = EvmConditionKind.BALANCE, EvmConditionKind.NONCE, EvmConditionKind.CODE_HASH
+
+
+async def prefetch_items(backend: EvmBackend, items: Sequence[bytes]) -> None:
+    """Prefetch those of the encoded items that hold valid Ethereum transactions, or raise `UnavailableError`."""
+    for item in items:
+        if isinstance(bundle := check_mined_item(item, backend.item_rules), EvmBundle):
+            try:
+                await prefetch(backend, bundle)
+            except ProviderError as error:
+                raise UnavailableError(str(error)) from None
+
+
+async def prefetch(backend: EvmBackend, bundle: EvmBundle) -> None:
+    """Load what admission can read in any later state, and run the bundle once. Raise `ProviderError` on a fault."""
+    legs = zip(bundle.rollups, bundle.transactions, strict=True)
+    keys = [(rollup, make_account_key(each.sender)) for rollup, each in legs]
+    for condition in bundle.terms.conditions:
+        rollup = backend.item_rules.evm_rollups[condition.chain_id]
+        if condition.kind is EvmConditionKind.STORAGE:
+            keys.append((rollup, make_storage_key(condition.address, int.from_bytes(condition.slot))))
+        elif condition.kind in _ACCOUNT_CONDITIONS:
+            keys.append((rollup, make_account_key(condition.address)))
+    for rollup, key in keys:
+        if rollup in backend.upstreams:
+            await backend.upstreams[rollup].load(key)
+
+    async def run() -> None:
+        with suppress(RpcError):  # Admission reports why the bundle cannot run.
+            async with backend.slots.hold():
+                await run_on_copy(backend.make_runner(), bundle)
+
+    await run_loading(run)

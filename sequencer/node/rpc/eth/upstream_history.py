@@ -1,0 +1,62 @@
+"""Pass the queries about a forked rollup's blocks up to its pin to the provider (A56).
+
+The upstream's later blocks and their transactions are not part of the rollup, so they stay unknown.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from functools import partial
+from typing import Any
+
+from msgspec import Struct
+
+from sequencer.api import ethereum as api
+from sequencer.api.methods import Method
+from sequencer.node.fork.loader import RemoteUpstream
+from sequencer.node.rpc.dispatch import CallContext, Handler
+from sequencer.node.rpc.eth import queries
+from sequencer.node.rpc.eth.chain import Chain
+from sequencer.node.rpc.eth.endpoint import Endpoint
+from sequencer.protocol.errors import DecodeError
+
+
+class _Undecoded(Struct):
+    value: object
+
+
+class _UndecodedMethod(Method[_Undecoded, object]):
+    def read_params(self, value: object) -> _Undecoded:
+        return _Undecoded(value)
+
+
+class _Location(Struct, rename="camel"):
+    block_number: api.Quantity64 | None = None
+
+
+def forward_history(endpoint: Endpoint, chain: Chain, upstream: RemoteUpstream, names: Iterable[str]) -> None:
+    """Make these methods ask the provider if their parameters name one of its blocks or transactions."""
+
+    async def run(local: Handler[Any, Any], call: CallContext, raw: _Undecoded) -> object:
+        params = local.method.read_params(raw.value)
+        if not await _is_upstream(chain, upstream, params):
+            return await local.run(call, params)
+        if not isinstance(raw.value, list):
+            raise DecodeError("$", "must be an array in a query about the history of the forked chain")
+        return await upstream.provider.forward(local.method.name, raw.value)
+
+    for name in names:
+        if not name.startswith("ots_search"):  # Their block is only a bound.
+            method = _UndecodedMethod(name, _Undecoded, object)
+            endpoint.handlers[name] = Handler(method, partial(run, endpoint.handlers[name]))
+
+
+async def _is_upstream(chain: Chain, upstream: RemoteUpstream, params: Struct) -> bool:
+    if (digest := getattr(params, "hash", None)) is None:
+        block = params.newest if isinstance(params, api.FeeHistoryParams) else getattr(params, "block", None)
+        return await chain.is_upstream(block)
+    if await queries.get_raw_transaction(chain, api.HashParams(digest)) is not None:
+        return False
+    kind: Any = _Location | None
+    found = await upstream.provider.query(kind, "eth_getTransactionByHash", digest)
+    return found is not None and found.block_number is not None and found.block_number <= upstream.pin.number
