@@ -130,6 +130,11 @@ async def test_A39_gateway_passes_a_raised_price_on_and_accepts_the_tip_that_it_
             await evm.transact(underpriced)
     with pytest.raises(ResponseError, match="pay for the wrapper yourself"):
         await evm.send_bundle([call, replace(call, rollup="right")])
+    # viem takes its fees from the first method, and cast from the second.
+    filled = await evm.request("left", "eth_fillTransaction", {"from": HOLDER, "to": RECIPIENT})
+    history = await evm.request("left", "eth_feeHistory", "0xa", "latest", [20])
+    tip = await evm.request("left", "eth_maxPriorityFeePerGas")
+    assert (filled["tx"]["maxPriorityFeePerGas"], history["reward"]) == (tip, [[tip]])
     assert (await evm.transact(call, seconds=SECONDS)).is_committed
 
 

@@ -69,7 +69,14 @@ async def get_fee_history(chain: Chain, params: api.FeeHistoryParams) -> Json:
         "baseFeePerGas": list(map(hex, fees)),
         "gasUsedRatio": [header.gas_used / header.gas_limit for header in headers],
     }
-    return history | {"reward": rewards} if percentiles else history
+    return raise_rewards(history | {"reward": rewards}, chain.pool.suggest_tip()) if percentiles else history
+
+
+def raise_rewards(history: Json, tip: int) -> Json:
+    """Report no reward below a gateway's tip, because cast and other clients choose theirs from the history alone."""
+    if not (tip and history.get("reward")):
+        return history
+    return history | {"reward": [[hex(max(int(each, 16), tip)) for each in block] for block in history["reward"]]}
 
 
 def _compute_rewards(percentiles: tuple[float, ...], formatter: BlockFormatter) -> list[str]:

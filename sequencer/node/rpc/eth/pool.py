@@ -25,6 +25,9 @@ class Pool(Protocol):
     def list_arrivals(self, seen: int | None) -> tuple[list[Digest], int]:
         """Return the transactions that entered the pool since a position, and the current position."""
 
+    def suggest_tip(self) -> int:
+        """Return the priority fee in wei that the pool asks for congestion which the base fee does not reflect."""
+
 
 class MempoolView:
     """The `Pool` of an embedded rollup."""
@@ -35,6 +38,9 @@ class MempoolView:
 
     async def get_pending_nonce(self, address: bytes) -> int:
         return self._find_gap(address)
+
+    def suggest_tip(self) -> int:
+        return 0
 
     def _find_gap(self, address: bytes) -> int:
         return self._backend.get_pending_nonce(self._rollup, address)

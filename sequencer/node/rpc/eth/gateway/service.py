@@ -104,6 +104,9 @@ class Gateway:
     def list_arrivals(self, seen: int | None) -> tuple[list[Digest], int]:
         return self._pool.list_arrivals(seen)
 
+    def suggest_tip(self) -> int:
+        return self._payer.suggest_tip()
+
     async def get_priority_fee(self, params: NoParams) -> str:
         """Return a priority fee that this gateway accepts."""
         return hex(self._payer.suggest_tip())

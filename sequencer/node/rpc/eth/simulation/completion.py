@@ -19,7 +19,8 @@ async def complete_call(chain: Chain, call: api.CallObject) -> Transaction:
     base_fee = chain.next_base_fee
     transaction = calls.read_call(call, await chain.get_accounts(None), base_fee, gas, "$.transaction")
     if call.gas_price is None:
-        tip = suggest_tip(base_fee) if call.max_priority_fee_per_gas is None else call.max_priority_fee_per_gas
+        suggested = max(suggest_tip(base_fee), chain.pool.suggest_tip())
+        tip = suggested if call.max_priority_fee_per_gas is None else call.max_priority_fee_per_gas
         max_fee = 2 * base_fee + tip if call.max_fee_per_gas is None else call.max_fee_per_gas
         transaction = structs.replace(transaction, max_fee_per_gas=max_fee, max_priority_fee_per_gas=min(tip, max_fee))
     elif not transaction.authorizations:

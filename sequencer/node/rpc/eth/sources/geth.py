@@ -19,6 +19,7 @@ from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.node.http.cpu_budget import without_cpu_waits
 from sequencer.node.http.limits import RpcLimits
 from sequencer.node.rpc.backend import RpcBackend, UnavailableError
+from sequencer.node.rpc.eth.fees import raise_rewards
 from sequencer.node.rpc.eth.objects import Json, format_transaction
 from sequencer.node.rpc.eth.pool import Pool
 from sequencer.node.rpc.eth.sources.forwarded import ForwardedSource, convert_error, format_call
@@ -117,6 +118,8 @@ class GethSource(ForwardedSource):
                 if (found := await self.call(method, params)) not in (None, "0x") or pending is None:
                     return found
                 return format_transaction(pending) if method == "eth_getTransactionByHash" else pending.raw
+            case "eth_feeHistory", _:
+                return raise_rewards(await self.call(method, list(map(_replace_tag, params))), self._pool.suggest_tip())
             case "eth_getProof", [_, list(slots), *_] if len(slots) > api.MAX_STORAGE_SLOTS:
                 raise DecodeError("$[1]", f"must have at most {api.MAX_STORAGE_SLOTS} slots; split the request")
         if method in CALL_METHODS:
