@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TypeVar
 
+from msgspec import structs
+
 from sequencer.ordering.consensus.core import Consensus
 from sequencer.ordering.consensus.finality import Anchor
 from sequencer.ordering.consensus.vote_signer import VoteSigner
@@ -28,7 +30,8 @@ from sequencer.protocol.primitives import (
 from sequencer.protocol.signing import SignatureKind, compute_signing_bytes, encode_signers
 from tests.support.core.execution import GENESIS, VALIDATORS
 
-CHAIN, COMMITTEE, PARAMETERS, ROOT = GENESIS.network_id, GENESIS.committee, GENESIS.parameters, GENESIS.header
+CHAIN, COMMITTEE, ROOT = GENESIS.network_id, GENESIS.committee, GENESIS.header
+PARAMETERS = structs.replace(GENESIS.parameters, idle_ms=500)
 NOTARIZE, NULLIFY, FINALIZE = VoteKind.NOTARIZE, VoteKind.NULLIFY, VoteKind.FINALIZE
 TIP = Tip(1, b"\x01" * 32)
 ZERO = ZERO_DIGEST
