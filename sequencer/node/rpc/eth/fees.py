@@ -74,9 +74,9 @@ async def get_fee_history(chain: Chain, params: api.FeeHistoryParams) -> Json:
 
 def raise_rewards(history: Json, tip: int) -> Json:
     """Report no reward below a gateway's tip, because cast and other clients choose theirs from the history alone."""
-    if not (tip and history.get("reward")):
+    if not tip or not isinstance(rewards := history.get("reward"), list):
         return history
-    return history | {"reward": [[hex(max(int(each, 16), tip)) for each in block] for block in history["reward"]]}
+    return history | {"reward": [[hex(max(int(each, 16), tip)) for each in block] for block in rewards]}
 
 
 def _compute_rewards(percentiles: tuple[float, ...], formatter: BlockFormatter) -> list[str]:
