@@ -9,6 +9,7 @@ http       an HTTP and JSON-RPC server that knows nothing of the chain
 rpc        the node's API on that server
 executor   the parts that only an executor with an execution client runs
 prover     the prover of validity rollups, which runs beside the nodes
+fork       the state that a forked rollup of a devnet loads from another chain
 
 `bridge` connects to the L1. The other modules handle signals and report health, logs and metrics.
 """

@@ -160,10 +160,11 @@ def check_conservation(sample: Sample, expected: dict[str, int]) -> Iterator[Vio
     With an L1, ether must instead equal the deposits (B5). Withdrawn ether counts, because it stays in the state.
     """
     totals = {"the fee token": sum_fees(sample.system)}
-    for rollup, state in sample.evm_rollups.items():
+    for rollup, burned in sample.burned_wei.items():
+        state = sample.evm_rollups[rollup]
         # An account is stored as a nonce of 8 bytes, a balance of 32 bytes and a code hash (A33).
         balances = (bytes.fromhex(value[2:])[8:40] for key, value in state.items() if key.startswith("a/"))
-        totals[f"wei on {rollup}"] = sum(map(int.from_bytes, balances)) + sample.burned_wei[rollup]
+        totals[f"wei on {rollup}"] = sum(map(int.from_bytes, balances)) + burned
     totals |= {f"wei on {rollup}": wei for rollup, wei in sample.external_wei.items()}
     if sample.is_complete:
         totals |= _sum_supplies(sample)

@@ -22,8 +22,8 @@ ATTEMPTS = 8
 """A call fails after about two seconds of errors, or seven seconds of throttling."""
 MAX_CONCURRENT_CALLS = 8
 _T = TypeVar("_T")
-_ORIGIN = re.compile(r"(?i)https?://\S*[^\s:;]")
-"""What `L1Client` leaves of a URL. Some providers put the secret in the host name."""
+_ORIGIN = re.compile(r"(?i)https?://\S*[^\s:;]|(?<=connecting to )\(.*?\)|(?<=not valid for )'.*?'")
+"""What `L1Client` leaves of a URL, also in errors of TCP and TLS. Some providers put the secret in the host name."""
 _PRUNED = re.compile(
     r"(?i)prun|trie node|archive|historical|state.*available|(header|block|resource).*not found|OutOfRange"
 )

@@ -476,7 +476,8 @@ class Checker:
             markers = read_markers({each: int(value[18:82] or "0", 16) for each, value in accounts.items()})
             sample.evm_rollups[rollup.name] = {**state, **markers}
             number = Header.from_bytes(bytes.fromhex(state["head"][2:])).number if "head" in state else 0
-            sample.burned_wei[rollup.name] = self._read_burned_wei(node, rollup.name, number)
+            if rollup.id not in self.workload.genesis.pins:  # The supply of a fork includes accounts that no node has.
+                sample.burned_wei[rollup.name] = self._read_burned_wei(node, rollup.name, number)
         for rollup in self.workload.native_rollups:
             try:
                 sample.rollups[rollup.name] = self._read_state(executors.get(rollup.name, node), rollup.name, height)

@@ -37,6 +37,7 @@ from scripts.benchmarks.upstream import (
 from scripts.compare_with_anvil import BALANCE, CONTRACTS, STATE_TRACER, Generator, apply
 from sequencer.api.contracts import MULTICALL_ADDRESS, SUPERCHAIN_PREDEPLOYS
 from sequencer.api.encoding import to_hex
+from sequencer.api.mnemonic import derive_key
 from sequencer.api.state_dump import parse_accounts
 from sequencer.node.executor.process import ChildProcess
 from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS, compute_alias
@@ -44,7 +45,9 @@ from sequencer.protocol.ethereum.transaction import Transaction, get_address, si
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.builder import Account
 from sequencer.sdk.evm import Call, EvmClient
+from sequencer.testing.chaos.checker import Checker
 from sequencer.testing.devnet.api import Devnet, wait_until
+from sequencer.testing.devnet.errors import DevnetError
 from sequencer.testing.devnet.forks import ForkOptions, pin_forks
 from sequencer.testing.devnet.l1.anvil import run_anvil
 from sequencer.testing.devnet.ports import find_free_addresses
@@ -370,6 +373,30 @@ def test_killed_devnet_resumes_without_its_provider_but_not_without_its_cache(
     assert "is missing; restore it" in run_command("devnet", home).stderr
 
 
+async def test_node_state_syncs_a_fork_after_a_mixed_bundle_and_epoch_changes(upstreams: list[Chain]) -> None:
+    options = [f"--fork=a={upstreams[1].proxy.url}", "--epoch-seconds=2", "--param=snapshot_interval_heights=10"]
+    options += ["--retain=5", "--set=storage.retain_empty_heights=0"]
+    with Devnet(1, "a:evm,x:evm:executors=1", full_nodes=1, profile="development", options=options) as devnet:
+        devnet.kill("full0")
+        missed = devnet.get_height("val0") + 10
+        url, synced = (f"{devnet.get_url(name)}/evm/a" for name in ("val0", "full0"))
+        async with EvmClient(devnet.get_url("val0")) as evm:
+            store = bytes.fromhex(STORE[2:])
+            await evm.send_bundle([Call("a", store, key=UPSTREAM_KEYS[1]), Call("x", store, key=derive_key(1))])
+
+        def has_pruned() -> bool:
+            ask(url, "evm_mine")
+            status = devnet.call("val0", "seq_status", MAX_SECONDS)
+            return int(status["oldest_height"]) > missed and int(status["epoch"]) > 1
+
+        wait_until(has_pruned, MAX_SECONDS, "pruning")
+        devnet.restart("full0")
+        devnet.wait_for_height(["full0"], devnet.get_height("val0"), MAX_SECONDS)
+        assert "snapshot_installed" in (devnet.get_home("full0") / "events.jsonl").read_text()
+        assert [read_slot(synced, each) for each in (STORE, READER)] == [0, 7]
+        assert upstreams[1].exchange.swap(synced)["status"] == "0x1"
+
+
 @needs_geth
 def test_fork_of_geth_reuses_the_cache_of_its_block(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def is_up() -> bool:
@@ -419,6 +446,25 @@ def test_unusable_provider_gives_one_line_with_a_remedy(upstreams: list[Chain], 
     assert result.returncode != 0
     assert remedy in line.rpartition("; ")[2]
     assert not re.search(f"{SECRET}|127.0.0.1", line)
+
+
+def test_refused_connection_does_not_name_the_host() -> None:
+    with pytest.raises(DevnetError, match="check the provider") as caught:
+        trio.run(pin_forks, ForkOptions({"a": f"http://{find_free_addresses(1)[0]}"}, {}), ())
+    assert "127.0.0.1" not in str(caught.value)
+
+
+def test_banner_shows_the_pin_and_warns_about_the_chain_id(network: Devnet, a: Chain) -> None:
+    log = network.directory / "devnet.log"
+    wait_until(lambda: "Press Ctrl-C" in log.read_text(), MAX_SECONDS, "the banner")
+    assert f"fork of chain 7001 at block {a.pin}" in log.read_text()
+    assert "evm-a is also valid on the real chain 7001" in log.read_text()
+
+
+def test_checker_passes_without_reading_the_upstreams_blocks(network: Devnet, a: Chain) -> None:
+    with Checker(network) as checker:
+        wait_until(lambda: checker.samples > 0, MAX_SECONDS, "a sample")
+    assert "eth_getBlockByNumber" not in dict(a.proxy.calls)
 
 
 def test_example_takes_the_arbitrage() -> None:
