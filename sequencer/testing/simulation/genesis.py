@@ -12,12 +12,12 @@ from sequencer.protocol.crypto.signatures import SCHEME
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.parameters import Parameters
 from sequencer.testing.simulation.allocation import FEE_BALANCE, GenesisAllocation
+from sequencer.testing.simulation.byzantine.paying_attacker import add_paying_attacker
 from sequencer.testing.simulation.encryption import POOR_BALANCE, make_decryption_key
 from sequencer.testing.simulation.evm.allocation import make_evm_rollups, make_external_evm_rollups, make_geth_rollup
 from sequencer.testing.simulation.executors.hostile import add_hostile_registrant
 from sequencer.testing.simulation.executors.registration import ROLLUP_RENT
 from sequencer.testing.simulation.features import WITH_EXECUTORS
-from sequencer.testing.simulation.floods.paying_attacker import add_paying_attacker
 from sequencer.testing.simulation.l1 import L1_CONFIG, make_l1_key
 from sequencer.testing.simulation.operators import make_hosts
 from sequencer.testing.simulation.optimistic.allocation import add_optimistic_rollup

@@ -26,6 +26,7 @@ from sequencer.testing.simulated_proofs import accept_simulated_proofs
 from sequencer.testing.simulation.allocation import ACCOUNTS, GenesisAllocation
 from sequencer.testing.simulation.byzantine.adversary import ByzantineObserver, RecordingSigner, SimulatedAdversary
 from sequencer.testing.simulation.byzantine.node import ByzantineNode
+from sequencer.testing.simulation.byzantine.paying_attacker import PayingAttacker
 from sequencer.testing.simulation.byzantine.registry import draw_behaviours, get_behaviour
 from sequencer.testing.simulation.checkers.agreement import CertificateChecker, OrderChecker, PrefixChecker
 from sequencer.testing.simulation.checkers.amplification import AmplificationChecker
@@ -69,7 +70,6 @@ from sequencer.testing.simulation.faults.finalization_gap import FinalizationGap
 from sequencer.testing.simulation.faults.injector import FaultInjector
 from sequencer.testing.simulation.faults.plan import plan_faults
 from sequencer.testing.simulation.faults.roles import draw_roles
-from sequencer.testing.simulation.floods.paying_attacker import PayingAttacker
 from sequencer.testing.simulation.genesis import make_genesis
 from sequencer.testing.simulation.l1 import SimulatedL1, make_l1_key
 from sequencer.testing.simulation.operators import Operators

@@ -88,9 +88,7 @@ class HostileRegistrant:
                 self._call(REGISTER, encode(each)) for each in _list_requests(account) if reference.directory.requests
             ]
         if vacant := [
-            each
-            for each in own
-            if each.supports.attestations and f"seat/{each.id}/0" not in reference.directory.entries
+            each for each in own if each.executors and f"seat/{each.id}/0" not in reference.directory.entries
         ]:
             keys = (
                 make_executor_key(
