@@ -74,7 +74,8 @@ def test_A38_A49_one_seed_reaches_execution_clients_recovery_conditions_and_the_
 def test_I16_executors_that_ignore_their_clients_receipts_are_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("judge", "find_false_yes"):
         monkeypatch.setattr(execution_session, name, lambda *_: None)
-    assert {each.rule for each in run_seed(0, SimulationOptions(faults=(), geth="always")).violations} == {"I16"}
+    runs = (run_seed(seed, SimulationOptions(faults=(), geth="always")).violations for seed in range(6))
+    assert {each.rule for each in next(filter(None, runs))} == {"I16"}  # Not every seed has a leg that reverts.
 
 
 def test_E8_receipt_that_the_light_client_refuses_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
