@@ -68,10 +68,12 @@ def get_cause(error: SequencerError) -> str:
 def classify_failure(error: SequencerError) -> Failure:
     """Classify an error of `L1Client.call`. Providers share few codes: -32005 is both a rate and a range limit."""
     text = get_cause(error)
+    if isinstance(error, ResponseError) and (error.code == 3 or "revert" in text):
+        return Failure.REVERTED  # This comes first because a contract's reason can have any words.
     if _RATE_LIMIT.search(text) or (isinstance(error, ResponseError) and error.code == 429):
         return Failure.RATE_LIMIT
     if isinstance(error, ResponseError):
-        return Failure.REVERTED if error.code == 3 or "revert" in text else Failure.REFUSED
+        return Failure.REFUSED
     is_too_large = error.check == "response.size" or re.search(r"http 4(00|13)", text)
     return Failure.REFUSED if is_too_large else Failure.UNAVAILABLE
 

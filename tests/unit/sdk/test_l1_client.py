@@ -221,3 +221,9 @@ def test_validators_have_distinct_turns_and_each_goes_first_in_some_epoch() -> N
     validators = [Validator(name, bytes(32), 1) for name in "abc"]
     delays = [[Turns(name, 100).get_delay(epoch, validators) for name in "abcz"] for epoch in range(3)]
     assert delays == [[50, 150, 250, 350], [250, 50, 150, 350], [150, 250, 50, 350]]
+
+
+@pytest.mark.parametrize("code", [3, -32000])
+def test_revert_whose_reason_resembles_a_rate_limit_is_a_revert(code: int) -> None:
+    error = ResponseError(code, "http://l1: eth_call: execution reverted: over capacity", {})
+    assert classify_failure(error) is Failure.REVERTED
