@@ -33,7 +33,7 @@ def create_cache(directory: Path, pin: Pin) -> None:
     """Create the file of a pinned block unless it exists, or raise `StoreError`."""
     with _wrap_errors(path := get_cache_path(directory, pin)):
         directory.mkdir(parents=True, exist_ok=True)
-        with closing(sqlite3.connect(path, LOCK_SECONDS)) as db, db:
+        with closing(sqlite3.connect(path, timeout=LOCK_SECONDS)) as db, db:
             db.execute("PRAGMA journal_mode = WAL")
             db.execute("CREATE TABLE IF NOT EXISTS entries (key TEXT PRIMARY KEY, value BLOB NOT NULL) WITHOUT ROWID")
             db.execute(_INSERT, (PIN_KEY, encode(pin)))
@@ -60,7 +60,7 @@ class UpstreamCache:
         self._read_lock, self._write_lock = threading.Lock(), threading.Lock()
         with _wrap_errors(path), ExitStack() as opened:
             self._reader, self._writer = (
-                opened.enter_context(closing(sqlite3.connect(path, LOCK_SECONDS, check_same_thread=False)))
+                opened.enter_context(closing(sqlite3.connect(path, timeout=LOCK_SECONDS, check_same_thread=False)))
                 for _ in range(2)
             )
             self._writer.execute(f"PRAGMA synchronous = {'FULL' if is_synced else 'NORMAL'}")
