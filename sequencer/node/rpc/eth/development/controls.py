@@ -7,7 +7,7 @@ from sequencer.api import ethereum_controls as api
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.ethereum import AddressParams, HashParams
 from sequencer.api.methods import NoParams
-from sequencer.api.state_dump import dump_accounts, parse_accounts
+from sequencer.api.state_dump import DumpedAccount, dump_accounts, parse_accounts
 from sequencer.node.http.cpu_budget import run_metered_thread
 from sequencer.node.rpc.eth.chain import Chain, make_error
 from sequencer.node.rpc.eth.development.miner import Miner
@@ -16,7 +16,7 @@ from sequencer.protocol.codec import MAX_ARRAY_LENGTH
 from sequencer.protocol.errors import DecodeError, LocalError
 from sequencer.protocol.ethereum.chain_settings import MAX_BASE_FEE, MAX_CODE_LIMIT, MIN_GAS_LIMIT
 from sequencer.protocol.ethereum.hashing import keccak
-from sequencer.protocol.ethereum.state import State, read_account
+from sequencer.protocol.ethereum.state import State, make_account_key, read_account
 from sequencer.protocol.ethereum.transaction import MAX_NONCE
 from sequencer.protocol.items import control as controls
 from sequencer.protocol.items.control import (
@@ -204,9 +204,16 @@ class Controls:
 
     async def load_state(self, chain: Chain, params: api.LoadParams) -> bool:
         """Merge the accounts of a dump into this rollup. As on anvil, no nonce decreases."""
+        try:
+            accounts = await run_metered_thread(lambda: parse_accounts(params.state.encode()))
+        except LocalError as error:
+            raise DecodeError("$.state", str(error)) from None
+        if chain.upstream is not None:  # Each miss would otherwise parse the dump again.
+            for address in accounts:
+                await chain.upstream.load(make_account_key(address))
         async with self._miner.take_turn():
             state = chain.add_upstream(chain.backend.get_latest_state(chain.rollup.id))
-            edits = await run_metered_thread(lambda: _read_dump(params.state, state))
+            edits = await run_metered_thread(lambda: _list_edits(accounts, state))
             return await self._miner.apply(controls.EditAccounts(chain.rollup.id, edits))
 
     async def get_metadata(self, chain: Chain, params: NoParams) -> Json:
@@ -240,11 +247,7 @@ def _encode_balance(wei: int) -> bytes:
     return min(wei, (1 << 8 * BALANCE_BYTES) - 1).to_bytes(BALANCE_BYTES)
 
 
-def _read_dump(dump: str, state: State) -> tuple[AccountEdit, ...]:
-    try:
-        accounts = parse_accounts(dump.encode())
-    except LocalError as error:
-        raise DecodeError("$.state", str(error)) from None
+def _list_edits(accounts: dict[bytes, DumpedAccount], state: State) -> tuple[AccountEdit, ...]:
     edits = []
     for address, (account, code, storage) in accounts.items():
         if len(code) > MAX_CODE_LIMIT:
