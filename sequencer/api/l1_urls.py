@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import re
 from pathlib import Path
-from urllib.parse import urlsplit
+from urllib.parse import unquote, urlsplit
 
 from sequencer.protocol.errors import LocalError
 
@@ -61,7 +61,7 @@ def remove_secrets(text: str, url: str) -> str:
     parts, text = urlsplit(url), redact_urls(text)
     for secret in re.split(r"[/&=]", f"{parts.username or ''}/{parts.password or ''}/{parts.path}/{parts.query}"):
         if len(secret) >= MIN_SECRET_LENGTH:
-            text = text.replace(secret, "...")
+            text = text.replace(secret, "...").replace(unquote(secret), "...")
     return text
 
 

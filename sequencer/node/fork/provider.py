@@ -5,12 +5,14 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 from typing import Any, TypeVar
+from urllib.parse import urlsplit
 
 import trio
 from msgspec import Struct
 
 from sequencer.api.errors import ErrorCode, RevertError, RpcError
 from sequencer.api.ethereum import Data, Hash, Quantity, Quantity64
+from sequencer.api.l1_urls import resolve_urls
 from sequencer.protocol.errors import SequencerError
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.pin import Pin
@@ -22,8 +24,10 @@ ATTEMPTS = 8
 """A call fails after about two seconds of errors, or seven seconds of throttling."""
 MAX_CONCURRENT_CALLS = 8
 _T = TypeVar("_T")
-_ORIGIN = re.compile(r"(?i)https?://\S*[^\s:;]|(?<=connecting to )\(.*?\)|(?<=not valid for )'.*?'")
-"""What `L1Client` leaves of a URL, also in errors of TCP and TLS. Some providers put the secret in the host name."""
+_ORIGIN = r"(?i)https?://\S*[^\s:;]|(?<=connecting to )\(.*?\)"
+"""What `L1Client` leaves of a URL, also in errors of TCP. Some providers put the secret in the host name."""
+_QUERY_CODES = ErrorCode.METHOD_NOT_FOUND, ErrorCode.INVALID_PARAMS, ErrorCode.LIMIT_EXCEEDED
+"""The provider's codes that a client gets too, because tools react to them with another query."""
 _PRUNED = re.compile(
     r"(?i)prun|trie node|archive|historical|state.*available|(header|block|resource).*not found|OutOfRange"
 )
@@ -32,8 +36,8 @@ _PRUNED = re.compile(
 class ProviderError(RpcError):
     """The provider has not answered a call. The message is one line with a remedy, and has no part of the URL."""
 
-    def __init__(self, rollup: str, problem: str) -> None:
-        super().__init__(ErrorCode.SERVER_ERROR, f"fork of {rollup}: {' '.join(problem.split())}")
+    def __init__(self, rollup: str, problem: str, code: ErrorCode = ErrorCode.SERVER_ERROR) -> None:
+        super().__init__(code, f"fork of {rollup}: {' '.join(problem.split())}")
 
 
 class UpstreamBlock(Struct):
@@ -51,6 +55,8 @@ class Provider:
         """With a `chain_id`, an endpoint of another chain counts as faulty."""
         self.rollup = rollup
         self._client = L1Client(urls, attempts=ATTEMPTS)
+        hosts = (re.escape(urlsplit(url).hostname or "") for url in resolve_urls(",".join(urls)))
+        self._origin = re.compile(rf"{_ORIGIN}|(?<!\w)(?:{'|'.join(hosts)})(?!\w)")
         self._limiter = trio.Semaphore(MAX_CONCURRENT_CALLS)
         if chain_id is not None:
             self._client.require_chain(chain_id)
@@ -86,28 +92,32 @@ class Provider:
             raise errors[0]
         return results
 
-    async def forward(self, method: str, parameters: list[Any]) -> Any:
-        """Return the result of a client's call as it is, or raise `RevertError`."""
+    async def forward(self, pin: Pin, result: type[_T], method: str, *parameters: object) -> _T:
+        """Like `query`, for a client's call about the blocks up to the pin. It may also raise `RevertError`."""
+        await self._check_pin(pin)
         try:
             async with self._limiter:
-                return await self._client.call(method, parameters)
+                return await self._client.query(result, method, *parameters)
         except SequencerError as error:
             if isinstance(error, ResponseError) and classify_failure(error) is Failure.REVERTED:
                 output = re.fullmatch(r"0x((?:[0-9a-fA-F]{2})*)", str(error.data.get("data")))
                 raise RevertError(
                     error.message.split(": ", 2)[-1], bytes.fromhex(output[1] if output else "")
                 ) from None
-            raise self._explain(error) from None
+            raise self._explain(error, is_forwarded=True) from None
 
-    def _explain(self, error: SequencerError) -> ProviderError:
-        problem = _ORIGIN.sub("the provider", str(error))
+    def _explain(self, error: SequencerError, is_forwarded: bool = False) -> ProviderError:
+        problem, code = self._origin.sub("the provider", str(error)), ErrorCode.SERVER_ERROR
         if classify_failure(error) is Failure.RATE_LIMIT:
             remedy = "wait for its rate limit, or pass a provider with a higher one to --fork"
         elif _PRUNED.search(problem):
             remedy = "pass an archive node to --fork, or choose a later --fork-block"
+        elif is_forwarded and isinstance(error, ResponseError):
+            remedy = "change the query, or ask only about the blocks after the pin"
+            code = ErrorCode(error.code) if error.code in _QUERY_CODES else code
         else:
             remedy = "check the provider and the URL of --fork"
-        return ProviderError(self.rollup, f"{problem}; {remedy}")
+        return ProviderError(self.rollup, f"{problem}; {remedy}", code)
 
     async def get_chain_id(self) -> int:
         try:
@@ -126,7 +136,7 @@ class Provider:
         try:
             await self._client.query_once(Quantity, "eth_getBalance", bytes(20), hex(number))
         except SequencerError as error:
-            return _PRUNED.search(_ORIGIN.sub("", str(error))) is not None
+            return _PRUNED.search(self._origin.sub("", str(error))) is not None
         return False
 
     async def fetch(self, pin: Pin, key: str) -> dict[str, bytes]:
@@ -147,7 +157,13 @@ class Provider:
         if not 0 <= number < pin.number:
             return b"" if number < 0 else pin.hash
         block = await self.get_block(number)
-        if block.number != number or (await self.get_block(pin.number)).hash != pin.hash:
+        if block.number != number:
+            raise ProviderError(self.rollup, f"got block {block.number} instead of {number}; check the provider")
+        await self._check_pin(pin)
+        return block.hash
+
+    async def _check_pin(self, pin: Pin) -> None:
+        """Check that the provider's block numbers name the pin's ancestors, which a reorg or another URL can change."""
+        if (await self.get_block(pin.number)).hash != pin.hash:
             remedy = "start a new devnet with a --fork-block that is final"
             raise ProviderError(self.rollup, f"the pinned block is no longer in the provider's chain; {remedy}")
-        return block.hash

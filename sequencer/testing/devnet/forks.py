@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import AsyncExitStack, aclosing
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from sequencer.api.contracts import MULTICALL_ADDRESS
 from sequencer.api.ethereum import Data, Quantity64
@@ -104,7 +104,7 @@ async def _get_block(provider: Provider, head: UpstreamBlock, number: int) -> Up
     try:
         return await provider.get_block(number)
     except ProviderError:
-        if await provider.forward("eth_getBlockByNumber", [hex(number), False]) is not None:
+        if await provider.query(Any, "eth_getBlockByNumber", hex(number), False) is not None:
             raise
     remedy = "pass an archive node to --fork, or choose a later --fork-block"
     raise ProviderError(provider.rollup, f"the provider does not have block {number}; {remedy}")

@@ -233,6 +233,32 @@ def test_history_joins_the_upstream_at_the_pin(network: Devnet, a: Chain) -> Non
         ask(a.url, "eth_call", failing, hex(a.pin))
 
 
+@pytest.mark.parametrize(
+    ("method", "fault"), [("eth_getBalance", "0x"), ("eth_getCode", "none"), ("eth_getBlockReceipts", None)]
+)
+def test_null_or_malformed_history_is_requested_again(a: Chain, method: str, fault: str | None) -> None:
+    parameters, answers = [hex(a.pin)] if "Block" in method else [STORE, hex(a.pin)], iter([{"result": fault}])
+    a.proxy.intercept = lambda call: next(answers, None) if call["method"] == method else None
+    assert ask(a.url, method, *parameters) == ask(a.proxy.target, method, *parameters)
+    assert ask(a.url, "eth_getTransactionByBlockNumberAndIndex", hex(a.pin), "0x9") is None
+
+
+def test_history_is_refused_once_the_provider_has_another_block_at_the_pin(a: Chain) -> None:
+    other = ask(a.proxy.target, "eth_getBlockByNumber", hex(a.pin), False) | {"hash": word(1)}
+    a.proxy.intercept = lambda call: {"result": other} if call["method"] == "eth_getBlockByNumber" else None
+    with pytest.raises(CallError, match="no longer in the provider's chain"):
+        read_slot(a.url, STORE, 0, hex(a.pin))
+    with pytest.raises(CallError, match="no longer in the provider's chain"):
+        ask(a.url, "eth_getLogs", {"fromBlock": hex(a.pin)})
+
+
+def test_history_query_that_the_provider_refuses_keeps_its_code_and_does_not_blame_the_url(a: Chain) -> None:
+    refusal = {"error": {"code": -32005, "message": "query returned more than 10000 results"}}
+    a.proxy.intercept = lambda call: refusal if call["method"] == "eth_getLogs" else None
+    with pytest.raises(CallError, match=r'"code": -32005.*10000 results.*; change the query'):
+        ask(a.url, "eth_getLogs", {"fromBlock": "earliest"})
+
+
 def test_genesis_hides_the_predeploys_but_keeps_multicall_and_nonces(b: Chain) -> None:
     assert [ask(b.url, "eth_getCode", each) == "0x00" for each in (MULTICALL, PREDEPLOY)] == [True, False]
     assert [read_slot(b.url, each) for each in (MULTICALL, PREDEPLOY)] == [7, 0]
@@ -448,10 +474,24 @@ def test_unusable_provider_gives_one_line_with_a_remedy(upstreams: list[Chain], 
     assert not re.search(f"{SECRET}|127.0.0.1", line)
 
 
+def test_block_that_the_provider_lacks_is_reported_as_pruned(upstreams: list[Chain]) -> None:
+    with pytest.raises(DevnetError, match="does not have block 5; pass an archive node"):
+        trio.run(pin_forks, ForkOptions({"a": upstreams[1].proxy.url}, {"a": 5}), ())
+
+
 def test_refused_connection_does_not_name_the_host() -> None:
     with pytest.raises(DevnetError, match="check the provider") as caught:
         trio.run(pin_forks, ForkOptions({"a": f"http://{find_free_addresses(1)[0]}"}, {}), ())
     assert "127.0.0.1" not in str(caught.value)
+
+
+@pytest.mark.parametrize("quoted", ["LOCALHOST", "top+secret"])
+def test_error_omits_the_host_or_decoded_key_that_the_provider_quotes(upstreams: list[Chain], quoted: str) -> None:
+    proxy = upstreams[1].proxy
+    proxy.intercept = lambda call: {"error": {"code": 3, "message": f"{quoted} is disabled"}}  # This has no retries.
+    with pytest.raises(DevnetError, match="is disabled") as caught:
+        trio.run(pin_forks, ForkOptions({"a": f"http://localhost:{proxy.server_port}/?key=top%2Bsecret"}, {}), ())
+    assert quoted not in str(caught.value)
 
 
 def test_banner_shows_the_pin_and_warns_about_the_chain_id(network: Devnet, a: Chain) -> None:

@@ -109,4 +109,4 @@ async def _ask_upstream(chain: Chain, criteria: api.LogCriteria, **query: object
     query["topics"] = [sorted(each) if each else None for each in criteria.topics or ()]
     if criteria.address:
         query["address"] = sorted(criteria.address)
-    return await chain.upstream.provider.query(list[dict[str, Any]], "eth_getLogs", query)
+    return await chain.upstream.provider.forward(chain.upstream.pin, list[dict[str, Any]], "eth_getLogs", query)

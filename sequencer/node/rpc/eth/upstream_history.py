@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from functools import partial
-from typing import Any
+from typing import Annotated, Any
 
-from msgspec import Struct
+from msgspec import Meta, Struct
 
 from sequencer.api import ethereum as api
 from sequencer.api.methods import Method
@@ -19,6 +19,18 @@ from sequencer.node.rpc.eth import queries
 from sequencer.node.rpc.eth.chain import Chain
 from sequencer.node.rpc.eth.endpoint import Endpoint
 from sequencer.protocol.errors import DecodeError
+
+_NUMBER = Annotated[str, Meta(pattern="^0x[0-9a-fA-F]{1,64}$")]
+_NOT_NULL = dict[str, Any] | list[Any] | bool | Annotated[str, Meta(pattern="^0x[0-9a-fA-F]*$")]
+_RESULTS: dict[str, Any] = {
+    **dict.fromkeys(("eth_getBalance", "eth_getTransactionCount", "eth_getStorageAt", "eth_estimateGas"), _NUMBER),
+    **dict.fromkeys(("eth_getBlockByNumber", "eth_getBlockByHash"), dict),
+    **dict.fromkeys(("eth_getTransactionByHash", "eth_getTransactionReceipt"), dict),
+    "eth_getTransactionByBlockNumberAndIndex": dict | None,
+    "eth_getTransactionByBlockHashAndIndex": dict | None,
+    "trace_get": dict | None,
+}
+"""The result types other than `_NOT_NULL`. The block or transaction exists, so only an index can have no result."""
 
 
 class _Undecoded(Struct):
@@ -43,7 +55,8 @@ def forward_history(endpoint: Endpoint, chain: Chain, upstream: RemoteUpstream, 
             return await local.run(call, params)
         if not isinstance(raw.value, list):
             raise DecodeError("$", "must be an array in a query about the history of the forked chain")
-        return await upstream.provider.forward(local.method.name, raw.value)
+        name = local.method.name
+        return await upstream.provider.forward(upstream.pin, _RESULTS.get(name, _NOT_NULL), name, *raw.value)
 
     for name in names:
         if not name.startswith("ots_search"):  # Their block is only a bound.
