@@ -59,6 +59,7 @@ nav:
   - Home:
       - index.md
       - Quick start: overview.md
+      - concepts.md
       - guarantees.md
       - installation.md
   - Guides:
