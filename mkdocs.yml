@@ -70,36 +70,25 @@ nav:
           - guides/migration.md
           - guides/test-controls.md
           - guides/encrypted-bundles.md
-          - guides/margin.md
-          - guides/markets.md
-          - guides/order-book.md
-          - guides/channels.md
+          - examples/README.md
           - guides/accounts.md
           - guides/bridge.md
-          - guides/solvency.md
-          - guides/fees.md
-          - guides/streaming.md
           - guides/light-client.md
           - clients/typescript/README.md
       - Rollups:
           - guides/custom-vm.md
           - guides/external-executors.md
-          - guides/optimistic-rollups.md
-          - guides/validity-rollups.md
-          - guides/registration.md
+          - guides/secured-rollups.md
           - guides/data-rollups.md
       - Testing:
           - guides/fault-injection.md
-          - guides/byzantine-validators.md
           - guides/conformance.md
           - guides/benchmarking.md
       - Running nodes:
           - operations.md
-          - guides/genesis.md
           - guides/staking.md
           - guides/upgrades.md
           - guides/monitoring.md
-          - guides/public-rpc.md
       - guides/*.md
   - Reference:
       - reference/cli.md
@@ -115,10 +104,12 @@ nav:
       - specs/light-client.md
       - specs/staking.md
       - specs/atomicity.md
+      - specs/encryption.md
       - specs/security.md
       - specs/solvency.md
       - specs/settlement.md
       - specs/l1-contract.md
+      - specs/continuation.md
       - specs/evm.md
       - specs/wrappers.md
       - specs/directory.md

@@ -2,7 +2,7 @@
 
 `Market` builds the calls of each operation, and `MarginClient` sends and reads. Chains are EIP-155 ids, amounts are in
 the tokens' base units, and a price is the debt that 10**18 base units of collateral are worth. See
-docs/guides/margin.md.
+examples/README.md.
 """
 
 from __future__ import annotations

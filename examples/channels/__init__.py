@@ -1,4 +1,4 @@
-"""The library behind the example `channel`. See docs/guides/channels.md.
+"""The library behind the example `channel`. See examples/README.md.
 
 A *channel* holds the deposits of two *parties*. A *state* divides them, and has a *version* by which a later state
 replaces an earlier one. A *watchtower* sends the latest state to the contract if a party tries to close with an older

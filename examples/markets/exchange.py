@@ -1,4 +1,4 @@
-"""The limit orders and transactions of the `Exchange` contract. See docs/guides/order-book.md.
+"""The limit orders and transactions of the `Exchange` contract. See examples/README.md.
 
 Chains are EIP-155 ids, and amounts are in the tokens' base units.
 """

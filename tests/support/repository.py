@@ -18,10 +18,11 @@ def get_sources(directory: str) -> list[Path]:
     return sorted((ROOT / directory).rglob("*.py"))
 
 
-def load_snippets(guide: str) -> dict[str, Any]:
-    """Run the Python blocks of a guide in order, and return the names that they define."""
+def load_snippets(heading: str) -> dict[str, Any]:
+    """Run the Python blocks of a section of examples/README.md in order, and return the names that they define."""
     names: dict[str, Any] = {}
-    for source in re.findall(r"```python\n(.*?)```", (ROOT / "docs/guides" / guide).read_text(), re.DOTALL):
+    section = (ROOT / "examples/README.md").read_text().split(f"\n## {heading}\n")[1].partition("\n## ")[0]
+    for source in re.findall(r"```python\n(.*?)```", section, re.DOTALL):
         exec(source, names)
     return names
 

@@ -31,7 +31,7 @@ async def test_price_update_without_gas_for_ten_accounts_is_followed_by_another(
         for chain, holder in ((901, LENDER_KEY), (902, BORROWER_KEY)):
             arguments = encode_call("(string,string,address,uint256)", "", "", get_address(holder), 10**24)
             tokens.append(await evm.deploy(chain, load_contract("Token").bytecode + arguments, key=LENDER_KEY))
-        client = await load_snippets("margin.md")["open_loan"](evm, *tokens, LENDER_KEY, ORACLE_KEY, BORROWER_KEY)
+        client = await load_snippets("Margin")["open_loan"](evm, *tokens, LENDER_KEY, ORACLE_KEY, BORROWER_KEY)
         market, keys = client.market, [derive_key(index) for index in range(10)]
         for key in set(keys) - {BORROWER_KEY}:
             pledge = market.make_pledge(902, 15 * UNIT, key=BORROWER_KEY, account=get_address(key))

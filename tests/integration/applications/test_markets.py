@@ -28,7 +28,7 @@ from tests.support.repository import load_snippets
 
 pytestmark = pytest.mark.slow
 
-GUIDE = load_snippets("markets.md")
+GUIDE = load_snippets("Routing")
 KILL_POINTS = [
     *(f"response {occurrence}" for occurrence in range(1, 10)),
     "sent 1",

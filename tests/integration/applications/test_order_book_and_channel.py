@@ -28,7 +28,7 @@ def test_channel_pays_out_its_latest_state_on_two_chains_after_a_stale_close(dev
 
 
 async def test_matcher_of_the_guide_settles_orders_as_they_arrive(devnet: DevnetProcess) -> None:
-    guide, exchange, keys = load_snippets("order-book.md"), Exchange(), orderbook.KEYS
+    guide, exchange, keys = load_snippets("Order book"), Exchange(), orderbook.KEYS
     async with EvmClient(devnet.ready["rpc"]) as evm, trio.open_nursery() as nursery:
         gold = await orderbook.deploy_asset(evm, exchange, 901, "Gold", {"Alice": 1})
         dollar = await orderbook.deploy_asset(evm, exchange, 902, "Dollar", {"Bob": 1})
@@ -46,5 +46,7 @@ async def test_matcher_of_the_guide_settles_orders_as_they_arrive(devnet: Devnet
 async def test_channel_of_the_guide_closes_without_a_dispute(devnet: DevnetProcess, tmp_path: Path) -> None:
     async with EvmClient(devnet.ready["rpc"]) as evm:
         terms = await channel.deploy_channel(evm, 901, 902)
-        await load_snippets("channels.md")["pay_and_close"](evm, terms, channel.ALICE_KEY, channel.BOB_KEY, tmp_path)
+        await load_snippets("Payment channels")["pay_and_close"](
+            evm, terms, channel.ALICE_KEY, channel.BOB_KEY, tmp_path
+        )
         assert await evm.read(902, terms.token, "balanceOf(address)(uint256)", channel.BOB) == 1_025

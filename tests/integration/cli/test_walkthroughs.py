@@ -1,9 +1,10 @@
-"""The commands of the README's quick start and of docs/guides/evm.md print what those documents show."""
+"""The commands of the README's quick start and of the guides print what those documents show."""
 
 from __future__ import annotations
 
 import os
 import re
+import shlex
 import shutil
 import subprocess
 import sys
@@ -51,7 +52,7 @@ def run_steps(
         if is_export:
             environment = dict(entry.partition("=")[::2] for entry in result.stdout.split("\0") if entry)
         elif match := re.search(r"(?m)^id +(0x\w+)$", result.stdout):
-            environment["BUNDLE"] = match[1]
+            environment["BUNDLE"] = environment["ID"] = match[1]
 
 
 def test_quick_start_prints_what_the_readme_shows_without_foundry(tmp_path: Path) -> None:
@@ -72,7 +73,19 @@ def test_commands_print_what_the_evm_guide_shows(tmp_path: Path) -> None:
     shutil.copy(ROOT / "foundry.toml", checkout)
     (checkout / "docs").symlink_to(ROOT / "docs")
     steps = list_steps((ROOT / "docs/guides/evm.md").read_text())
-    assert len(steps) > 20
+    assert len(steps) > 15
     with start_devnet(tmp_path, "--validators", "1") as devnet:
         tools = {"PATH": f"{SCRIPTS}{os.pathsep}{TOOL_PATH}", "FOUNDRY_SOLC": str(SOLC)}
         run_steps(steps, devnet, checkout, tools | {"GENESIS": devnet.ready["genesis"]})
+
+
+@pytest.mark.slow
+def test_commands_of_the_guides_to_bundles_and_accounts_succeed(tmp_path: Path) -> None:
+    (start, _), *steps = list_steps((ROOT / "docs/guides/bundles.md").read_text())
+    steps += list_steps((ROOT / "docs/guides/accounts.md").read_text().partition("\n## ")[0])
+    assert len(steps) >= 10
+    shutil.copy(ROOT / "docs/examples/bundles/bundle.json", tmp_path)
+    with start_devnet(tmp_path, "--validators", "1", "--rollups", shlex.split(start)[-1]) as devnet:
+        (tmp_path / "demo").symlink_to(Path(devnet.ready["genesis"]).parent)
+        variables = {"PATH": f"{SCRIPTS}{os.pathsep}{os.defpath}", "SEQUENCER_KEYRING": str(tmp_path / "keys")}
+        run_steps(steps, devnet, tmp_path, variables)

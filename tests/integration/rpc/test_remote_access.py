@@ -130,7 +130,7 @@ async def proxy(server: RunningServer, tmp_path: Path) -> AsyncIterator[str]:
         pytest.skip("needs nginx and openssl")
     request = "openssl req -x509 -newkey ed25519 -nodes -keyout key.pem -out cert.pem -subj /CN=test"
     await trio.run_process([*request.split(), "-addext", "subjectAltName=IP:127.0.0.1"], cwd=tmp_path)
-    (location,) = read_fenced(read_document("docs/guides/public-rpc.md"), "nginx")
+    location, _ = read_fenced(read_document("docs/operations.md"), "nginx")
     paths = "".join(f"{name}_temp_path temp;" for name in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
     with socket.create_server(("127.0.0.1", 0)) as listener:
         listener.setblocking(False)

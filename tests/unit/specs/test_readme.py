@@ -20,7 +20,7 @@ def find_commands(text: str) -> list[list[str]]:
     """Return the arguments of each `sequencer` command in a document's shell blocks."""
     commands = []
     for language, block in re.findall(r"^ *```(console|sh|bash|shell)\n(.*?)```", text, re.MULTILINE | re.DOTALL):
-        prompt = r"\$ " if language == "console" else ""
+        prompt = r"\w*\$ " if language == "console" else ""
         pattern = rf"(?:^ *{prompt}|&& )(?:uv run )?sequencer ([^&\n]+)"
         for line in re.findall(pattern, block.replace("\\\n", " "), re.MULTILINE):
             commands.append(list(takewhile(lambda word: word not in ("|", ">"), shlex.split(line, comments=True))))

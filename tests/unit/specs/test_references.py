@@ -8,6 +8,7 @@ import pytest
 
 from sequencer_spec.generators.requirements import read_sections
 from tests.support.repository import ROOT, get_sources, get_tracked
+from tests.unit.specs.markdown import split_sections
 
 DOCUMENTS = [name for name in get_tracked() if name.endswith(".md")]
 RULE_ID = re.compile(r"(?<![A-Za-z0-9])[GLPVCFTODREXAIKBSHW][1-4]?\db?(?![A-Za-z0-9])")  # P50 and P99 are percentiles.
@@ -24,6 +25,15 @@ def test_links_and_source_paths_in_document_exist(name: str) -> None:
     paths = [(ROOT / name).parent / link for link in re.findall(r"\[[^\]]*\]\(([^)#:]+)(?:#[^)]*)?\)", text)]
     paths += [ROOT / path for path in re.findall(r"`((?:sequencer|p2p|scripts|tests)/[\w/]*(?:\.py|/))`", text)]
     assert [path for path in paths if not path.exists()] == []
+
+
+@pytest.mark.parametrize("name", DOCUMENTS)
+def test_links_to_sections_name_existing_headings(name: str) -> None:
+    path = ROOT / name
+    for link, anchor in set(re.findall(r"\]\(([^)#:]+\.md)?#([^)]+)\)", path.read_text())):
+        sections = split_sections((path.parent / (link or path.name)).read_text())
+        anchors = {re.sub(r"[^\w -]", "", section.title.lower()).replace(" ", "-") for section in sections}
+        assert anchor in anchors, f"{link}#{anchor}"
 
 
 def test_checkers_named_in_the_invariants_exist() -> None:
