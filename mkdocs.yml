@@ -68,7 +68,6 @@ nav:
           - guides/bundles.md
           - guides/evm.md
           - guides/migration.md
-          - guides/test-controls.md
           - guides/encrypted-bundles.md
           - examples/README.md
           - guides/accounts.md

@@ -266,7 +266,7 @@ def test_genesis_hides_the_predeploys_but_keeps_multicall_and_nonces(b: Chain) -
 
 
 def test_commands_of_the_guide_spend_a_holders_tokens_from_the_other_chain(network: Devnet, b: Chain) -> None:
-    (script,) = re.findall(r"(?s)```sh\n(A=.*?)```", (ROOT / "docs/guides/test-controls.md").read_text())
+    (script,) = re.findall(r"(?s)```sh\n(A=.*?)```", (ROOT / "docs/guides/migration.md").read_text())
     script = f"TOKEN={b.exchange.tokens[0]} HOLDER={HOLDER}\n{script}"
     command = ["sh", "-ec", script.replace("http://127.0.0.1:8600", network.get_url("val0"))]
     assert subprocess.check_output(command, text=True, timeout=MAX_SECONDS).splitlines()[-1] == "1000"
