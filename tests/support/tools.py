@@ -32,6 +32,13 @@ needs_chromium = pytest.mark.skipif(
     shutil.which("chromium") is None or find_spec("playwright") is None,
     reason="needs Chromium on PATH as `chromium`, and `uv sync --group browser`",
 )
+needs_spin = pytest.mark.skipif(
+    not all(map(shutil.which, ("spin", "gcc"))), reason="needs Spin and gcc; run `apt-get install spin gcc`"
+)
+QUINT = NODE_MODULES / ".bin/quint"
+needs_quint = pytest.mark.skipif(
+    shutil.which("node") is None or not QUINT.exists(), reason="needs Node.js and Quint; run `npm install`"
+)
 SHARED_IS_MISSING = "needs the Ethereum test data in ../shared/evm"
 needs_shared = pytest.mark.skipif(not (SHARED / "evm").exists(), reason=SHARED_IS_MISSING)
 needs_prover = pytest.mark.skipif(

@@ -1,0 +1,201 @@
+// The atomic commit of atomicity.md: A8, A9, A13, A15, A55 and the bound of A25. README.md states the bounds.
+// Each rollup has one counter. Executors compute honestly, but under any prediction and at any time.
+// The names i and j stand for positions in the log l, k for the index of a leg g in a bundle b, and r for a rollup.
+module commit {
+  pure val EXTERNAL = Set(4, 5)  // Rollup 1 is embedded.
+  pure val ROUTES = Set([1], [4], [1, 4], [4, 1], [4, 5], [5, 4], [5, 1], [5, 1, 4], [1, 5, 4])
+  pure val MAX_BUNDLES = 7
+  pure val GRACE = 6
+  pure val BLOCKING = 7
+  pure val IDLE_MS = 500
+
+  type Leg = {
+    rollup: int,
+    limit: int,           // The leg fails if the counter is above this limit.
+    op: str,              // It can "read" the counter, "add" one, or "copy", which adds the previous leg's output.
+    direct: Set[int],     // The direct ancestors.
+    ancestors: Set[int],
+    verdict: str,         // "YES" or "NO" once a verdict counts, and "" before.
+    output: int,          // The counter after the leg.
+    known: int,           // The tick since which the final assumption is known, or 0.
+  }
+  /// The time is in milliseconds, and the delay is the system key `clock_delay`.
+  type Block = { height: int, time: int, lagging: bool, delay: int }
+  /// The status is "PENDING", "COMMIT" or the reason of an abort. `within` is `decide_within`.
+  type Bundle = { legs: List[Leg], ordered: Block, within: int, deadline: int, status: str }
+  /// What a verdict assumes about one ancestor.
+  type Fact = { bundle: int, commits: bool, input: int }
+  /// The hash of A9 is taken to be injective, so the model keeps the facts themselves.
+  type Assumption = { facts: Set[Fact], input: int }
+  type Certificate = { bundle: int, leg: int, assumption: Assumption, verdict: str, output: int }
+  type Event = Order(int) | Certify(Certificate) | Heartbeat(int) | EndBlock(Block)
+
+  var log: List[Bundle]
+  var certificates: Set[Certificate]
+  var block: Block           // The block that is being executed.
+  var suspended: int -> int  // The height at which each external rollup was suspended, or 0.
+  var event: Event           // The last step, which the replay gives to the node.
+
+  pure def tick(b: Block): int = b.height - b.delay / 1000
+  val now = block.tick()
+
+  /// A55: While a bundle waits, a block advances the clock by its share of IDLE_MS, but by at most one tick.
+  pure def child(parent: Block, ms: int, lagging: bool, isWaiting: bool): Block =
+    val share = if (lagging) 0 else 1000 * ms / IDLE_MS
+    val parts = if (share < 4) 4 else if (share > 1000) 1000 else share
+    { height: parent.height + 1, time: parent.time + ms, lagging: lagging,
+      delay: parent.delay + (if (isWaiting) 1000 - parts else 0) }
+
+  pure def legOn(b: Bundle, r: int): int = b.legs.indices().fold(-1, (a, k) => if (b.legs[k].rollup == r) k else a)
+  pure def leg(b: Bundle, r: int): Leg = b.legs[b.legOn(r)]
+  pure def inputOf(b: Bundle, k: int): int = if (b.legs[k].op == "copy") b.legs[k - 1].output else 0
+  pure def effect(g: Leg, input: int): int = if (g.op == "add") 1 else input
+  pure def before(l: List[Bundle], i: int, r: int): Set[int] = l.indices().filter(j => j < i and l[j].legOn(r) >= 0)
+  pure def allDecided(l: List[Bundle], ids: Set[int]): bool = ids.forall(j => l[j].status != "PENDING")
+  pure def fact(l: List[Bundle], j: int, r: int): Fact =
+    val commits = l[j].status == "COMMIT"
+    { bundle: j, commits: commits, input: if (commits) l[j].inputOf(l[j].legOn(r)) else 0 }
+  pure def counter(l: List[Bundle], facts: Set[Fact], r: int): int =
+    facts.fold(0, (sum, f) => if (f.commits) sum + l[f.bundle].leg(r).effect(f.input) else sum)
+
+  /// Run leg k of bundle i. Earlier items that are not ancestors are resolved or only read.
+  pure def execute(l: List[Bundle], i: int, k: int, p: Assumption): Certificate =
+    val g = l[i].legs[k]
+    val others = l.before(i, g.rollup).exclude(g.ancestors).map(j => l.fact(j, g.rollup))
+    val value = l.counter(others.union(p.facts), g.rollup)
+    { bundle: i, leg: k, assumption: p,
+      verdict: if (value <= g.limit) "YES" else "NO", output: value + g.effect(p.input) }
+
+  /// A8: A verdict counts once the ancestors are decided, the input exists and the assumption is the final one.
+  pure def collect(l: List[Bundle], cs: Set[Certificate], h: int, i: int, k: int): List[Bundle] =
+    val b = l[i]
+    val g = b.legs[k]
+    if (g.verdict != "" or not(l.allDecided(g.ancestors)) or (g.op == "copy" and b.legs[k - 1].verdict != "YES")) l
+    else
+      val assumption = { facts: g.ancestors.map(j => l.fact(j, g.rollup)), input: b.inputOf(k) }
+      val found = if (not(g.rollup.in(EXTERNAL))) Set(l.execute(i, k, assumption))
+                  else cs.filter(c => c.bundle == i and c.leg == k and c.assumption == assumption)
+      val asked = { ...g, known: if (g.known == 0) h else g.known }
+      val answered = found.fold(asked, (a, c) => { ...a, verdict: c.verdict, output: c.output })
+      l.replaceAt(i, { ...b, legs: b.legs.replaceAt(k, answered) })
+
+  /// A8: Re-evaluate the undecided bundles in log order at tick h.
+  pure def settle(start: List[Bundle], cs: Set[Certificate], h: int): List[Bundle] =
+    range(0, start.length()).foldl(start, (l, i) =>
+      if (l[i].status != "PENDING") l
+      else
+        val b = range(0, l[i].legs.length()).foldl(l, (a, k) => a.collect(cs, h, i, k))[i]
+        val verdicts = b.legs.indices().map(k => b.legs[k].verdict)
+        l.replaceAt(i, { ...b, status: if ("NO".in(verdicts)) "NO" else if ("".in(verdicts)) "PENDING" else "COMMIT" }))
+
+  /// A9: An item that aborts at its own position has no deadline and is never an ancestor.
+  pure def makeLeg(l: List[Bundle], r: int, op: str, limit: int): Leg =
+    val open = l.before(l.length(), r).filter(j =>
+      l[j].deadline > 0 and not(l.allDecided(l[j].leg(r).ancestors.union(Set(j)))))
+    val writer = open.fold(-1, (a, j) => if (l[j].leg(r).op != "read" and j > a) j else a)
+    val direct = open.filter(j => j == writer or (j > writer and op != "read"))
+    { rollup: r, op: op, limit: limit, direct: direct, verdict: "", output: 0, known: 0,
+      ancestors: direct.union(direct.map(j => l[j].leg(r).ancestors).flatten()) }
+
+  /// A25: A bundle that starts to block another one gets at most BLOCKING more ticks.
+  pure def shorten(start: List[Bundle], b: Bundle): List[Bundle] =
+    b.legs.foldl(start, (outer, g) => g.direct.fold(outer, (l, j) =>
+      val elsewhere = EXTERNAL.exists(r => r != g.rollup and l[j].legOn(r) >= 0)
+      if (elsewhere and l[j].deadline > b.ordered.tick() + BLOCKING)
+        l.replaceAt(j, { ...l[j], deadline: b.ordered.tick() + BLOCKING }) else l))
+
+  action init =
+    val genesis = { height: 0, time: 0, lagging: false, delay: 0 }
+    all {
+      log' = [], certificates' = Set(), suspended' = EXTERNAL.mapBy(_ => 0),
+      block' = genesis.child(IDLE_MS, false, false), event' = EndBlock(genesis),
+    }
+
+  /// A client's bundle gets the next position.
+  action order = all {
+    // The last position is kept for a suspension, because the log would otherwise be full before one occurs.
+    log.length() < MAX_BUNDLES - (if (EXTERNAL.exists(r => suspended.get(r) > 0)) 0 else 1),
+    nondet route = ROUTES.oneOf()
+    nondet ops = 0.to(2).setOfMaps(Set("read", "add", "copy")).oneOf()
+    nondet limits = 0.to(2).setOfMaps(Set(0, 1, 3, 99)).oneOf()
+    nondet wait = Set(6, 7, 14).oneOf()
+    val legs = range(0, route.length()).foldl([], (a, k) =>
+      a.append(log.makeLeg(route[k], if (k == 0 and ops.get(k) == "copy") "add" else ops.get(k), limits.get(k))))
+    val within = if (route == [1]) 0 else wait
+    val refused = route.select(r => r.in(EXTERNAL) and suspended.get(r) > 0) != []
+    val b = log.append({ legs: legs, ordered: block, within: within, deadline: now + within,
+                         status: if (refused) "SUSPENDED" else "PENDING" }).settle(certificates, now)[log.length()]
+    log' = if (b.status == "PENDING") log.shorten(b).append(b) else log.append({ ...b, deadline: 0 }),
+    event' = Order(log.length()), certificates' = certificates, block' = block, suspended' = suspended,
+  }
+
+  val waiting = tuples(log.indices(), 0.to(2)).filter(((i, k)) => and {
+    log[i].status == "PENDING", k < log[i].legs.length(), log[i].legs[k].rollup.in(EXTERNAL),
+    log[i].legs[k].verdict == "", certificates.filter(c => c.bundle == i and c.leg == k).size() < 8,
+  })
+
+  /// The certificate of a verdict, computed under any assumption, gets the next position.
+  action certify = all {
+    waiting != Set(),
+    nondet target = waiting.oneOf()
+    val g = log[target._1].legs[target._2]
+    nondet guesses = log.indices().setOfMaps((-1).to(2)).oneOf()  // An abort, or a commit with this input.
+    nondet staleness = 0.to(3).oneOf()  // One vote in four ignores what has been decided since.
+    def guess(j) = if (log[j].leg(g.rollup).op == "copy" and guesses.get(j) > 0) guesses.get(j) else 0
+    val facts = g.ancestors.map(j => if (staleness > 0 and log[j].status != "PENDING") log.fact(j, g.rollup)
+                                     else { bundle: j, commits: guesses.get(j) >= 0, input: guess(j) })
+    val hasInput = staleness > 0 and g.op == "copy" and log[target._1].legs[target._2 - 1].verdict == "YES"
+    val input = if (hasInput) log[target._1].inputOf(target._2) else guess(target._1)
+    val c = log.execute(target._1, target._2, { facts: facts, input: input })
+    val cs = certificates.union(Set(c))
+    all { certificates' = cs, log' = log.settle(cs, now), event' = Certify(c) },
+    block' = block, suspended' = suspended,
+  }
+
+  /// A13: A heartbeat for the previous height lifts an earlier suspension.
+  action heartbeat =
+    nondet r = EXTERNAL.oneOf()
+    all {
+      suspended.get(r) > 0, suspended.get(r) < block.height - 1, suspended' = suspended.set(r, 0),
+      event' = Heartbeat(r), log' = log, certificates' = certificates, block' = block,
+    }
+
+  /// A8 and A13: Time out in log order, and suspend the rollups that had the whole grace period.
+  action endBlock =
+    val result = range(0, log.length()).foldl((log, suspended), (s, i) =>
+      val b = s._1[i]
+      if (b.status != "PENDING" or b.within == 0 or b.deadline > now) s
+      else
+        val late = b.legs.select(g => g.verdict == "" and g.known > 0 and now - g.known >= GRACE)
+        val timedOut = s._1.replaceAt(i, { ...b, status: "TIMEOUT" }).settle(certificates, now)
+        Tup(timedOut, late.foldl(s._2, (m, g) => m.set(g.rollup, block.height))))
+    // Most blocks take a whole tick, so that short traces reach their deadlines.
+    nondet pace = 0.to(9).oneOf()
+    val ms = if (pace == 0) 2 else if (pace == 1) 300 else if (pace == 2) 60000 else IDLE_MS
+    all {
+      log' = result._1, suspended' = result._2, certificates' = certificates, event' = EndBlock(block),
+      block' = block.child(ms, pace == 3, not(result._1.allDecided(log.indices()))),
+    }
+
+  action step = any { order, certify, heartbeat, endBlock }
+
+  /// Every verdict and output that counts is what a serial run of the committed bundles gives.
+  val serial = log.indices().forall(i => log[i].legs.indices().forall(k =>
+    val g = log[i].legs[k]
+    g.verdict == "" or {
+      val value = log.counter(log.before(i, g.rollup).map(j => log.fact(j, g.rollup)), g.rollup)
+      if (value <= g.limit) g.verdict == "YES" and g.output == value + g.effect(log[i].inputOf(k)) else g.verdict == "NO"
+    }))
+
+  /// Every bundle is decided within `decide_within` ticks, and one on the embedded rollup alone within BLOCKING ticks.
+  val bounded = log.select(b =>
+    b.status == "PENDING" and now > b.ordered.tick() + (if (b.within == 0) BLOCKING else b.within)) == []
+
+  /// Neither fast blocks nor a halt bring a deadline closer than GRACE blocks and GRACE - 1 times IDLE_MS.
+  val enoughTime = log.select(b => and {
+    b.status == "PENDING", b.within > 0, b.deadline <= now,
+    block.height - b.ordered.height < GRACE or block.time - b.ordered.time <= (GRACE - 1) * IDLE_MS,
+  }) == []
+
+  val safe = serial and bounded and enoughTime
+}

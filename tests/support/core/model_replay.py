@@ -1,0 +1,144 @@
+"""Replay a trace of specs/models/commit.qnt on the execution engine, and compare the two after every block."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from sequencer.execution.atomicity.clock import CLOCK_DELAY_KEY
+from sequencer.execution.atomicity.system.system_state import make_suspended_key
+from sequencer.protocol.chain.block import FLAG_LAGGING
+from sequencer.protocol.items.attestation import HeartbeatAttestation, Verdict, VerdictAttestation, compute_assumption
+from sequencer.protocol.items.bundle import Bundle, InRange, Leg, Operation, OutputReference
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.primitives import Digest
+from tests.support.core.execution import ALPHA, FLAT_FEES, make_child, make_leg
+from tests.support.core.external_rollups import DELTA, EPSILON, EXTERNAL_GENESIS, ExternalHarness, Item, declare
+
+GENESIS = replace(
+    EXTERNAL_GENESIS, parameters=replace(FLAT_FEES, idle_ms=500, max_blocking_ticks=7, max_price_exponent=0)
+)
+"""Has the model's IDLE_MS and BLOCKING, and prices that never rise. Its four validators imply the model's GRACE."""
+COUNTER = "kv/counter"
+
+Record = dict[str, Any]
+"""A state of the model, or one of the records in it."""
+Trace = list[Record]
+
+
+class DivergenceError(AssertionError):
+    """A node differs from the model or from another node."""
+
+
+def read_trace(path: Path) -> Trace:
+    """Return the states after the initial one from a file in the Informal Trace Format. Sets become lists."""
+
+    def decode(value: Record) -> Any:
+        if "#bigint" in value:
+            return int(value["#bigint"])
+        return dict(value["#map"]) if "#map" in value else value.get("#set", value.get("#tup", value))
+
+    return list(json.loads(path.read_text(), object_hook=decode)["states"][1:])
+
+
+def replay(trace: Trace) -> set[str]:
+    """Run a trace on a validator, one that restarts before every block, and an executor of both external rollups.
+
+    Return the kinds of outcome that occurred. Items after the trace's last complete block are not executed.
+
+    Raises:
+        DivergenceError: A comparison fails.
+    """
+    validator, restarting = ExternalHarness(GENESIS), ExternalHarness(GENESIS)
+    executor = ExternalHarness(GENESIS, runs=frozenset({DELTA, EPSILON}))
+    bundles: list[Bundle] = []
+    items: list[Item] = []
+    for state in trace:
+        value, log = state["event"]["value"], state["log"]
+        match state["event"]["tag"]:
+            case "Order":
+                legs = [_make_leg(index, leg) for index, leg in enumerate(log[value]["legs"])]
+                bundles.append(validator.bundle(*legs, within=log[value]["within"]))
+                items.append(bundles[-1])
+            case "Certify":
+                items.append(_make_verdict(value, log, bundles))
+            case "Heartbeat":
+                items.append(HeartbeatAttestation(value, state["block"]["height"] - 1))
+            case "EndBlock":
+                restarting.restart()
+                for node in (validator, restarting, executor):
+                    _execute(node, value, items)
+                    _expect(node, "the commitment", node.engine.commitment, validator.engine.commitment)
+                _compare(executor, state, bundles)
+                items = []
+            case unknown:
+                raise ValueError(f"the replay does not know the event {unknown}")
+    return set(_get_outcomes(executor).values())
+
+
+def _make_leg(index: int, leg: Record) -> Leg:
+    if leg["op"] == "read":
+        operation, access = Operation("read", (COUNTER,)), declare(read=[COUNTER])
+    else:
+        amount = 1 if leg["op"] == "add" else OutputReference(index - 1, "value")
+        operation, access = Operation("add", (COUNTER, amount)), declare(write=[COUNTER])
+    return make_leg(leg["rollup"], operation, conditions=(InRange(COUNTER, 0, leg["limit"]),), access=access)
+
+
+def _make_verdict(certificate: Record, log: list[Record], bundles: list[Bundle]) -> VerdictAttestation:
+    position, index = certificate["bundle"], certificate["leg"]
+    legs = log[position]["legs"]
+    rollup = legs[index]["rollup"]
+    facts = {fact["bundle"]: fact for fact in certificate["assumption"]["facts"]}
+
+    def hash_fact(fact: Record) -> Digest:
+        number, leg = next(each for each in enumerate(log[fact["bundle"]]["legs"]) if each[1]["rollup"] == rollup)
+        links = [
+            (bundles[each].id, Status.COMMIT if facts[each]["commits"] else Status.ABORT, hash_fact(facts[each]))
+            for each in leg["direct"]
+        ]
+        has_input = fact["commits"] and leg["op"] == "copy"
+        return compute_assumption(links, [(number - 1, "value", fact["input"])] if has_input else [])
+
+    assumption = hash_fact({"bundle": position, "commits": True, "input": certificate["assumption"]["input"]})
+    if certificate["verdict"] == "NO":
+        reason = f"OUT_OF_RANGE@legs[{index}].conditions[0]"
+        return VerdictAttestation(rollup, bundles[position].id, Verdict.NO, reason, (), assumption)
+    is_referenced = index + 1 < len(legs) and legs[index + 1]["op"] == "copy"
+    outputs = ((index, "value", certificate["output"]),) if is_referenced else ()
+    return VerdictAttestation(rollup, bundles[position].id, Verdict.YES, "", outputs, assumption)
+
+
+def _execute(node: ExternalHarness, block: Record, items: list[Item]) -> None:
+    flags = FLAG_LAGGING if block["lagging"] else 0
+    header = replace(make_child(node.engine.header), time_ms=GENESIS.time_ms + block["time"], flags=flags)
+    node.engine.begin(header, [node.make_item(item) for item in items])
+    while not node.engine.step(256):
+        pass
+    node.blocks.append(node.engine.finish())
+
+
+def _get_outcomes(node: ExternalHarness) -> dict[Digest, str]:
+    return {each.item_id: each.reason.split(":")[0] or "COMMIT" for block in node.blocks for each in block.decisions}
+
+
+def _compare(node: ExternalHarness, state: Record, bundles: list[Bundle]) -> None:
+    _expect(node, "the clock's delay", node.get(0, CLOCK_DELAY_KEY) or 0, state["event"]["value"]["delay"])
+    outcomes = _get_outcomes(node)
+    for position, (bundle, expected) in enumerate(zip(bundles, state["log"], strict=True)):
+        _expect(node, f"the status of bundle {position}", outcomes.get(bundle.id, "PENDING"), expected["status"])
+        if expected["status"] == "PENDING" and expected["within"]:
+            _expect(node, f"the deadline of bundle {position}", node.get_pending(bundle).deadline, expected["deadline"])
+    for rollup, height in state["suspended"].items():
+        _expect(node, f"the suspension of rollup {rollup}", node.get(0, make_suspended_key(rollup)) or 0, height)
+    committed = [leg for each in state["log"] if each["status"] == "COMMIT" for leg in each["legs"]]
+    for rollup in (ALPHA, DELTA, EPSILON):
+        counter = max((leg["output"] for leg in committed if leg["rollup"] == rollup), default=0)
+        _expect(node, f"the counter of rollup {rollup}", node.get(rollup, COUNTER) or 0, counter)
+
+
+def _expect(node: ExternalHarness, subject: str, actual: object, expected: object) -> None:
+    if actual != expected:
+        raise DivergenceError(f"at height {node.engine.height}, {subject} is {actual} instead of {expected}")
