@@ -81,8 +81,6 @@ def load_node_vms(
         make_factory=partial(make_rollup_factory, wait_seconds=RESPONSIVE_WAIT_SECONDS, upstreams=upstreams)
     )
     vms = {**BUILTIN_VMS, EVM_VM: evm}
-    if genesis.registration.accounts != () and genesis.registration.gas_per_second:
-        require_engine("registration")  # Otherwise the first EVM rollup that registers would stop this node.
     for rollup in list_executed(genesis, external_rollups):
         if rollup.supports.evm_state:
             require_engine(rollup.name)
@@ -90,6 +88,8 @@ def load_node_vms(
             vms[rollup.vm] = load_rollup_vm(rollup)
             with report_plugin_errors(rollup.vm):
                 make_vm_factory(vms[rollup.vm], rollup, genesis)(StateTree())
+    if genesis.registration.accounts != () and genesis.registration.gas_per_second:
+        require_engine("registration")  # Otherwise the first EVM rollup that registers would stop this node.
     return vms
 
 

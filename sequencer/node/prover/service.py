@@ -18,18 +18,21 @@ from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.codec import decode, encode
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.errors import DecodeError, LocalError, VerificationError
+from sequencer.protocol.items.fees import VERIFICATION_BYTES
 from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.pricing import Resource
 from sequencer.protocol.primitives import SYSTEM_NAME, RollupId
 from sequencer.protocol.security.payments import Backlog
 from sequencer.protocol.security.records import make_upload_key
 from sequencer.protocol.security.uploads import ProvenSegments, ValidityProof, make_announced_legs, make_upload_legs
 from sequencer.protocol.validity.ledger import Ledger
 from sequencer.protocol.validity.proofs import AGGREGATE_SLOTS
-from sequencer.sdk.builder import Account, BundleBuilder
+from sequencer.sdk.builder import Account, BundleBuilder, suggest_max_price
 from sequencer.sdk.client import Client
 from sequencer.sdk.errors import ClientError
 from sequencer.sdk.transport import Endpoint
 
+MIN_AFFORDABLE_UPLOADS = 32
 POLL_SECONDS = 0.25
 RETRY_SECONDS = 5.0
 BALANCE_ATTEMPTS = 20
@@ -180,11 +183,31 @@ class ProverService:
         causes = "; ".join(problems.values())
         raise ClientError(f"no node has the proven balances of {rollup.name} ({causes}); pass --executor")
 
+    async def _wait_for_price(self, size: int) -> int:
+        """Return a `max_price` once an upload of `size` bytes is affordable, so that a spike cannot drain the payer."""
+        lowest_fee, has_reported = (
+            max(1, self._client.genesis.parameters.fee_per_byte * (size + VERIFICATION_BYTES)),
+            False,
+        )
+        while True:
+            account = await self._client.get_account(self._payer.address)
+            price = account.prices.get(SYSTEM_NAME, {}).get(Resource.UPLOADS, 1)
+            if price == 1 or price * lowest_fee * MIN_AFFORDABLE_UPLOADS <= account.fee_balance:
+                return suggest_max_price(account.prices)
+            if not has_reported:
+                text = (
+                    f"Uploads cost {price:,} times their lowest fee. Waiting for a lower price or a larger fee balance."
+                )
+                self._report(text, {"event": "waiting", "price": price})
+            has_reported = True
+            await trio.sleep(POLL_SECONDS)
+
     async def _upload(self, proof: ValidityProof) -> None:
         """Return once validators have accepted the proof, or one that makes it unnecessary."""
         client, payer = self._client, self._payer
         for leg in make_announced_legs(proof, payer.address):
-            receipt = await client.transact(BundleBuilder(client.genesis).add_legs([leg]), payer)
+            builder = BundleBuilder(client.genesis).add_legs([leg])
+            receipt = await client.transact(builder, payer, max_price=await self._wait_for_price(len(proof.proof)))
             if receipt.reason in ("UPLOAD_STALE", "UPLOAD_QUEUED"):
                 self._report("Another proof came first.", {"event": "stale"})
                 return

@@ -81,26 +81,30 @@ contract MailboxRulesTest is CrossChainTest {
 
     function test_takeInTheSendingLegReverts() public {
         addLeg(a, SENDER, address(peer), abi.encodeCall(peer.sendAndTake, ()));
+        take(1);
         expectAbort("REVERT", 0);
     }
 
     function test_duplicateAborts() public {
         send(1, 1);
         send(1, 1);
+        take(1);
         expectAbort("DUPLICATE_MESSAGE", 1);
     }
 
     function test_seventeenMessagesAbort() public {
         send(17, 1);
+        take(1);
         expectAbort("MESSAGE_LIMIT", 0);
     }
 
     function test_largeMessageAborts() public {
         send(1, 4097);
+        take(1);
         expectAbort("MESSAGE_LIMIT", 0);
     }
 
-    function test_refused_sendOutsideABundle() public {
+    function test_sendOutsideABundleReverts() public {
         (bool success,) = address(peer).call(abi.encodeCall(peer.send, (a, 1, 1)));
         require(!success, "the message was sent");
     }

@@ -11,6 +11,7 @@ from unittest.mock import AsyncMock
 import pytest
 import trio
 
+from sequencer.api.results.state import AccountResponse
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.node.prover.service import ProverService
 from sequencer.node.rpc.methods import validity as handlers
@@ -202,3 +203,18 @@ async def test_Z9_running_prover_reclaims_the_deposit_of_an_interrupted_upload(
     nursery.start_soon(network.make_service(tmp_path).run)
     await wait_until(lambda: read_upload(engine.get_system_value, PAYER.address) is None)
     assert engine.get_fee_balance(PAYER.address) > balance
+
+
+async def test_Z9_prover_waits_while_an_upload_would_take_much_of_its_balance(
+    network: Network, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    get_account = network.client.get_account
+
+    async def report_spike(address: bytes) -> AccountResponse:
+        has_waited = any(each["event"] == "waiting" for each in network.events)
+        return replace(await get_account(address), prices={} if has_waited else {"system": {"uploads": 10**9}})
+
+    monkeypatch.setattr(network.client, "get_account", report_spike)
+    await network.node.pay(1)
+    await network.prove(tmp_path)
+    assert [each["event"] for each in network.events][-2:] == ["waiting", "accepted"]
