@@ -35,6 +35,16 @@ def test_halt_of_a_day_times_out_nobody(network: InitNetwork) -> None:
     assert network.engine.get_deadline(bundle.id) == network.engine.height + 5
 
 
+def test_halt_of_a_day_does_not_raise_the_price_of_held_keys(network: InitNetwork) -> None:
+    alice = network.keys["alice"]
+    legs = [make_leg(each, alice, "set", "kv/a", 1, access=(("kv/a", AccessMode.WRITE),)) for each in (ALPHA, DEAD)]
+    network.run(network.bundle(alice, *legs, decide_within=6), network.bundle(alice, legs[0]))
+    network.run(step_ms=86_400_000)
+    while network.engine.pending:
+        network.run()
+    assert network.engine.describe_prices() == {}
+
+
 def test_fast_blocks_end_no_window_early(network: InitNetwork) -> None:
     alice, until = network.keys["alice"], network.engine.time_ms // 1_000 + 60
     leg = make_leg(ALPHA, alice, "set", "kv/a", 1)

@@ -102,8 +102,7 @@ def hold_deposit(block: OpenBlock, item: PendingItem, bundle: Bundle) -> None:
 
 def release_deposit(block: OpenBlock, item: PendingItem, bundle: Bundle) -> None:
     """Return the deposit of a bundle that has waited, and charge it for its keys."""
-    age = block.tick - item.tick
-    ticks = min(max(age - FREE_TICKS, 0), block.config.blocking_ticks)
+    ticks = min(max(block.tick - item.tick - FREE_TICKS, 0), block.config.blocking_ticks)
     key_fee = min(_quote_keys(block, item, bundle, ticks).fee, item.deposit)
     # mutant: no_refund
     system_state.hold(block.system, bundle.payer, -item.deposit)
@@ -111,8 +110,7 @@ def release_deposit(block: OpenBlock, item: PendingItem, bundle: Bundle) -> None
     item.fee, item.deposit = item.fee + key_fee, 0
     for holder in item.participants.values() if key_fee and ticks else ():
         if holder.waits_elsewhere and holder.dependents:
-            duration_ms = (block.context.time_ms - item.context.time_ms) * ticks // age
-            block.meters.add_duration(holder.rollup, Resource.KEYS, 1, duration_ms)
+            block.meters.add_duration(holder.rollup, Resource.KEYS, 1, ticks * block.config.parameters.idle_ms)
 
 
 def _quote_keys(block: OpenBlock, item: PendingItem, bundle: Bundle, ticks: int) -> Quote:

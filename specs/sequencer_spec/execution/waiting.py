@@ -94,7 +94,7 @@ def count_held_keys(state: ChainState, entry: LogEntry) -> None:
     for rollup in entry.rollups if ticks else ():
         is_blocking = any(each.is_deferred and entry in each.parents.get(rollup, ()) for each in state.entries)
         if is_blocking and waits_elsewhere(state, entry, rollup):
-            count_duration(state, rollup, "keys", 1, (state.block.time_ms - entry.block.time_ms) * ticks // age)
+            count_duration(state, rollup, "keys", 1, ticks * state.parameters.idle_ms)
 
 
 def count_slots(state: ChainState, entries: Sequence[LogEntry]) -> int:

@@ -10,6 +10,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 import trio
+from msgspec import structs
 
 from sequencer.api.results.state import AccountResponse
 from sequencer.execution.engine.engine import ExecutionEngine
@@ -212,7 +213,7 @@ async def test_Z9_prover_waits_while_an_upload_would_take_much_of_its_balance(
 
     async def report_spike(address: bytes) -> AccountResponse:
         has_waited = any(each["event"] == "waiting" for each in network.events)
-        return replace(await get_account(address), prices={} if has_waited else {"system": {"uploads": 10**9}})
+        return structs.replace(await get_account(address), prices={} if has_waited else {"system": {"uploads": 10**9}})
 
     monkeypatch.setattr(network.client, "get_account", report_spike)
     await network.node.pay(1)

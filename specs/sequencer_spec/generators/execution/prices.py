@@ -68,7 +68,7 @@ def _(s: Scenario) -> None:
     s.yes(s.hold(within=20))
 
 
-@PRICES.case("a slow bundle that blocks another raises the price of keys", "A54.3 A54.4")
+@PRICES.case("a slow bundle that blocks another raises the price of keys", "A54.3 A54.4", idle_ms=1_000)
 def _(s: Scenario) -> None:
     unnoticed = s.hold(within=20)
     s.advance(9)
