@@ -43,7 +43,7 @@ READ_BYTES = 65_536
 MAX_DESCRIPTORS = 65_536
 """A child closes inherited file descriptors below this number."""
 LOG_FILE = "node.log"
-NODE_FILE = "node.json"
+NODE_FILE = "user_node.json"
 """A home has this file while a user's program takes its seat."""
 LOG_TAIL_LINES = 10
 CRASH_EXIT_CODE = 2
