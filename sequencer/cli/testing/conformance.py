@@ -6,6 +6,7 @@ import signal
 import sys
 from contextlib import ExitStack, closing, redirect_stdout
 from pathlib import Path
+from types import FrameType
 from typing import Annotated
 
 from typer import Exit, Option
@@ -16,12 +17,21 @@ from sequencer.cli.output import print_json, print_line
 DEFAULT_TIMEOUT_SECONDS = 20
 
 
+def _interrupt(number: int, frame: FrameType | None) -> None:
+    """Act as Ctrl-C does. While trio runs, only its own handler can raise `KeyboardInterrupt` safely."""
+    handler = signal.getsignal(signal.SIGINT)
+    (handler if callable(handler) else signal.default_int_handler)(signal.SIGINT, frame)
+
+
 def conformance(
     command: Annotated[
         str | None, Option(metavar="COMMAND", help="Send the vectors to this shell command as JSON lines.")
     ] = None,
     rpc: Annotated[
         str | None, Option(metavar="URL", help="Check a running devnet through its API instead of running vectors.")
+    ] = None,
+    peer: Annotated[
+        str | None, Option(metavar="COMMAND", help="Start this program as a validator, and test it as its peers.")
     ] = None,
     handler: Annotated[list[str] | None, Option(metavar="NAME", help="Run only this handler. Repeatable.")] = None,
     rule: Annotated[
@@ -48,13 +58,24 @@ def conformance(
 
     if serve:
         others = {"handler": handler, "rule": rule, "case": case, "vectors": vectors, "timeout": timeout}
-        reject_options("cannot be used with --serve", command=command, rpc=rpc, junit=junit, **others)
+        reject_options("cannot be used with --serve", command=command, rpc=rpc, peer=peer, junit=junit, **others)
         output = sys.stdout
         with redirect_stdout(sys.stderr):
             adapter.serve(sys.stdin.buffer, output)
         return
     with ExitStack() as stack:
-        if rpc is not None:
+        if command is not None or peer is not None:
+            for number in (signal.SIGTERM, signal.SIGHUP):  # The user's program must not outlive the runner.
+                stack.callback(signal.signal, number, signal.signal(number, _interrupt))
+        runner = None
+        if peer is not None:
+            from sequencer.testing.conformance.peer.runner import PeerRunner
+            from sequencer.testing.devnet.user_node import parse_command
+
+            reject_options("cannot be used with --peer", command=command, rpc=rpc, vectors=vectors)
+            runner = PeerRunner(parse_command(peer, "--peer"), timeout or DEFAULT_TIMEOUT_SECONDS)
+            checks = runner.checks
+        elif rpc is not None:
             from sequencer.testing.conformance.rpc.checks import bind_checks
             from sequencer.testing.conformance.rpc.client import Client
 
@@ -63,10 +84,8 @@ def conformance(
         else:
             implementation: results.Implementation = results.call_node_handler
             if command is None:
-                reject_options("requires --command or --rpc", timeout=timeout)
+                reject_options("requires --command, --rpc or --peer", timeout=timeout)
             else:
-                for number in (signal.SIGTERM, signal.SIGHUP):  # The adapter must not outlive the runner.
-                    stack.callback(signal.signal, number, signal.signal(number, signal.default_int_handler))
                 process = adapter.Adapter(command, timeout or DEFAULT_TIMEOUT_SECONDS)
                 implementation = stack.enter_context(closing(process))
             files = read_vectors(vectors or DEFAULT_DIRECTORY)
@@ -82,7 +101,7 @@ def conformance(
         if not selected:
             raise CommandError("no case matches --handler, --rule and --case")
         junit_file = None if junit is None else stack.enter_context(junit.open("wb"))
-        outcomes = [results.run_check(check) for check in selected]
+        outcomes = runner.run(selected) if runner else [results.run_check(check) for check in selected]
         if junit_file is not None:
             junit_file.write(report.format_junit(outcomes))
     if as_json:

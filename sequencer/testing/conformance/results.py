@@ -33,7 +33,7 @@ class CaseFailed(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Check:
-    """A vector or an RPC check that is ready to run."""
+    """A vector, or a check of a running node, that is ready to run."""
 
     handler: str
     name: str

@@ -41,13 +41,19 @@ def parse_commands(entries: Sequence[str], validators: int) -> dict[str, list[st
                 f"name each of the {validators} validators at most once, and leave val0, which serves the devnet's RPC"
             )
             raise DevnetError(f"--node {entry}: expected NAME=COMMAND; {remedy}", "usage")
-        try:
-            command = commands[name] = shlex.split(text)
-        except ValueError as error:
-            raise DevnetError(f"--node {entry}: {error}", "usage") from None
-        if not command or shutil.which(command[0]) is None:
-            raise DevnetError(f"--node {entry}: the command must start with a program's path or name on PATH", "usage")
+        commands[name] = parse_command(text, f"--node {entry}")
     return commands
+
+
+def parse_command(text: str, option: str) -> list[str]:
+    """Split the command of a user's program into words, or raise a `DevnetError` that names the option."""
+    try:
+        command = shlex.split(text)
+    except ValueError as error:
+        raise DevnetError(f"{option}: {error}", "usage") from None
+    if not command or shutil.which(command[0]) is None:
+        raise DevnetError(f"{option}: the command must start with a program's path or name on PATH", "usage")
+    return command
 
 
 def assign_seats(homes: Sequence[Home], commands: dict[str, list[str]]) -> None:

@@ -1,0 +1,1 @@
+"""Test a running validator over the peer protocol, for `sequencer conformance --peer`."""

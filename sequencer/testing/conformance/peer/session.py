@@ -1,0 +1,195 @@
+"""One process of the node under test on a new network, and the steps that several cases take with it."""
+
+from __future__ import annotations
+
+import secrets
+import sys
+import time
+from collections.abc import Callable
+from dataclasses import replace
+from pathlib import Path
+from typing import TypeVar
+
+import trio
+
+from p2p.network import LocalHost, NetworkConfig, RemoteHost, RemotePeer
+from sequencer.node.home.config_file import override
+from sequencer.node.home.home import (
+    GENESIS_FILE,
+    VALIDATOR_HOSTS,
+    Home,
+    compute_peer_ids,
+    get_p2p_addresses,
+    write_home,
+)
+from sequencer.node.peers.gossip import TIME_BYTES
+from sequencer.protocol.chain.block import BlockHeader
+from sequencer.protocol.chain.commitment import CommitmentCertificate, CommitmentVote
+from sequencer.protocol.chain.vote import Vote, VoteKind
+from sequencer.protocol.codec import encode
+from sequencer.protocol.crypto.hashing import ZERO_DIGEST
+from sequencer.protocol.primitives import Digest, ValidatorIndex
+from sequencer.testing.conformance.peer.chain import LEADER, NODE, SPARES, VOTER, ScriptedChain, make_network
+from sequencer.testing.conformance.peer.exchange import Exchange, describe
+from sequencer.testing.conformance.peer.scripted_peer import NODE_NAME, ScriptedPeer
+from sequencer.testing.conformance.results import CaseFailed
+from sequencer.testing.devnet.configs import make_configs
+from sequencer.testing.devnet.fault_types import NodeFaults
+from sequencer.testing.devnet.ports import find_free_addresses
+from sequencer.testing.devnet.process import read_log_tail, spawn_node, wait_until_listening
+from sequencer.testing.devnet.user_node import START_SECONDS, assign_seats
+
+T = TypeVar("T")
+ANY_PORT = "/ip4/127.0.0.1/tcp/0"
+REPUBLISH_SECONDS = 0.3
+_RUN_USER_NODE = (
+    "import os, pathlib, sys; os.setsid(); from sequencer.testing.devnet.user_node import run_user_node; "
+    "sys.exit(run_user_node(pathlib.Path(sys.argv[1])))"
+)
+
+
+def require(subject: str, expected: object, actual: object) -> None:
+    """Raise `CaseFailed` unless two protocol values are equal."""
+    if expected != actual:
+        raise CaseFailed(f"wrong {subject}: expected {describe(expected)}, got {describe(actual)}")
+
+
+class Session:
+    """Starts the user's program as `devnet --node` does, and connects scripted peers to it."""
+
+    leader: ScriptedPeer
+    voter: ScriptedPeer
+
+    def __init__(
+        self, nursery: trio.Nursery, directory: Path, command: list[str], view_timeout_ms: int, seconds: float
+    ) -> None:
+        network = make_network(view_timeout_ms)
+        self.chain, self.exchange, self.spares = ScriptedChain(network), Exchange(), iter(SPARES)
+        self._nursery, self._seconds = nursery, seconds
+        self._peers: list[ScriptedPeer] = []
+        names = [each.name for each in network.genesis.validators]
+        rpc, *addresses = find_free_addresses(1 + len(names), len(VALIDATOR_HOSTS))
+        configs = make_configs(network, dict(zip(names, addresses, strict=True)))
+        configs[NODE] = override(configs[NODE], {"rpc.listen": rpc})
+        self._homes = [
+            Home(directory / config.name, config, keys, network.genesis, network.accounts)
+            for config, keys in zip(configs, network.keys, strict=True)
+        ]
+        home = self._homes[NODE]
+        write_home(home.path, home.config, home.keys, home.genesis, home.accounts)
+        (directory / GENESIS_FILE).write_bytes(home.genesis.to_bytes())
+        assign_seats(self._homes, {names[NODE]: command})
+        self.process = spawn_node("the node", home.path, [sys.executable, "-c", _RUN_USER_NODE], NodeFaults())
+
+    async def start(self) -> None:
+        """Wait until the node has greeted the leader, or raise `DevnetError` or `CaseFailed`."""
+        await wait_until_listening(self.process)
+        self._nursery.start_soon(self._report_exit)
+        # The node may refuse to sign until a quorum has greeted it (D3).
+        self.voter = await self.connect(self.make_peer(VOTER))
+        self.voter.records_received = False
+        self.leader = await self.connect(self.make_peer(LEADER))
+        await self.leader.wait_for("a Hello (F5)", lambda: self.leader.greeting, START_SECONDS)
+
+    async def _report_exit(self) -> None:
+        await self.process.wait()
+        self.exchange.violation = f"the node has exited; {read_log_tail(self.process.home)}"
+
+    def end_case(self) -> None:
+        """Stop all peers but the leader and the voter."""
+        while len(self._peers) > 2:
+            self._peers.pop().scope.cancel()
+
+    async def stop(self) -> None:
+        for peer in self._peers:
+            peer.scope.cancel()
+        self.process.kill()
+        with trio.CancelScope(shield=True):
+            await self.process.stop()
+
+    def make_peer(self, validator: ValidatorIndex | None, *, is_dialed: bool = False) -> ScriptedPeer:
+        """Return a validator, or a follower for None. Only one side can dial, since simultaneous dials both fail."""
+        node = self._homes[NODE]
+        votes, data, public = (
+            RemoteHost(compute_peer_ids(node.keys)[role], "" if is_dialed else address.multiaddress)
+            for role, address in get_p2p_addresses(node).items()
+        )
+        host, remote = LocalHost(secrets.token_bytes(32), ANY_PORT), RemotePeer(NODE_NAME, None, None, public)
+        config = NetworkConfig(
+            "follower", node.genesis.hash, host, None, None, (remote,), silence_seconds=START_SECONDS
+        )
+        if validator is not None:
+            home = self._homes[validator]
+            own = [
+                LocalHost(getattr(home.keys, role), address.multiaddress if is_dialed else ANY_PORT)
+                for role, address in get_p2p_addresses(home).items()
+            ]
+            peers = (RemotePeer(NODE_NAME, votes, data, public),)
+            config = replace(config, name=home.config.name, votes=own[0], data=own[1], open=own[2], peers=peers)
+        return ScriptedPeer(config, self.chain, self.exchange, self._seconds)
+
+    async def connect(self, peer: ScriptedPeer | None = None) -> ScriptedPeer:
+        """Connect a peer, by default the next spare validator."""
+        new = peer or self.make_peer(next(self.spares))
+        self._peers.append(new)
+        await self._nursery.start(new.run)
+        await new.wait_for("a connection (p2p#streams.1)", lambda: new.connections, START_SECONDS)
+        return new
+
+    def enter_view(self, leader: ValidatorIndex = LEADER) -> None:
+        """Take the node to the next view of `leader`."""
+        for nullification in self.chain.skip_to(leader):
+            self.leader.send(nullification)
+
+    async def expect_vote(self, kind: VoteKind, digest: Digest = ZERO_DIGEST) -> Vote:
+        """Require the node's first vote in this view to be this one. A finalize vote may follow a notarize vote."""
+        epoch, view = self.chain.committee.epoch, self.chain.view
+        ignored = VoteKind.NOTARIZE if kind is VoteKind.FINALIZE else None
+        vote = await self.leader.expect(
+            f"a {kind.name} vote in view {view}",
+            Vote,
+            lambda each: (each.epoch, each.view) == (epoch, view) and each.kind is not ignored,
+        )
+        require(f"vote in view {view}", (kind, digest), (vote.kind, vote.digest))
+        return vote
+
+    async def propose(self, header: BlockHeader) -> None:
+        """Propose a valid block, and wait for the node's vote."""
+        self.leader.send(self.chain.make_proposal(header))
+        await self.expect_vote(VoteKind.NOTARIZE, header.digest)
+
+    async def finalize(self, header: BlockHeader) -> None:
+        """Finalize a proposed block, and wait until the node has executed it."""
+        finalization, certificate = self.chain.finalize(header)
+        self.leader.send(finalization)
+        await self.expect_commitment(certificate)
+
+    async def expect_commitment(self, certificate: CommitmentCertificate) -> None:
+        """Require the node to sign a commitment before it has seen the certificate, and then send that."""
+        subject = f"commitment vote at height {certificate.height} (E2)"
+        vote = await self.leader.expect(f"a {subject}", CommitmentVote, lambda each: each.height == certificate.height)
+        require(subject, (certificate.epoch, certificate.digest), (vote.epoch, vote.digest))
+        self.leader.send(certificate)
+
+    async def add_block(self) -> None:
+        """Have the node vote for and execute an empty block. It has then processed the earlier messages."""
+        self.enter_view()
+        await self.propose(header := self.chain.make_header())
+        await self.finalize(header)
+
+    async def gossip_until(
+        self, peer: ScriptedPeer, make_item: Callable[[], bytes], subject: str, get: Callable[[list[bytes]], T | None]
+    ) -> T:
+        """Publish new items until `get` returns a true result for them. Gossip is lost until its mesh has formed."""
+        items: list[bytes] = []
+        due = trio.current_time()
+
+        def poll() -> T | None:
+            nonlocal due
+            if trio.current_time() >= due and peer.network.get_statistics().gossip_peers:
+                items.append(make_item())
+                peer.publish(encode((int(time.time()).to_bytes(TIME_BYTES, "big"), items[-1])))
+                due = trio.current_time() + REPUBLISH_SECONDS
+            return get(items)
+
+        return await peer.wait_for(subject, poll)
