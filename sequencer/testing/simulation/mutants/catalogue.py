@@ -59,7 +59,7 @@ _AGREEMENT = (
         "proposal_unjustified", "P3", Edit("$PROPOSAL($HEADER, $_, $SIGNATURE)", "$PROPOSAL($HEADER, (), $SIGNATURE)")
     ),
     Mutant("pace_ignored", "P4", Edit("$_ + $_", "0")),
-    Mutant("second_proposal", "R1", Edit("$_.PROPOSAL not in $_", "True"), killed_by=("R1", "I9"), seed=2),
+    Mutant("second_proposal", "R1", Edit("$_.PROPOSAL not in $_", "True"), killed_by=("R1", "I9"), seed=5),
     Mutant("block_time_ignores_clock", "P5", Edit("max($EARLIEST, $_)", "$EARLIEST")),
     Mutant("non_leader_proposal", "V2", (NEVER, NEVER), seed=2, options=_byzantine("field_mutator")),
     Mutant("notarize_twice", "V1", Edit("$_.NOTARIZE not in $_", "True")),
@@ -69,16 +69,18 @@ _AGREEMENT = (
         NEVER,
         options=_byzantine("field_mutator"),
         scenario=scenarios.skipped_view,
-        seed=0,
+        seed=3,
     ),
-    Mutant("parent_digest_unchecked", "V3", Edit("$_.digest != $_", "False"), options=_byzantine("field_mutator")),
-    Mutant("unknown_flags", "V9", NEVER, options=_byzantine("field_mutator"), seed=1),
+    Mutant(
+        "parent_digest_unchecked", "V3", Edit("$_.digest != $_", "False"), options=_byzantine("field_mutator"), seed=1
+    ),
+    Mutant("unknown_flags", "V9", NEVER, options=_byzantine("field_mutator"), seed=0),
     Mutant("height_skipped", "V4", (NEVER, Edit("$HEIGHT + 1", "$HEIGHT + 2"))),
     Mutant(
         "lane_advance_unbounded",
         "V5",
         (Edit("$A + $LIMIT", "$A + 2 * $LIMIT"), Edit("$A <= $B <= $_", "$A <= $B")),
-        seed=2,
+        seed=35,
     ),
     Mutant("availability_unchecked", "V6", Edit("$_ if $_ else $ACCEPT", "$ACCEPT"), killed_by=("V6", "I8")),
     Mutant("weak_quorum_of_one", "V6", Edit("$_ + 1", "1"), killed_by=("V6", "I8"), seed=0),
@@ -104,7 +106,7 @@ _AGREEMENT = (
         scenario=scenarios.late_notarization,
         scenario_only=True,
     ),
-    Mutant("certificate_unverified", "C2", DROP, options=_byzantine("forging_certifier"), seed=3),
+    Mutant("certificate_unverified", "C2", DROP, options=_byzantine("forging_certifier"), seed=7),
     Mutant("no_bans", "C2", DROP, options=_byzantine("forging_certifier")),
     Mutant("view_skipped", "C3", Edit("$VIEW + 1", "$VIEW + 2")),
 )
@@ -315,7 +317,7 @@ _EVIDENCE = (
         "X5",
         Edit("$KIND is None", "$KIND in (None, EvidenceKind.DOUBLE_BATCH)"),
         options=_byzantine("forking_lane"),
-        seed=3,
+        seed=34,
     ),
 )
 
@@ -329,7 +331,7 @@ _ATOMICITY = (
     Mutant(
         "ancestors_untracked", "A9", (Edit("$_", "[]"), Edit("$_", "0")), killed_by=("A3", "A8", "A9", "A11"), seed=1
     ),
-    Mutant("executor_signature_unchecked", "A9", Edit("$_($_, $_, $SIGNATURE)", "$SIGNATURE"), seed=2),
+    Mutant("executor_signature_unchecked", "A9", Edit("$_($_, $_, $SIGNATURE)", "$SIGNATURE"), seed=1),
     Mutant("executor_threshold_f", "A9", Edit("$F + 1", "$F"), seed=1),
     Mutant("sequence_reused", "A6", NEVER, seed=2),
     Mutant("legs_unsigned", "A1", Edit("[$_ for $_ in $_]", "()")),
@@ -340,7 +342,7 @@ _ATOMICITY = (
         killed_by=("A8", "E2"),
     ),
     Mutant("timeout_late", "A21", Edit("$FIND($HEIGHT)", "$FIND($HEIGHT - 1)"), killed_by=("A8",)),
-    Mutant("suspension_not_lifted", "A13", DROP, seed=11),
+    Mutant("suspension_not_lifted", "A13", DROP, seed=16),
     Mutant("suspension_without_grace", "A13", Edit("$_ >= $_", "True")),
     Mutant("abort_skips_a_rollup", "A8", Edit("$_", "list($MATCH)[1:]"), killed_by=("A8", "A11", "A20")),
     Mutant("prediction_as_outcome", "A8", Edit("$_ == 0 and $A", "$A"), killed_by=("A8", "A9", "A11")),
@@ -362,6 +364,7 @@ _ATOMICITY = (
         "A19",
         Edit("$_.pop()", "system.savepoint() % 2 and $MATCH"),
         killed_by=("A8", "A19"),
+        seed=1,
     ),
     Mutant("unreferenced_outputs_accepted", "A9", NEVER, seed=15),
     Mutant("diverged_rollup_not_frozen", "A12", Edit("None", "self.vm"), killed_by=("A11", "A12"), seed=6),
@@ -375,6 +378,7 @@ _RESERVES = (
         Edit("compute_claim_id($_, $KEY)", "compute_claim_id(0, $KEY)"),
         killed_by=("S2",),
         options=SimulationOptions(epochs="always"),
+        seed=64,
     ),
     Mutant("bundle_reserve_unchecked", "A24", NEVER, killed_by=("I17",), seed=7, options=_WITH_EXECUTORS),
     # The relay's own check would keep an overdraft out of the log, so both are removed.
@@ -383,10 +387,10 @@ _RESERVES = (
 
 _WITH_EPOCHS = SimulationOptions(epochs="always")
 _EPOCHS = (
-    Mutant("closing_flag_unchecked", "E3", NEVER, options=_MUTATED_EPOCHS, seed=3),
-    Mutant("suffix_batches_accepted", "E4", Edit("$_ != $_", "False"), options=_MUTATED_EPOCHS, seed=6),
+    Mutant("closing_flag_unchecked", "E3", NEVER, options=_MUTATED_EPOCHS, seed=0),
+    Mutant("suffix_batches_accepted", "E4", Edit("$_ != $_", "False"), options=_MUTATED_EPOCHS, seed=1),
     # The engine would refuse the block and stop the node, so its check is removed too.
-    Mutant("suffix_executed", "E4", (ALWAYS, NEVER), options=_WITH_EPOCHS, seed=0),
+    Mutant("suffix_executed", "E4", (ALWAYS, NEVER), options=_WITH_EPOCHS, seed=2),
     Mutant("epoch_entered_early", "E5", Edit("$_ and $_ and $_", "self.is_closed"), options=_WITH_EPOCHS),
     Mutant(
         "executor_key_not_replaced",
@@ -411,7 +415,7 @@ _EPOCHS = (
         scenario=scenarios.restart_after_unordered_batch,
         scenario_only=True,
     ),
-    Mutant("signs_in_past_epoch", "E6", Edit("$_ < $_", "False"), killed_by=("I21",), options=_WITH_EPOCHS, seed=2),
+    Mutant("signs_in_past_epoch", "E6", Edit("$_ < $_", "False"), killed_by=("I21",), options=_WITH_EPOCHS, seed=1),
     Mutant(
         "other_epoch_accepted",
         "E6",
@@ -445,7 +449,7 @@ _ENCRYPTION = (
     ),
     Mutant("ciphertext_proof_unchecked", "H1", Edit("$_ == $_", "True"), killed_by=("I25",), options=_WITH_ENCRYPTION),
     Mutant("plaintext_binding_unchecked", "H5", NEVER, killed_by=("I26",), options=_WITH_ENCRYPTION),
-    Mutant("shares_unverified", "H2", NEVER, killed_by=("H10", "I26"), options=_byzantine("false_shares"), seed=2),
+    Mutant("shares_unverified", "H2", NEVER, killed_by=("H10", "I26"), options=_byzantine("false_shares"), seed=0),
     Mutant("shares_not_stored", "H10", NEVER, options=_WITH_ENCRYPTION),
     Mutant("shares_not_resent", "H7", DROP, killed_by=("I26",), scenario=scenarios.lost_shares, scenario_only=True),
     Mutant("shares_not_synced", "H10", DROP, killed_by=("I26",), options=_byzantine("withheld_shares"), seed=2),
@@ -455,7 +459,7 @@ _ENCRYPTION = (
 _WITH_EVM = SimulationOptions(evm="always", faults=())
 _EVM = (
     Mutant("evm_abort_reverts_one_rollup", "A32", Edit("$_.items()", "list($MATCH)[-1:]"), options=_WITH_EVM, seed=3),
-    Mutant("evm_abort_keeps_remote_writes", "A32", Edit("$_.setdefault($_, $_)", "None"), options=_WITH_EVM, seed=2),
+    Mutant("evm_abort_keeps_remote_writes", "A32", Edit("$_.setdefault($_, $_)", "None"), options=_WITH_EVM, seed=1),
     Mutant(
         "evm_abort_burns_no_fee", "A32", Edit("max(0, $PRICE - $_)", "$PRICE"), killed_by=("I27",), options=_WITH_EVM
     ),
@@ -472,7 +476,7 @@ _EVM = (
 
 _WITH_OPTIMISTIC = SimulationOptions(optimistic="always")
 _WATCHING = (
-    Mutant("window_ignored", "W11", NEVER, killed_by=("I28",), options=_WITH_OPTIMISTIC),
+    Mutant("window_ignored", "W11", NEVER, killed_by=("I28", "A17"), options=_WITH_OPTIMISTIC),
     Mutant("watcher_overlooks_fraud", "W13", Edit("assertion", "None"), killed_by=("I28",), options=_WITH_OPTIMISTIC),
     Mutant(
         "liable_bond_released",
@@ -490,7 +494,7 @@ _SECURITY = (
     Mutant("secured_output_accepted", "W3", NEVER),
     Mutant("steps_overtake", "W2", Edit("$_ if $_ else $ACCESS", "$ACCESS"), killed_by=("A3", "A8", "A9", "A26")),
     Mutant("bond_unchecked", "W5", NEVER, seed=1),
-    Mutant("false_transfer_repeats_id", "W7", ALWAYS, killed_by=("W6",), seed=13),
+    Mutant("false_transfer_repeats_id", "W7", ALWAYS, killed_by=("W6",), seed=55),
     Mutant("final_reserve_unchecked", "W7", NEVER, killed_by=("W6",), seed=8),
     Mutant("false_yes_unpunished", "W7", DROP, killed_by=("W6",), seed=14),
     Mutant(
@@ -508,13 +512,13 @@ _SECURITY = (
     Mutant("unbonded_account_asserts", "W10", Edit("$_ and $DUE", "$DUE"), killed_by=("W8",), seed=1),
     Mutant("window_ignores_time", "W11", Edit("$_ or $HEIGHTS", "$HEIGHTS"), killed_by=("W6",), seed=1),
     Mutant("window_ignores_heights", "W11", Edit("$TIME or $_", "$TIME"), killed_by=("W6",)),
-    Mutant("queued_challenge_ignored", "W11", Edit("$A or $_", "$A"), killed_by=("W6",), seed=1),
+    Mutant("queued_challenge_ignored", "W11", Edit("$A or $_", "$A"), killed_by=("W6",), seed=0),
     Mutant("challenged_assertion_unchecked", "W12", Edit("$A is not None and $_", "$A is not None"), killed_by=("W8",)),
     Mutant(
         "challenged_step_unchecked", "W12", Edit("not $A or $_", "not $A or index >= len(digests)"), killed_by=("W6",)
     ),
     Mutant("incomplete_witness_accepted", "W12", Edit("$_ is None or $B", "$B"), killed_by=("W6",), seed=1),
-    Mutant("fraud_unpunished", "W12", DROP, killed_by=("W6",), seed=1),
+    Mutant("fraud_unpunished", "W12", DROP, killed_by=("W6",), seed=2),
     Mutant("later_assertions_kept", "W12", Edit("range($FIRST, $_)", "($FIRST,)"), killed_by=("W6",), seed=5),
     Mutant("failed_challenge_refunded", "W12", Edit("is_fraud", "True"), killed_by=("W6",)),
 )
