@@ -501,7 +501,9 @@ class Simulation:
         """Return whether users still queue for a spent gas budget, in which case the run needs more time (A34)."""
         if self.evm_clients is None or self.evm_checker is None:
             return False
-        return self.scheduler.now_us - self.evm_checker.last_full_us < 2 * PROGRESS_US and self.evm_clients.is_waiting()
+        was_full = self.scheduler.now_us - self.evm_checker.last_full_us < 2 * PROGRESS_US
+        # Mempools hold back what the attacker has displaced, so no block need have refused it.
+        return (was_full or self.options.has("paying_attacker", self.seed)) and self.evm_clients.is_waiting()
 
     def _check_bounds(self, turn: int) -> None:
         """Check one correct node's table sizes against their bounds (I11), and schedule the next node's check."""
