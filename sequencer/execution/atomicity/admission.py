@@ -55,8 +55,9 @@ def find_early_abort(block: OpenBlock, item: PendingItem, bundle: Bundle) -> Bun
         return CONTENDED
     if any(each.access is None and not each.is_external for each in item.participants.values()):
         return CONTENDED  # With unknown keys, it would block a whole rollup.
-    (item.slot_fee, refusal), item.deposit = quote_waiting(block, item, bundle)
-    if refusal:
+    slots, item.deposit = quote_waiting(block, item, bundle)
+    item.slot_fee = slots.fee
+    if slots.refusal:
         return UNDERPRICED
     balance = block.system.get_amount(make_fee_balance_key(bundle.payer))
     return DEPOSIT_UNFUNDED if balance < item.fee + item.slot_fee + item.deposit else None

@@ -7,6 +7,7 @@ excess then, and the gas that the budget lacked then. Both amounts fall with tim
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from functools import lru_cache
 from struct import Struct
 from typing import NamedTuple
 
@@ -94,7 +95,7 @@ class Meters:
             _, excess, debt = self._read(namespace, resource)
             # mutant: excess_forgotten
             excess = self.rules[namespace].prices[resource].limit_excess(excess + priced)
-            self._system.set(f"meter/{namespace}/{resource}", _RECORD.pack(self._time_ms, excess, debt + spent))
+            self._system.set(_make_key(namespace, resource), _RECORD.pack(self._time_ms, excess, debt + spent))
 
     def add_growth(self, growth: Mapping[RollupId, Growth], origin: Origin) -> None:
         """Count the net bytes that an item has added to each namespace."""
@@ -108,7 +109,7 @@ class Meters:
 
     def _read(self, namespace: RollupId, resource: Resource) -> tuple[int, int, int]:
         """Return the milliseconds since the last use, and the current excess and debt."""
-        record = self._system.get(f"meter/{namespace}/{resource}")
+        record = self._system.get(_make_key(namespace, resource))
         if not isinstance(record, bytes):
             return self._time_ms, 0, 0
         time_ms, excess, debt = _RECORD.unpack(record)
@@ -117,3 +118,8 @@ class Meters:
             excess = max(0, excess - rules.prices[resource].target * age_ms // 1_000)
             debt = max(0, debt - rules.gas_per_second * age_ms // 1_000)
         return age_ms, excess, debt
+
+
+@lru_cache(maxsize=1_024)
+def _make_key(namespace: RollupId, resource: Resource) -> str:
+    return f"meter/{namespace}/{resource}"

@@ -10,8 +10,9 @@ Each part has a lowest fee, and a *surcharge* for every resource whose price is 
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
-from typing import NamedTuple
+from collections.abc import Mapping, Sequence
+
+from msgspec import Struct
 
 from sequencer.execution.atomicity.meters import Meters
 from sequencer.execution.atomicity.open_block import OpenBlock
@@ -36,20 +37,21 @@ FREE_KEYS = 8
 """The number of keys that a bundle holds for free while other bundles delay it. It covers two swaps."""
 
 
-class Quote(NamedTuple):
+class Quote(Struct, gc=False):
     """A fee in fee units."""
 
     fee: int = 0
     """No price counts as higher than the bundle's `max_price`."""
     refusal: Rejection | None = None
     """Names a price that is higher."""
+    usage: Sequence[Usage] = ()
 
 
 def quote_admission(meters: Meters, config: ExecutionConfig, bundle: Bundle, origin: Origin = Origin.BATCH) -> Quote:
     """Return what the bundle pays at admission."""
-    if origin is Origin.FORCED:
-        return Quote()
     fee, usage = fees.compute_fee(bundle, config.parameters), fees.list_usage(bundle, config.security.settings)
+    if origin is Origin.FORCED:
+        return Quote(usage=usage)
     for each in usage:
         fee += fees.compute_step_fee(each, config.security.settings, config.parameters)
     return _add_surcharges(meters, config, bundle, fee, usage) if usage else Quote(fee)
@@ -82,10 +84,10 @@ def quote_waiting(block: OpenBlock, item: PendingItem, bundle: Bundle) -> tuple[
     return Quote(slots.fee, slots.refusal or keys.refusal), deposit
 
 
-def charge(block: OpenBlock, bundle: Bundle, fee: int, origin: Origin = Origin.BATCH) -> None:
+def charge(block: OpenBlock, bundle: Bundle, quote: Quote, origin: Origin = Origin.BATCH) -> None:
     """Take an admitted bundle's fee and sequence number, and count what it reserves."""
-    system_state.charge(block.system, bundle, fee, origin)
-    for usage in fees.list_usage(bundle, block.config.security.settings):
+    system_state.charge(block.system, bundle, quote.fee, origin)
+    for usage in quote.usage:
         if not usage.is_counted_later and block.meters.has(usage.namespace, usage.resource):
             block.meters.add(usage.namespace, usage.resource, usage.amount, origin)
         step_fee = fees.compute_step_fee(usage, block.config.security.settings, block.config.parameters)
@@ -125,7 +127,7 @@ def _quote_keys(block: OpenBlock, item: PendingItem, bundle: Bundle, ticks: int)
     return _add_surcharges(block.meters, config, bundle, config.parameters.fee_base * amount, usage)
 
 
-def _add_surcharges(meters: Meters, config: ExecutionConfig, bundle: Bundle, fee: int, usage: Iterable[Usage]) -> Quote:
+def _add_surcharges(meters: Meters, config: ExecutionConfig, bundle: Bundle, fee: int, usage: Sequence[Usage]) -> Quote:
     limit, refusal = bundle.max_price * MIN_PRICE, None
     for each in usage:
         meter = each.namespace, each.resource
@@ -135,4 +137,4 @@ def _add_surcharges(meters: Meters, config: ExecutionConfig, bundle: Bundle, fee
                 problem = f"the price of {each.resource} on {config.names[each.namespace]} is {round_price(price)}"
                 detail = f"is {bundle.max_price}, but {problem}; raise it, or wait for the price to fall"
                 refusal = Rejection(Reason.UNDERPRICED, "item.body.max_price", detail)
-    return Quote(fee, refusal)
+    return Quote(fee, refusal, usage)

@@ -183,7 +183,7 @@ class BlockDecryption:
                 rejection = admission.check_gas(block, bundle) if room else Rejection(Reason.DECRYPTION_FULL, "item")
             self._admissions.append(rejection or _Admitted(bundle, quote.fee))
             if rejection is None:
-                payment.charge(block, bundle, quote.fee)
+                payment.charge(block, bundle, quote)
                 block.meters.add(SYSTEM_NAMESPACE, Resource.DECRYPTIONS, MAX_ENCRYPTED_PER_BLOCK // capacity)
                 room -= 1
             yield 1

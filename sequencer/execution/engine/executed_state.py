@@ -329,12 +329,12 @@ class ExecutedState:
 
         `expected_sequence` and `pending_fees` account for the payer's bundles that are already queued.
         """
-        fee, refusal = quote_admission(self.meters, self._config, bundle)
-        fee = 0 if refusal else pending_fees + bundle.value + fee
+        quote = quote_admission(self.meters, self._config, bundle)
+        fee = 0 if quote.refusal else pending_fees + bundle.value + quote.fee
         rejection = system_state.check_admission(
             bundle, height, self.time_ms, expected_sequence, self.get_fee_balance(bundle.payer), fee
         )
-        refusal = refusal or self._config.check_gas_budgets(bundle.rollups)
+        quote.refusal = refusal or self._config.check_gas_budgets(bundle.rollups)
         return (
             rejection
             or refusal

@@ -6,7 +6,8 @@ Execution adds what depends on the state: the prices, the fees for waiting (A25)
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import NamedTuple
+
+from msgspec import Struct
 
 from sequencer.protocol.chain.kinds import Kind
 from sequencer.protocol.items.bundle import Bundle, BundleHeader
@@ -27,7 +28,7 @@ VERIFICATION_BYTES = 128 << 10
 """What a complete upload counts in addition to its size, because a block verifies only one (W8)."""
 
 
-class Usage(NamedTuple):
+class Usage(Struct, frozen=True, gc=False):
     """An amount of a resource for which a bundle pays."""
 
     namespace: RollupId
