@@ -11,6 +11,6 @@ class Origin(Enum):
     BATCH = auto()
     """A validator has ordered it."""
     DECRYPTED = auto()
-    """It was inside an encrypted bundle, which has used its sequence number and set its gas aside (H6, H8)."""
+    """It was inside an encrypted bundle, which has used its sequence number and paid for its gas (H6, H8)."""
     FORCED = auto()
     """It was paid for on the L1. It pays no fee, and ignores the limits that others can exhaust (B8)."""

@@ -334,7 +334,7 @@ class ExecutedState:
         rejection = system_state.check_admission(
             bundle, height, self.time_ms, expected_sequence, self.get_fee_balance(bundle.payer), fee
         )
-        quote.refusal = refusal or self._config.check_gas_budgets(bundle.rollups)
+        refusal = quote.refusal or self._config.check_gas_budgets(bundle.rollups)
         return (
             rejection
             or refusal
