@@ -330,7 +330,8 @@ def test_fault_is_an_error_for_the_client_and_nothing_is_ordered_or_cached(a: Ch
 def prepare_miss(chain: Chain, slot: int) -> str:
     """Return a waiting transaction that will read a slot which its prefetch has not loaded."""
     ask(chain.url, "evm_setAutomine", False)
-    digest = ask(chain.url, "eth_sendTransaction", {"from": TRADER, "to": POINTER, "gas": hex(100_000)})
+    # A restarted node replays the earlier tests, so it could find the receipt of an equal transaction there.
+    digest = ask(chain.url, "eth_sendTransaction", {"from": TRADER, "to": POINTER, "gas": hex(100_000 + slot)})
     ask(chain.url, "anvil_setStorageAt", POINTER, word(1), word(slot))
     return str(digest)
 
@@ -338,8 +339,9 @@ def prepare_miss(chain: Chain, slot: int) -> str:
 def read_agreed_copy(network: Devnet, digest: str) -> int:
     """Return the value that such a transaction has read, once all validators have the same block for it."""
     urls = [f"{network.get_url(name)}/evm/evm-a" for name in network.validators]
-    ((_, value),) = {(wait_for_receipt(url, digest)["blockHash"], read_slot(url, POINTER, 2)) for url in urls}
-    return value
+    results = {(wait_for_receipt(url, digest)["blockHash"], read_slot(url, POINTER, 2)) for url in urls}
+    assert len(results) == 1, results
+    return results.pop()[1]
 
 
 def test_A56_validators_agree_although_each_gets_another_value(network: Devnet, a: Chain) -> None:
