@@ -123,10 +123,6 @@ class PendingRecord(WireStruct, frozen=True, dict=True):
         """The sort key for log order."""
         return (self.height, self.index)
 
-    def is_undecided_on(self, rollup: RollupId) -> bool:
-        """Return whether the item is undecided and touches the rollup."""
-        return self.status is Status.PENDING and any(each.rollup == rollup for each in self.participants)
-
     @property
     def leaf_deadline(self) -> int:
         """The deadline in the `pending_root` leaf, where 0 marks an item that has already aborted."""
