@@ -22,6 +22,7 @@ from pathlib import Path
 
 from scripts.benchmarks import scale
 from scripts.benchmarks.anvil_baseline import measure_anvil
+from scripts.benchmarks.cometbft import comet_network
 from scripts.benchmarks.inner_loop import compare_with_anvil
 from scripts.benchmarks.overload import measure_overload
 from scripts.benchmarks.tables import Row, format_table
@@ -36,6 +37,7 @@ from sequencer.testing.load.generator import Phase
 
 ROOT = Path(__file__).parents[2]
 SIZES = (4, 7, 10, 16)
+DATA_RATES = (5, 1_000, 3_000, 15_000)
 FEW_ACCOUNTS = 2_000
 """For the sections that do not depend on the size of the state, because a large genesis delays the start."""
 WARM_UP_RATE, WARM_UP_SECONDS = 20, 1
@@ -124,10 +126,15 @@ def measure_inner_loop(session: Session) -> str:
 
 
 def measure_data(session: Session) -> str:
-    """512-byte data entries on four validators."""
+    """512-byte data entries on four validators of this node and of CometBFT."""
+    with comet_network() as comet:
+        comet.run(Phase(WARM_UP_RATE, 2 * WARM_UP_SECONDS))
+        runs = [(f"CometBFT {comet.version}", comet.run(Phase(rate, 10 * session.time_scale))) for rate in DATA_RATES]
     with bench_network("data") as network:
-        runs = [session.run(network, rate, 10) for rate in (1_000, 3_000, 15_000)]
-    return format_table([{**describe(run, PER_TRANSACTION), "Rejected": run.load.rejected} for run in runs])
+        runs += [("This node", session.run(network, rate, 10)) for rate in DATA_RATES]
+    costs = {"CPU each in V": "cpu_v_per_tx", "Rejected": "rejected"}
+    runs.sort(key=lambda each: each[1].load.rate)
+    return format_table([{"Node": name, **describe(run, costs)} for name, run in runs])
 
 
 def measure_saturation(session: Session) -> str:
