@@ -96,12 +96,6 @@ def format_diff(edits: Mapping[str, Edit]) -> str:
     return "\n".join(lines)
 
 
-def list_edited_functions(edits: Mapping[str, Edit]) -> set[str]:
-    """Return the qualified names of the functions that the edits change."""
-    places = (find_tags()[tag] for tag in edits)
-    return {_find_definition(ast.parse(path.read_bytes()), line)[0] for path, line in places}
-
-
 def _edit_modules(edits: Mapping[str, Edit]) -> Iterator[tuple[Path, ast.Module, list[str]]]:
     """Yield each affected file, its edited tree and the qualified names of its edited functions."""
     tags = find_tags()
