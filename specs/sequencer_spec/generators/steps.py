@@ -21,7 +21,7 @@ from sequencer_spec.generators.code_results import CODE_DESCRIPTION, read_result
 from sequencer_spec.generators.evm_programs import MARKER_CONTRACT, run_program
 from sequencer_spec.generators.execution.network import balance
 from sequencer_spec.generators.execution.scenario import leg, op, ref
-from sequencer_spec.generators.execution.security import make_secured_genesis
+from sequencer_spec.generators.execution.security.network import make_secured_genesis
 from sequencer_spec.generators.execution.wrappers import REMOTE, make_plain_leg
 from sequencer_spec.generators.inbox import add_l1
 from sequencer_spec.generators.samples import ALICE, ALPHA, BOB, EXTERNAL, to_wire

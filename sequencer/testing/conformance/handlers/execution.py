@@ -40,14 +40,18 @@ def finish_block(engine: ExecutionEngine, shares: Sequence[str], work_per_step: 
     """Execute the block that has begun, given the `shares` of a case."""
     while not engine.step(work_per_step):
         if (pending := engine.decryption_round) is not None and not pending.is_complete:
-            for each in shares:
-                pending.add(decode(read_hex(each, "shares"), ValidatorShares, "shares"))
+            for each in _read_shares(shares):
+                pending.add(each)
             if not pending.is_complete:
                 raise _LacksSharesError
     return engine.finish()
 
 
-class _Chain:
+def _read_shares(shares: Sequence[str]) -> list[ValidatorShares]:
+    return [decode(read_hex(each, "shares"), ValidatorShares, "shares") for each in shares]
+
+
+class Chain:
     """An engine, and the bundles that it has been given."""
 
     def __init__(self, given: Json) -> None:
@@ -55,6 +59,7 @@ class _Chain:
         self.executes = frozenset([given["executes"]] if "executes" in given else [])
         self.engine = ExecutionEngine(self.genesis, self.executes, _VMS)
         self.bundles: dict[Digest, Bundle] = {}
+        self.blocks: dict[int, ExecutedBlock] = {}
 
     @property
     def names(self) -> dict[RollupId, str]:
@@ -63,27 +68,31 @@ class _Chain:
     def restart(self, header: BlockHeader) -> None:
         self.engine = ExecutionEngine.restore(self.genesis, self.engine.take_snapshot(), header, self.executes, _VMS)
 
-    def execute(
-        self, items: list[bytes], shares: Sequence[str] = (), skipped_views: int = 0, is_lagging: bool = False
-    ) -> ExecutedBlock:
+    def execute(self, block: Json) -> ExecutedBlock:
+        """Execute the next block, given the fields that a case lists for it."""
+        items = [read_hex(item["bytes"], "bytes") for item in block.get("items", ())]
         latest, height = self.engine.header, self.engine.height + 1
         epoch = latest.epoch + latest.is_closing
         parent = latest.get_base(self.engine.committees.get_committee(epoch).size)
         closing_time_ms = self.engine.get_epoch_start(epoch).time_ms + self.genesis.parameters.epoch_ms
+        time_ms = parent.time_ms + block.get("interval_ms", BLOCK_INTERVAL_MS)
         header = replace(
             parent,
-            view=parent.view + 1 + skipped_views,
+            view=parent.view + 1 + block.get("skipped_views", 0),
             height=height,
             parent_view=parent.view,
             parent_digest=parent.digest,
-            time_ms=parent.time_ms + BLOCK_INTERVAL_MS,
-            flags=compute_flags(parent, parent.time_ms + BLOCK_INTERVAL_MS, closing_time_ms)
-            | FLAG_LAGGING * is_lagging,
+            time_ms=time_ms,
+            flags=compute_flags(parent, time_ms, closing_time_ms) | FLAG_LAGGING * block.get("is_lagging", False),
         )
         checked = [(item, check_item(item, self.engine.genesis.item_rules, verify_ed25519)) for item in items]
         bundles = [each.bundle for _, each in checked if isinstance(each, SignedBundle)]
         self.engine.begin(header, checked)
-        executed = finish_block(self.engine, shares, WORK_PER_STEP)
+        if block.get("restart"):  # A restarted node replays its stored blocks in this way.
+            executed = self.engine.complete(_read_shares(block.get("shares", ())))
+        else:
+            executed = finish_block(self.engine, block.get("shares", ()), WORK_PER_STEP)
+        self.blocks[height] = executed
         bundles += [decode(item, SignedBundle, "plaintext").bundle for item in executed.plaintexts]
         self.bundles |= {bundle.id: bundle for bundle in bundles if not bundle.is_encrypted}
         return executed
@@ -104,7 +113,7 @@ class _Chain:
 def run_genesis(given: Json) -> Json:
     """Return the system state, the roots and the commitment of height 0."""
     try:
-        chain = _Chain(given)
+        chain = Chain(given)
     except (DecodeError, LocalError) as error:
         if isinstance(error, LocalError) and error.check == "vm.missing" and native.LOAD_ERROR:
             raise  # An installation without the native engine cannot judge this genesis.
@@ -115,26 +124,26 @@ def run_genesis(given: Json) -> Json:
 
 def run_blocks(given: Json) -> Json:
     """Execute the blocks and report on the listed ones."""
-    chain, reports = _Chain(given), []
+    chain, reports = Chain(given), []
     for block in given["blocks"]:
-        reports.append(_run_until(chain, block))
+        reports.append(run_until(chain, block))
         for rollup in chain.executes:
             reports[-1]["executor"] = _render_executor(chain.engine, rollup)
     return {"blocks": reports}
 
 
-def _run_until(chain: _Chain, block: Json) -> Json:
+def run_until(chain: Chain, block: Json) -> Json:
+    """Execute a listed block and the empty ones before it, and report on them."""
     states, roots = chain.render_states(), chain.render_roots()
-    is_lagging = block.get("is_lagging", False)
-    executed = [chain.execute([], is_lagging=is_lagging) for _ in range(chain.engine.height + 1, block["height"])]
+    unlisted = {field: block[field] for field in ("is_lagging", "interval_ms") if field in block}
+    executed = [chain.execute(unlisted) for _ in range(chain.engine.height + 1, block["height"])]
     if block.get("restart"):
         chain.restart(chain.engine.header)
     if "continuation" in block:
         chain.genesis = Genesis.from_bytes(read_hex(block["continuation"], "continuation"))
         chain.restart(chain.genesis.header)
-    items = [read_hex(item["bytes"], "bytes") for item in block["items"]]
     try:
-        executed.append(chain.execute(items, block.get("shares", ()), block.get("skipped_views", 0), is_lagging))
+        executed.append(chain.execute(block))
     except _LacksSharesError:
         return {"height": block["height"], "waiting": True}
     decisions = [(each.header.height, decision) for each in executed for decision in each.decisions]

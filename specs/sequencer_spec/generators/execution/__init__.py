@@ -84,7 +84,7 @@ HANDLERS = [
         "execution_security",
         f"Optimistic rollups.\n{_FORMAT}{EXECUTOR_DESCRIPTION}{CODE_DESCRIPTION}",
         run_blocks,
-        security.SECURITY.list_cases,
+        security.list_cases,
     ),
     Handler(
         "execution_validity",

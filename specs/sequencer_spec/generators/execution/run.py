@@ -40,7 +40,8 @@ DESCRIPTION = """
     and the view is further increased by the block's `skipped_views` if it has that field. Its parent_view is
     the parent's view, parent_digest is the parent's digest, time_ms is 1000 more than the parent's, and flags marks a
     closing block (E3). The parent of the block after a closing one is the base header of the next epoch (E5).
-    With `is_lagging`, the block and the unlisted ones before it also have the lagging flag (O1).
+    With `is_lagging`, the block and the unlisted ones before it also have the lagging flag (O1). With `interval_ms`,
+    their times advance by that many milliseconds instead of 1000.
     `restart` asks a node to restart from its stored state just before the block, which must change no result.
     Fields named `text` are comments.
     Output: `blocks` has one element for each listed block. "Since" below means since the previous listed block, or
@@ -179,6 +180,7 @@ def run_until(chain: Chain, block: Json) -> Json:
                 read_shares(block),
                 block.get("skipped_views", 0) if height == block["height"] else 0,
                 block.get("is_lagging", False),
+                block.get("interval_ms", BLOCK_INTERVAL_MS),
             )
         except InvalidError:
             return {"height": height, "waiting": True}

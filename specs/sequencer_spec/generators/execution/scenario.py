@@ -133,15 +133,19 @@ class Scenario:
         self._range: list[tuple[bytes, str]] | None = None
         self._roots: dict[Height, RootAttestation] = {}
 
-    def advance(self, blocks: int = 1, restart: bool = False, is_lagging: bool = False) -> None:
+    def advance(
+        self, blocks: int = 1, restart: bool = False, is_lagging: bool = False, interval_ms: int = BLOCK_INTERVAL_MS
+    ) -> None:
         """End the block, and continue in the one that is `blocks` heights later."""
         for _ in range(blocks):
             self._end_block()
             height = self.state.height + 1
-            self._begin_block(height, is_lagging=is_lagging)
+            self._begin_block(height, is_lagging=is_lagging, interval_ms=interval_ms)
         self.blocks.append({"height": height, **({"restart": True} if restart else {}), "items": []})
         if is_lagging:
             self.blocks[-1]["is_lagging"] = True
+        if interval_ms != BLOCK_INTERVAL_MS:
+            self.blocks[-1]["interval_ms"] = interval_ms
 
     def advance_without(self, *offline: str, blocks: int = 1) -> None:
         """Add blocks as `advance` does, but skip the views that the named validators lead."""
@@ -177,8 +181,10 @@ class Scenario:
         epochs = self.state.epochs
         return {each.name: each.power for each in epochs.committees[epochs.current + 1].validators}
 
-    def _begin_block(self, height: Height, skipped_views: int = 0, is_lagging: bool = False) -> None:
-        time_ms = self.genesis.time_ms + (height - self.genesis.header.height) * BLOCK_INTERVAL_MS
+    def _begin_block(
+        self, height: Height, skipped_views: int = 0, is_lagging: bool = False, interval_ms: int = BLOCK_INTERVAL_MS
+    ) -> None:
+        time_ms = max(self.genesis.time_ms, self.state.block.time_ms) + interval_ms
         is_closing = time_ms >= self.state.epochs.closing_time_ms
         view = self._view + 1 + skipped_views
         begin_block(self.state, BlockPosition(height, time_ms, is_closing, view, self._view, is_lagging))

@@ -10,9 +10,10 @@ from sequencer_spec.continuation.genesis import name_predecessor, verify_genesis
 from sequencer_spec.encoding import encode
 from sequencer_spec.ethereum import EvmTerms
 from sequencer_spec.execution.security.execution import make_true_assertion
-from sequencer_spec.generators.execution import directory, security, staking, wrappers
+from sequencer_spec.generators.execution import directory, staking, wrappers
 from sequencer_spec.generators.execution.network import ALICE, ALPHA, BOB, CAROL, DELTA, GAMMA
 from sequencer_spec.generators.execution.scenario import Scenario, Suite, put
+from sequencer_spec.generators.execution.security.network import SEND, make_secured_genesis
 from sequencer_spec.generators.samples import get_key, sign_as_sender
 from sequencer_spec.types.genesis import GenesisValidator
 from sequencer_spec.types.primitives import Address
@@ -110,9 +111,9 @@ def _(s: Scenario) -> None:
     s.advance()
 
 
-@UPGRADES.case("downtime does not count towards a challenge window", "U4.3", make=security.make_secured_genesis)
+@UPGRADES.case("downtime does not count towards a challenge window", "U4.3", make=make_secured_genesis)
 def _(s: Scenario) -> None:
-    s.yes(s.bundle(security.SEND))
+    s.yes(s.bundle(SEND))
     s.advance(2)
     s.certify(make_true_assertion(s.state, DELTA, 0), "true assertion")
     _upgrade(s, downtime_ms=60_000)

@@ -11,7 +11,7 @@ from typing import Any
 from sequencer_spec.encoding import encode
 from sequencer_spec.generators.execution.network import ALICE, ALPHA, BOB, CAROL, DELTA, EPSILON, GAMMA, balance
 from sequencer_spec.generators.execution.scenario import Scenario, Suite, leg, op, put, ref
-from sequencer_spec.generators.execution.security import make_secured_genesis
+from sequencer_spec.generators.execution.security.network import make_secured_genesis
 from sequencer_spec.generators.inbox import deposit
 from sequencer_spec.generators.samples import fill
 from sequencer_spec.hashing import Tag, hash_tagged

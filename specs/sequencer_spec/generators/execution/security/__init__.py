@@ -1,0 +1,14 @@
+"""Cases for security.md."""
+
+from collections.abc import Iterator
+
+from sequencer_spec.generators.case import Case
+from sequencer_spec.generators.execution.security.challenges import CHALLENGES
+from sequencer_spec.generators.execution.security.finality import FINALITY
+from sequencer_spec.generators.execution.security.steps import STEPS
+
+
+def list_cases() -> Iterator[Case]:
+    """Build the cases."""
+    for suite in (STEPS, FINALITY, CHALLENGES):
+        yield from suite.list_cases()
