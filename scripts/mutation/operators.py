@@ -17,6 +17,7 @@ from typing import Any, NamedTuple
 HOOKS_NAME = "__mutation__"
 """The global name under which compiled mutants find their `Hooks`."""
 _MAX_NAME_CHARACTERS = 70
+_FALSE_LITERALS = ("0", "0.0", "None", "''", "b''", "()", "[]", "{}")
 _BOUNDS = {ast.Lt: "lt", ast.LtE: "le", ast.Gt: "gt", ast.GtE: "ge"}
 
 
@@ -135,7 +136,9 @@ def _find_sites(node: ast.AST) -> Iterator[_Site]:
             return  # Assertions and the wording of errors are not rules.
         case ast.BoolOp(op, values):
             verb = "always" if isinstance(op, ast.And) else "never"
-            yield from (_Site(verb, value, ast.unparse(value)) for value in values if not _is_joined(value, type(op)))
+            for value in values:
+                if not _is_joined(value, type(op)) and ast.unparse(value) not in _FALSE_LITERALS:
+                    yield _Site(verb, value, ast.unparse(value))
         case ast.If(test) | ast.IfExp(test) if not _is_joined(test, ast.Or):
             yield _Site("never", test, ast.unparse(test))
         case ast.comprehension(ifs=tests):
