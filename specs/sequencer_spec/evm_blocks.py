@@ -93,24 +93,29 @@ class SealedBlock:
     receipts: tuple[Receipt, ...]
 
 
+def encode_receipts(receipts: Sequence[Receipt]) -> list[bytes]:
+    """Return the values of a block's receipt trie."""
+    encoded, gas_used = [], 0
+    for raw, is_success, gas, logs in receipts:
+        gas_used += gas
+        type_prefix = raw[:1] if raw[0] < 0x80 else b""
+        encoded.append(type_prefix + rlp.encode([int(is_success), gas_used, compute_bloom(logs), logs]))
+    return encoded
+
+
 def make_header(
     parent: Header, receipts: Sequence[Receipt], timestamp: int, state_root: Digest, parameters: Parameters
 ) -> Header:
     """Return the header of the block after `parent` (A33)."""
-    encoded_receipts, gas_used = [], 0
-    for raw, is_success, gas, logs in receipts:
-        gas_used += gas
-        type_prefix = raw[:1] if raw[0] < 0x80 else b""
-        encoded_receipts.append(type_prefix + rlp.encode([int(is_success), gas_used, compute_bloom(logs), logs]))
     return Header(
         parent_hash=parent.hash,
         state_root=state_root,
         transactions_root=compute_trie_root(each.raw for each in receipts),
-        receipts_root=compute_trie_root(encoded_receipts),
+        receipts_root=compute_trie_root(encode_receipts(receipts)),
         logs_bloom=compute_bloom(log for each in receipts for log in each.logs),
         number=parent.number + 1,
         gas_limit=parent.gas_limit,
-        gas_used=gas_used,
+        gas_used=sum(each.gas_used for each in receipts),
         timestamp=timestamp,
         prev_randao=keccak(parent.hash),
         base_fee=compute_base_fee(parent, parameters),

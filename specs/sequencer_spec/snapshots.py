@@ -2,12 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
 from typing import Annotated, Any, ClassVar, TypeAlias, TypeVar
 
-from sequencer_spec.encoding import U32, U64, Range, decode, encode, require
+from sequencer_spec.encoding import U32, U64, Range, decode, encode, is_ascending, require
+from sequencer_spec.execution.dependencies import (
+    LOOK_BACK_HEIGHTS,
+    LOOK_BACK_MS,
+    LOOK_BACK_OUTCOMES,
+    MAX_LOOK_BACK_HEIGHTS,
+)
 from sequencer_spec.hashing import Tag, hash_tagged
 from sequencer_spec.merkle import compute_root
 from sequencer_spec.state_tree import MAX_BUCKET_ENTRIES, TreeProof, compute_state_root, get_digit
@@ -149,9 +155,36 @@ def verify_snapshot(data: bytes, certified: Commitment) -> Snapshot:
         require(join_chunks(state) == list_in_tree_order(dict(join_chunks(state))), "a state is not in tree order")
     require(snapshot.exec_root == certified.exec_root, "wrong states")
     require(snapshot.pending_root == certified.pending_root, "wrong pending items")
+    require(is_ascending((each.height, each.index) for each in join_chunks(snapshot.pending)), "not in log order")
+    require(snapshot.decided[0][0].height == 0 or _is_full(snapshot.decided), "the history is too short")
+    require(not _is_full(snapshot.decided[1:]), "the history is too long")
     if (proof := snapshot.baseline.proof) is not None:
         require(proof.compute_root("baseline") == snapshot.namespaces[0].entry.state_root, "wrong baseline proof")
         require(proof.get_value("baseline") == snapshot.baseline.root, "wrong baseline")
     else:
         require(not snapshot.baseline.states and "baseline" not in snapshot.states.get(0, {}), "no baseline proof")
     return snapshot
+
+
+def _is_full(decided: Sequence[tuple[Commitment, Sequence[Sequence[Any]]]]) -> bool:
+    """Return whether no outcome before these heights can satisfy a dependency after them (A16)."""
+    if len(decided) >= LOOK_BACK_HEIGHTS and decided[-1][0].time_ms - decided[0][0].time_ms >= LOOK_BACK_MS:
+        return True
+    outcomes = sum(len(chunk) for _, chunks in decided for chunk in chunks)
+    return len(decided) >= MAX_LOOK_BACK_HEIGHTS or outcomes >= LOOK_BACK_OUTCOMES
+
+
+def check_state_forms(
+    snapshot: Snapshot, system: Mapping[str, StateValue], external: Collection[RollupId]
+) -> list[tuple[RollupId, Digest]]:
+    """Return the namespace and root of each large state, or raise `InvalidError` if a state has the wrong form."""
+    current = [
+        (each.namespace, int(system.get(f"state_bytes/{each.namespace}", 0)), each.state)
+        for each in snapshot.namespaces
+    ]
+    large = []
+    for namespace, size, state in (*current, *snapshot.baseline.states):
+        is_large = size > MAX_INLINE_STATE_BYTES
+        require(isinstance(state, bytes) == (is_large or namespace in external), "a state has the wrong form")
+        large += [(namespace, _compute_root(state))] if is_large else []
+    return large

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import replace
 
 from sequencer_spec.execution.commitment import compute_execution_entry
 from sequencer_spec.execution.state import ChainState
@@ -35,12 +36,13 @@ class Executor:
             attestation = certificate.attestation
             self._admitted[attestation] = certificate
             own = self._roots.get(attestation.height) if isinstance(attestation, RootAttestation) else None
+            if own and isinstance(attestation, RootAttestation) and state.list_geth_rollups([rollup]):
+                own = replace(own, receipt_root=attestation.receipt_root)  # Only its client knows the hash (A38).
             if attestation.rollup == rollup and own not in (None, attestation):
                 self.disputes.append(certificate)
         for entry in state.decided:
             if (entry.item_id, rollup) in state.false_verdicts:
                 self.disputes.append(self._admitted[entry.certificates[rollup, entry.compute_assumption(rollup)]])
-        # The roots of a geth rollup are compared with what its client builds (A38).
-        if rollup not in state.frozen and not state.list_geth_rollups([rollup]):
+        if rollup in state.base and rollup not in state.frozen:
             self._roots[state.height] = make_root_attestation(state, rollup)
         self._roots.pop(state.height - AUDITED_HEIGHTS, None)

@@ -48,7 +48,7 @@ def _run(given: Json) -> Json:
 
 
 def _export(n: Network, changes: Sequence[EpochChange] = (), snapshot: Snapshot | None = None) -> Export:
-    """Return the export of the newest block, or of a snapshot that `_certify_with` has made for it."""
+    """Return the export of the newest block, or of a snapshot that `certify_with` has made for it."""
     snapshot = snapshot or n.ledger.take_snapshot()
     commitment = snapshot.decided[-1][0]
     return Export(split_chunks(changes), n.headers[-1], commitment, n.certify(commitment), encode(snapshot))
@@ -62,7 +62,7 @@ def _add_entries(snapshot: Snapshot, added: States) -> Snapshot:
     return replace(snapshot, namespaces=namespaces, baseline=replace(snapshot.baseline, proof=proof))
 
 
-def _certify_with(n: Network, added: States, *pending: PendingRecord) -> Snapshot:
+def certify_with(n: Network, added: States, *pending: PendingRecord) -> Snapshot:
     """Return a snapshot with further entries and pending items, and with a commitment that covers them."""
     snapshot = replace(_add_entries(n.ledger.take_snapshot(), added), pending=split_chunks(pending))
     *earlier, (commitment, outcomes) = snapshot.decided
@@ -112,6 +112,10 @@ def _list_proofs() -> Iterator[Case]:
         ("a baseline without a proof", Baseline(None, (system, *others))),
         ("an altered claim index", forged),
         ("a forged proof of its baseline", replace(forged, proof=TreeProof((("baseline", forged.root or 1),), ()))),
+        (
+            "a true baseline with a forged proof",
+            Baseline(TreeProof((("baseline", snapshot.baseline.root or 1),), ()), (system, *others)),
+        ),
         ("a baseline that omits a state", Baseline(proof, tuple(others))),
     ):
         altered = replace(export, snapshot=encode(replace(snapshot, baseline=baseline)))
@@ -132,6 +136,7 @@ def _list_proofs() -> Iterator[Case]:
         ("whose last change lacks a quorum", "U2.1", "quorum", _export(n, [first, weak[1]])),
         ("without the first change", "U2.1", "epoch", _export(n, [second])),
         ("with changes in the wrong order", "U2.1", "epoch", _export(n, [second, first])),
+        ("without any change", "U2.2", "last change", _export(n)),
         ("without the last change", "U2.2", "last change", _export(n, [first])),
         ("whose changes go beyond its block", "U2.2", "last change", replace(early, epoch_changes=((first,),))),
         ("with the certificate of another commitment", "U2.3", "another", replace(export, certificate=other_root)),
@@ -153,7 +158,7 @@ def _list_pending() -> Iterator[Case]:
         replace(samples.TRANSFER, source=0, destination=EXTERNAL),
         ((EXTERNAL, 21, (), None, ()),),
     )
-    snapshot = _certify_with(
+    snapshot = certify_with(
         n, {}, PendingRecord(None, deposit, 1, 0, 0, 1, 21, Status.PENDING, False, 0, 0, participants)
     )
     yield _make_case("An export needs only the root of an external rollup", "U2.4", n, _export(n, snapshot=snapshot))
@@ -182,6 +187,8 @@ def _list_fixed_fields() -> Iterator[Case]:
         ("another initial state", (replace(alpha, state=()), attested, secured)),
         ("other executors", (alpha, replace(attested, executors=attested.executors[:1]), secured)),
         ("another version of a secured plug-in", (alpha, attested, replace(secured, plugin=newer))),
+        ("a further plug-in", (replace(alpha, vm="counter", plugin=newer), attested, secured)),
+        ("one plug-in less", (alpha, replace(attested, vm="transfer", plugin=None), secured)),
         ("one rollup less", (alpha, attested)),
     ):
         yield case(subject, "U3.2", "rollups", rollups=rollups)
@@ -209,11 +216,14 @@ def _list_state_checks() -> Iterator[Case]:
     yield _make_genesis_case(n, _export(n, [change]), "an L1 and the last checkpoint", "U3.3", "")
     yield _make_genesis_case(n, _export(n), "an L1 but without the last checkpoint", "U3.3", "checkpoint")
 
+    n = Network(epoch_ms=1_000)
+    n.grow(1)
+    yield _make_genesis_case(n, _export(n), "neither an L1 nor the last checkpoint", "U3.3", "")
     n = Network(has_l1=True)
     n.grow(1)
 
     def case(subject: str, rules: str, refused: str, system: State, **changes: Any) -> Case:
-        return _make_genesis_case(n, _export(n, (), _certify_with(n, {0: system})), subject, rules, refused, **changes)
+        return _make_genesis_case(n, _export(n, (), certify_with(n, {0: system})), subject, rules, refused, **changes)
 
     old, key = n.genesis.committee.validators[0], HEIR.public_key.hex()
     for subject, rules, refused, heir in (
@@ -231,6 +241,11 @@ def _list_state_checks() -> Iterator[Case]:
     units = U64_MAX - powers * n.genesis.parameters.stake_unit - sum(amount for _, amount in n.genesis.fee_balances)
     yield case("the largest supply", "U3.6", "", {"burned": units})
     yield case("a supply beyond 64 bits", "U3.6", "supply", {"burned": units + 1})
+    rich, burned = replace(HEIR, account=old.account), units + n.genesis.parameters.stake_unit + 1
+    yield case("a surplus stake and a supply beyond 64 bits", "U3.6", "supply", {"burned": burned}, validators=(rich,))
+    yield case("the same deposit during an upload", "U3.7", "", {"upload_deposits": 5})
+    yield case("just enough gas for the registered rollups", "U3.8", "", {"rollup_budgets": 1})
+    yield case("too little gas for the registered rollups", "U3.8", "gas", {"rollup_budgets": 2})
 
 
 def _list_cases() -> list[Case]:

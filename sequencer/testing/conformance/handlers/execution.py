@@ -14,7 +14,6 @@ from sequencer.protocol.codec import decode
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import DecodeError, LocalError
 from sequencer.protocol.items.attestation import VerdictAttestation
-from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.item import SignedBundle, check_item
 from sequencer.protocol.items.leaves import ExecutionEntry
 from sequencer.protocol.items.outcome import ItemResult, Status
@@ -58,7 +57,7 @@ class Chain:
         self.genesis = Genesis.from_bytes(read_hex(given["genesis"], "genesis"))
         self.executes = frozenset([given["executes"]] if "executes" in given else [])
         self.engine = ExecutionEngine(self.genesis, self.executes, _VMS)
-        self.bundles: dict[Digest, Bundle] = {}
+        self.bundles: dict[Digest, SignedBundle] = {}
         self.blocks: dict[int, ExecutedBlock] = {}
 
     @property
@@ -86,15 +85,16 @@ class Chain:
             flags=compute_flags(parent, time_ms, closing_time_ms) | FLAG_LAGGING * block.get("is_lagging", False),
         )
         checked = [(item, check_item(item, self.engine.genesis.item_rules, verify_ed25519)) for item in items]
-        bundles = [each.bundle for _, each in checked if isinstance(each, SignedBundle)]
+        bundles = [each for _, each in checked if isinstance(each, SignedBundle)]
         self.engine.begin(header, checked)
+        plaintexts = self.engine.plaintexts  # Execution fills this list.
         if block.get("restart"):  # A restarted node replays its stored blocks in this way.
             executed = self.engine.complete(_read_shares(block.get("shares", ())))
         else:
             executed = finish_block(self.engine, block.get("shares", ()), WORK_PER_STEP)
         self.blocks[height] = executed
-        bundles += [decode(item, SignedBundle, "plaintext").bundle for item in executed.plaintexts]
-        self.bundles |= {bundle.id: bundle for bundle in bundles if not bundle.is_encrypted}
+        bundles += [each for each in plaintexts if isinstance(each, SignedBundle)]
+        self.bundles |= {each.bundle.id: each for each in bundles if not each.bundle.is_encrypted}
         return executed
 
     def render_states(self) -> dict[str, Json]:
@@ -148,7 +148,7 @@ def run_until(chain: Chain, block: Json) -> Json:
         return {"height": block["height"], "waiting": True}
     decisions = [(each.header.height, decision) for each in executed for decision in each.decisions]
     committed = [chain.bundles.get(each.item_id) for _, each in decisions if each.status is Status.COMMIT]
-    legs = sorted((leg for bundle in committed if bundle for leg in bundle.legs), key=lambda leg: leg.rollup)
+    legs = sorted((leg for each in committed if each for leg in each.bundle.legs), key=lambda leg: leg.rollup)
     return {
         "height": chain.engine.height,
         "results": [_render_outcome(result) for result in executed[-1].results],

@@ -112,7 +112,7 @@ HANDLERS = [
     ),
     Handler(
         "execution_clients",
-        "Geth rollups. The executor has no geth, so it disputes nothing and its own receipt root is zero."
+        "Geth rollups. The executor has no geth, so it disputes no verdict or receipt root, and its own is zero."
         f"\n{_FORMAT}{EXECUTOR_DESCRIPTION}",
         run_blocks,
         geth.GETH_BLOCKS.list_cases,

@@ -174,6 +174,7 @@ def _(s: Scenario) -> None:
 @FEES.case("a system item fails like any other leg, and NO precedes STATE_FULL", "A27.5 A41.1", room=108)
 def _(s: Scenario) -> None:
     s.bundle(leg(0, HeightWindow(2, 3), op("pay", BOB, 0)), expect="NO:system:OUTSIDE_HEIGHTS*")
+    s.bundle(leg(0, op("pay", BOB, 1, 1)), expect="NO:system:BAD_ARGUMENT*")
     s.bundle(put(0), expect="NO:system:UNKNOWN_OPERATION*")
     s.bundle(pay(b"short", 10**12), expect="NO:system:BAD_ARGUMENT*")
     s.bundle(pay(CAROL, 10**12), expect="NO:system:INSUFFICIENT*")
@@ -350,3 +351,13 @@ def _(s: Scenario) -> None:
     dep = s.bundle(fail(EPSILON), expect="NO:*")
     s.yes(s.bundle(*move(DELTA, ALPHA, 1001), deps=[dep], expect="DEP:*"), is_false=True)
     s.no(dep, EPSILON)
+
+
+@FEES.case("a bundle that shrinks one rollup more than it grows another earns nothing", "A28.2")
+def _(s: Scenario) -> None:
+    s.bundle(put(GAMMA), leg(ALPHA, op("delete", "kv/text")))
+
+
+@FEES.case("a destination that is exactly at its quota refuses sends", "A28.4 A3.3", rollup_room=0)
+def _(s: Scenario) -> None:
+    s.bundle(send(), expect="STATE_FULL")

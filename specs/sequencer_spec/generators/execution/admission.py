@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from sequencer_spec.execution.fees import count_excess_bytes
 from sequencer_spec.generators.execution.network import (
     ALICE,
     ALPHA,
@@ -18,6 +19,7 @@ from sequencer_spec.generators.execution.network import (
 )
 from sequencer_spec.generators.execution.scenario import READ, WRITE, Scenario, Suite, fail, leg, op, put, ref
 from sequencer_spec.types.bundle import Leg
+from sequencer_spec.types.primitives import Digest
 
 ADMISSION, LIMITS = Suite(), Suite(has_executors=True)
 
@@ -170,6 +172,12 @@ def _(s: Scenario) -> None:
     s.bundle(put(ALPHA), sequence=5, signers=(BOB,), expect="BAD_SIGNATURE")
 
 
+def _add_reader(s: Scenario, key: int, ancestors: int, expect: str = "PENDING") -> Digest:
+    """Add a bundle that writes one numbered key and reads the first ones."""
+    access = {str(each): READ for each in range(ancestors)} | {str(key): WRITE}
+    return s.bundle(leg(DELTA, access=access), expect=expect)
+
+
 def limits(items: int, joint: int = 1) -> dict[str, int]:
     """Return the parameters N and C of A3."""
     return {"max_pending_items_per_rollup": items, "max_joint_bundles_per_rollup": joint}
@@ -222,7 +230,7 @@ def _(s: Scenario) -> None:
 @LIMITS.case("the limit on dependency edges excludes only bundles with an ancestor", "A3.3", **limits(35))
 def _(s: Scenario) -> None:
     for count in range(34):
-        s.bundle(leg(DELTA, access={str(key): READ for key in range(count)} | {str(count): WRITE}), expect="PENDING")
+        _add_reader(s, count, min(count, 32))
     s.bundle(leg(DELTA, access={"0": READ}), expect="PENDING_FULL")
     s.bundle(leg(DELTA, access={"other": READ}), expect="PENDING")
 
@@ -287,3 +295,74 @@ def _(s: Scenario) -> None:
     s.suspend(DELTA)
     s.bundle(put(EPSILON), expect="PENDING")
     s.bundle(put(DELTA), put(EPSILON), expect="SUSPENDED:delta")
+
+
+@LIMITS.case("a decided joint bundle frees its slot and its partner's share at once", "A3.3 A54.3", **limits(8))
+def _(s: Scenario) -> None:
+    for _ in range(3):
+        s.yes(s.hold())
+    s.hold(expect="PENDING")
+    s.bundle(put(ALPHA), put(BETA), expect="PENDING")
+    s.advance()
+    s.advance(interval_ms=300)
+
+
+@LIMITS.case("bundles without a partner can take all joint slots", "A3.3", **limits(16, 4))
+def _(s: Scenario) -> None:
+    for rollup in (ALPHA, ALPHA, BETA, BETA):
+        s.bundle(leg(rollup), leg(DELTA), expect="PENDING")
+    s.bundle(leg(FEED), leg(DELTA), expect="PENDING_FULL")
+
+
+@LIMITS.case("work congests a rollup and takes slots until it is resolved", "A25.2 A54.3", **limits(4, 4))
+def _(s: Scenario) -> None:
+    heavy = s.bundle(fail(DELTA), *[leg(DELTA, *[op("x")] * 64)] * 3, expect="NO:*")
+    s.bundle(leg(DELTA), leg(EPSILON), expect="PENDING")
+    assert s.state.undecided[-1].deadline == 11
+    s.advance()
+    s.no(heavy)
+    s.advance()
+
+
+@LIMITS.case(
+    "excess bytes congest a rollup and take slots, and 2,048 for each slot fill it", "A3.3 A25.2 A54.3", **limits(4, 4)
+)
+def _(s: Scenario) -> None:
+    large = s.bundle(leg(FEED, entries=[bytes(10_000)]), leg(DELTA))
+    excess = count_excess_bytes(s.state.undecided[-1].bundle)
+    s.bundle(leg(FEED, entries=[bytes(10_000 + 4 * 2_048 - 2 * excess)]), leg(EPSILON), expect="PENDING")
+    assert s.state.undecided[-1].deadline == 11
+    s.bundle(leg(FEED, entries=[bytes(4_100)]), leg(ZETA), expect="PENDING_FULL")
+    s.advance()
+    s.yes(large)
+    s.advance()
+
+
+@LIMITS.case(
+    "dependency edges congest a rollup and take slots until they are resolved", "A25.2 A54.3", **limits(74, 74)
+)
+def _(s: Scenario) -> None:
+    bundles = [_add_reader(s, count, count, "COMMIT" if count < 4 else "PENDING") for count in range(35)]
+    s.bundle(leg(DELTA), leg(EPSILON), expect="PENDING")
+    assert s.state.undecided[-1].deadline == 11
+    s.advance()
+    for bundle in bundles[:4]:
+        s.yes(bundle)
+    s.advance()
+
+
+@LIMITS.case("a credited delivery frees its room in a full backlog", "A19.4", **limits(4))
+def _(s: Scenario) -> None:
+    holder = s.bundle(leg(DELTA, op("read_balance", "usd", BOB)))
+    for _ in range(3):
+        s.bundle(leg(DELTA, op("read_balance", "usd", CAROL)), expect="PENDING")
+    s.bundle(leg(ALPHA, op("send", DELTA, "usd", BOB, 1), op("send", DELTA, "usd", CAROL, 2)))
+    s.advance()
+    s.yes(holder)
+    s.bundle(put(DELTA), expect="PENDING")
+
+
+@LIMITS.case("the gas burst does not limit the backlog of a built-in rollup", "A3.3", evm_gas_burst=1)
+def _(s: Scenario) -> None:
+    s.hold(expect="PENDING")
+    s.hold(expect="PENDING")

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from sequencer_spec.generators.execution.network import ALICE, ALPHA, BETA, BOB, DELTA
+from sequencer_spec.execution.inbox import WITHDRAWN_BYTES
+from sequencer_spec.execution.vm import measure
+from sequencer_spec.generators.execution.network import ALICE, ALPHA, BETA, BOB, CAROL, DELTA, EPSILON, FLAT_FEES
 from sequencer_spec.generators.execution.scenario import Scenario, Suite, leg, op, put
 from sequencer_spec.generators.inbox import deposit
 
@@ -93,3 +95,56 @@ def _(s: Scenario) -> None:
     s.advance()
     s.yes(blocker)
     s.advance(2)
+
+
+@CLAIMS.case("an exit address redirects ether, whether or not the balance changes in its epoch", "S2.3 S7.1 S12.1")
+def _(s: Scenario) -> None:
+    s.bundle(leg(BETA, op("swap", "usd", "eth", 500, 1), op("transfer", "eth", BOB, 5)))
+    s.advance(3)
+    for account in (ALICE, BOB):
+        s.bundle(leg(0, op("set_exit", PAYEE), signer=account), payer=account)
+    s.bundle(leg(BETA, op("swap", "usd", "eth", 100, 1)))
+    s.advance(2)
+
+
+@CLAIMS.case("a remainder has a claim only while it is positive", "S2.1", has_executors=True, epoch_ms=1_000)
+def _(s: Scenario) -> None:
+    s.advance()
+    s.yes(s.bundle(leg(DELTA, op("send", EPSILON, "usd", BOB, 1_000))))
+
+
+@CLAIMS.case(
+    "each of 320 queued transfers has a claim and counts towards the size of the index",
+    "S2.1 S12.1",
+    has_executors=True,
+    max_pending_items_per_rollup=1,
+    max_joint_bundles_per_rollup=1,
+)
+def _(s: Scenario) -> None:
+    s.bundle(leg(DELTA, op("read_balance", "usd", BOB)), expect="PENDING")
+    s.advance(2, restart=True)
+    s.bundle(*[leg(ALPHA, *[op("send", DELTA, "usd", BOB, 1)] * 64)] * 5)
+
+
+@CLAIMS.case("small withdrawals may reach a sixteenth above the quota exactly", "A28.5", has_l1=True, rollup_room=2_000)
+def _(s: Scenario) -> None:
+    with s.inbox_range():
+        s.entry(deposit(ALPHA, ALICE, 100), "deposit of 100 to alice on alpha")
+    quotas = s.state.quotas
+    s.bundle(put(ALPHA, value=bytes(1_000)))
+    filler = quotas.get_room(ALPHA) + quotas.limits[ALPHA] // 16 - 2 * WITHDRAWN_BYTES - measure({"kv/b": 1})
+    s.bundle(put(ALPHA, "kv/b", bytes(filler)))
+    for number, expect in enumerate(("COMMIT", "COMMIT", "STATE_FULL"), 1):
+        s.bundle(leg(ALPHA, op("withdraw", bytes([number]) * 20, 1)), expect=expect)
+
+
+@CLAIMS.case(
+    "a first exit needs room if its payer has no fee balance or if it also sends",
+    "A28.6",
+    room=0,
+    fee_base=0,
+    **FLAT_FEES,
+)
+def _(s: Scenario) -> None:
+    s.bundle(leg(0, op("set_exit", PAYEE), signer=CAROL), payer=CAROL, expect="STATE_FULL")
+    s.bundle(leg(ALPHA, op("withdraw", PAYEE, 1), op("send", BETA, "usd", BOB, 1)), expect="STATE_FULL")

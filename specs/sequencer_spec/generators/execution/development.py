@@ -7,6 +7,7 @@ from typing import Any
 
 from sequencer_spec.encoding import encode
 from sequencer_spec.ethereum import MIN_BASE_FEE, PAYER_MARKER_ADDRESS, EvmCondition, EvmTerms, Transaction
+from sequencer_spec.execution.evm.snapshots import get_log
 from sequencer_spec.generators.evm_programs import MARKER_CONTRACT
 from sequencer_spec.generators.execution.devnet import bind, make_devnet_genesis, mark, transact
 from sequencer_spec.generators.execution.network import ALICE, ALPHA, BOB
@@ -439,3 +440,36 @@ DEVELOPMENT.case("malformed chain settings are ignored", "A43.5", settings=_SETT
 DEVELOPMENT.case("other networks ignore chain settings", "A43.5", settings=_SETTINGS, is_development=False)(
     _expect_default_settings
 )
+
+
+@DEVELOPMENT.case("several mining intervals that end together seal one block", "A43.1")
+def _(s: Scenario) -> None:
+    _control(s, SetMining(False, 2))
+    s.advance(interval_ms=6_000)
+    s.advance(2)
+    _expect_heads(s, (1, 7), (1, 7))
+
+
+@DEVELOPMENT.case("ending the step keeps the clock, and an edit keeps the settings that it omits", "A43.2 A43.5")
+def _(s: Scenario) -> None:
+    _apply(s, SetStep(1), IncreaseTime(50), SetStep(None), EditChain(ONE, gas_limit=10**6), EditChain(ONE, ADDRESS))
+
+
+@DEVELOPMENT.case("snapshots may take exactly half of the system's quota", "A44.7", system_state_quota=126)
+def _(s: Scenario) -> None:
+    s.bundle(leg(0, op("set_exit", ADDRESS)))
+    _apply(s, TakeSnapshot(1))
+    assert get_log(s.state).size == 63
+
+
+@DEVELOPMENT.case("an account with code cannot send with its own signature", "A43.4 A31")
+def _(s: Scenario) -> None:
+    _apply(s, _edit(ONE, pay(ONE).sender, code=b"\0"))
+    transact(s, pay(ONE), expect="BAD_SIGNATURE")
+
+
+@DEVELOPMENT.case("the expiry of a mixed bundle precedes BUSY", "A44.4 A48.2")
+def _(s: Scenario) -> None:
+    s.advance()
+    _control(s, IncreaseTime(0))
+    wrap(s, pay(ONE), put(ALPHA), until=1, expect="NO:evm-a:OUTSIDE_TIMES@*")

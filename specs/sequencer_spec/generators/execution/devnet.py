@@ -11,12 +11,13 @@ from sequencer_spec.encoding import encode
 from sequencer_spec.ethereum import EvmCondition, EvmTerms, Transaction
 from sequencer_spec.evm_calls import CALLS_ADDRESS, COLD_GAS, FIRST_WRITE_GAS, SWITCH_ADDRESS
 from sequencer_spec.evm_mailbox import MAILBOX_ADDRESS, Log, Message
+from sequencer_spec.execution.claims import WITHDRAWALS_ADDRESS
 from sequencer_spec.execution.evm.rollup import Account
 from sequencer_spec.execution.evm.transactions import CodeResult, compute_contract_address
 from sequencer_spec.execution.vm import State, measure
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.evm_programs import MARKER_CONTRACT, PROGRAMS, encode_crossing, encode_send, encode_take
-from sequencer_spec.generators.execution.network import ALICE, ALPHA, BETA, BOB, GAMMA, make_genesis
+from sequencer_spec.generators.execution.network import ALICE, ALPHA, BETA, BOB, GAMMA, change_rollup, make_genesis
 from sequencer_spec.generators.execution.scenario import Scenario, Suite, leg, op, put
 from sequencer_spec.generators.execution.wrappers import ONE, TWO, make_message, pay, wrap
 from sequencer_spec.generators.inbox import deposit
@@ -236,6 +237,8 @@ def _(s: Scenario) -> None:
     with s.inbox_range():
         s.entry(deposit(ONE, pay(ONE).sender, 10**9), "deposit to alice")
         s.entry(deposit(TWO, BOB, 5), "deposit to an address of 32 bytes", "BAD_DESTINATION")
+        s.entry(deposit(ONE, BATCH, 0), "deposit of nothing", "BAD_DESTINATION")
+        s.entry(deposit(GAMMA, BATCH, 5), "deposit to an Ethereum address on gamma", "BAD_DESTINATION")
     transact(s, pay(ONE, value=10**15))
     s.advance()
 
@@ -305,3 +308,51 @@ def _(s: Scenario) -> None:
         _on(TWO, _peek(TWO, empty), _take(TWO, message)),
         _on(TWO, _peek(TWO, message, is_open=False), _take(TWO, empty)),
     )
+
+
+@DEVNET.case("a plain transaction that leaves a message untaken keeps no write", "A35.1 A32.7")
+def _(s: Scenario) -> None:
+    call = _send(ONE, make_message(TWO))
+    transaction = samples.sign_as_sender(pay(ONE, to=MAILBOX_ADDRESS, data=call.data))
+    s.code_results[transaction.hash] = CodeResult("", call.gas, logs={900 + ONE: (call.log,)})
+    transact(s, transaction, expect="NO:evm-a:UNTAKEN_MESSAGE@legs[0]")
+
+
+# Conditions, prices and quotas
+
+
+@DEVNET.case("upper bounds on the number and the timestamp hold below their values", "A31")
+def _(s: Scenario) -> None:
+    transact(s, pay(ONE), *(EvmCondition(900 + ONE, kind, (9).to_bytes(32)) for kind in (2, 4)))
+
+
+def _make_small_genesis() -> Genesis:
+    return change_rollup(change_rollup(make_devnet_genesis(evms=3), ONE, state_quota=4_400), THREE, call_group=2)
+
+
+@DEVNET.case(
+    "state growth raises the price of gas in its call group and nowhere else", "A54.2 A54.4", make=_make_small_genesis
+)
+def _(s: Scenario) -> None:
+    bind(s, *(pay(ONE, to=bytes([number]) * 20) for number in range(1, 17)))
+    for rollup, expect in ((ONE, "UNDERPRICED"), (TWO, "UNDERPRICED"), (THREE, "COMMIT")):
+        wrap(s, pay(rollup), put(ALPHA), max_price=1, expect=expect)
+
+
+def _make_withdrawal_genesis() -> Genesis:
+    code = bytes.fromhex("34 5f 35 55")  # sstore(calldataload(0), callvalue())
+    account = Account(1, 0, keccak(code)).to_bytes()
+    contract = {f"a/{WITHDRAWALS_ADDRESS.hex()}": account, f"c/{keccak(code).hex()}/0": code}
+    return change_rollup(make_devnet_genesis(is_full=True), ONE, contract)
+
+
+@DEVNET.case(
+    "a full EVM rollup admits a withdrawal of 0.001 ether to a new payee", "A28.5", make=_make_withdrawal_genesis
+)
+def _(s: Scenario) -> None:
+    slot = BATCH.rjust(32, b"\0")
+    for nonce, (wei, expect) in enumerate(((10**15 - 1, "STATE_FULL"), (10**15, "COMMIT"))):
+        signed = samples.sign_as_sender(pay(ONE, nonce, to=WITHDRAWALS_ADDRESS, data=slot, value=wei))
+        writes: State = {f"s/{WITHDRAWALS_ADDRESS.hex()}/{slot.hex()}": wei.to_bytes(7)}
+        s.code_results[signed.hash] = CodeResult("", 22_107, writes={900 + ONE: writes})
+        transact(s, signed, expect=expect)

@@ -17,11 +17,15 @@ from sequencer_spec.generators.execution.network import (
     CAROL,
     DELTA,
     EPSILON,
+    FLAT_FEES,
     ZETA,
+    balance,
+    change_rollup,
     make_genesis,
     make_rollup,
 )
 from sequencer_spec.generators.execution.scenario import Scenario, Suite, fail, leg, op, put
+from sequencer_spec.generators.execution.wrappers import wrap
 from sequencer_spec.generators.inbox import deposit
 from sequencer_spec.generators.samples import fill, get_key, get_seed, make_transaction, sign_as_sender
 from sequencer_spec.signatures import sign
@@ -44,7 +48,7 @@ STANDARD_STATE = (
 
 def make_network(last_id: int = 0, registration: RegistrationRules = OPEN, **options: Any) -> Genesis:
     """Return a genesis in which bob owns all seats, and every third block closes an epoch."""
-    genesis = make_genesis(has_executors=True, **{"epoch_ms": 3_000, "rollup_rent": 1_000_000, **options})
+    genesis = make_genesis(**{"has_executors": True, "epoch_ms": 3_000, "rollup_rent": 1_000_000, **options})
     rollups = [
         replace(rollup, executors=tuple(replace(each, account=BOB) for each in rollup.executors))
         for rollup in genesis.rollups
@@ -294,6 +298,7 @@ def _(s: Scenario) -> None:
     register(s, "one", "evm", REFUSED, state_quota=1 << 20, funded_address=CONTRACT)
     register(s, "one", "evm", REFUSED, funded_address=CONTRACT, **OPTIMISTIC)
     register(s, "one", "evm", state_quota=1 << 20)
+    register(s, "attested", "evm", seats=(BOB,), gas_per_second=4_000_000, funded_address=CONTRACT)
     s.advance(3)
     with s.inbox_range():
         s.entry(deposit(NEW, bytes(12) + make_transaction().sender, 10**9), "a deposit")
@@ -304,6 +309,7 @@ def _(s: Scenario) -> None:
 @DIRECTORY.case("a genesis without gas admits no secured rollup", "A51.2", registration=RegistrationRules(None, (), 0))
 def _(s: Scenario) -> None:
     register(s, "new", "transfer", REFUSED, **OPTIMISTIC)
+    register(s, "new", "transfer", seats=(BOB,))
 
 
 @DIRECTORY.case(
@@ -372,6 +378,7 @@ def _(s: Scenario) -> None:
 def _(s: Scenario) -> None:
     _run(s, "transfer_seat", EPSILON, 0, ALICE, expect=REFUSED)
     _run(s, "transfer_seat", EPSILON, 1, ALICE, payer=BOB, expect="NO:system:UNKNOWN_SEAT@*")
+    _run(s, "transfer_seat", EPSILON, 0, ALICE, 0, payer=BOB, expect="NO:system:BAD_ARGUMENT@*")
     _run(s, "transfer_seat", EPSILON, 0, b"short", payer=BOB, expect="NO:system:BAD_ARGUMENT@*")
     _run(s, "transfer_seat", EPSILON, 0, ALICE, payer=BOB)
     s.advance(3)
@@ -419,3 +426,69 @@ def _(s: Scenario) -> None:
         s.bundle(leg(DELTA, op("transfer", "usd", BOB, 1)), expect="PENDING")
     s.bundle(leg(ALPHA, *(op("send", DELTA, "usd", to, n) for n, to in enumerate((BOB, CAROL, BOB, CAROL), 1))))
     s.expected_credits = {1: [2]}
+
+
+@DIRECTORY.case(
+    "a slashed owner keeps control of an attested seat, and of a rollup without another owner", "A52.6", **SECURED
+)
+def _(s: Scenario) -> None:
+    register(s, "new", "transfer", **OPTIMISTIC)
+    register(s, "attested", "transfer", seats=(BOB, ALICE))
+    set_executor(s, NEW, 0, "new-a")
+    s.advance(3)
+    _run(s, "bond", 1_000_000, payer=BOB)
+    s.yes(s.bundle(fail(NEW)), NEW, is_false=True)
+    s.advance(2)
+    s.certify(make_true_assertion(s.state, NEW, 0), "assertion")
+    s.advance(2)
+    assert s.state.staking.stakes[BOB].is_slashed
+    for rollup in (NEW, NEW + 1):
+        _run(s, "transfer_seat", rollup, 0, CAROL, payer=BOB)
+
+
+@DIRECTORY.case(
+    "a dormant EVM rollup refuses mixed bundles, but seals a block of forced items",
+    "A53.5 A53.6",
+    has_l1=True,
+    unbonding_ms=5_000,
+)
+def _(s: Scenario) -> None:
+    register(s, "one", "evm", state_quota=1 << 20)
+    s.advance(6)
+    wrap(s, make_transaction(chain_id=s.state.evms[NEW].chain_id), put(ALPHA), expect="UNKNOWN_ROLLUP")
+    with s.inbox_range():
+        s.entry(deposit(NEW, make_transaction().sender, 10**9), "a deposit")
+        _pay_ether(s, 0)
+
+
+@DIRECTORY.case("a renewal that runs out within its epoch leaves a rollup dormant", "A53.5 A53.7", unbonding_ms=5_000)
+def _(s: Scenario) -> None:
+    register(s, "new", "transfer", seats=(BOB,))
+    set_executor(s, NEW, 0, "new-a")
+    s.advance(6)
+    _run(s, "renew", NEW)
+    s.advance(interval_ms=5_000)
+
+
+@DIRECTORY.case("the rent may take the whole fee balance", "A51.2", fee_balances={ALICE: 1_001_000}, **FLAT_FEES)
+def _(s: Scenario) -> None:
+    register(s, "news", "data")
+
+
+def _make_rich_network() -> Genesis:
+    return change_rollup(make_network(), ALPHA, {balance(BOB, "gold"): 2**62})
+
+
+@DIRECTORY.case("a supply of 2^62 excludes only validity rollups", "A51.2", make=_make_rich_network)
+def _(s: Scenario) -> None:
+    register(s, "new", "transfer", REFUSED, **VALIDITY)
+    register(s, "new", "transfer", **OPTIMISTIC)
+
+
+@DIRECTORY.case("verdicts and the roots of a closing block outlast a change of the directory", "A50.1 A8.9 A11.6")
+def _(s: Scenario) -> None:
+    register(s, "news", "data")
+    s.hold(within=6, expect="TIMEOUT:delta")
+    s.advance(2)
+    s.roots(2)
+    s.advance(4)

@@ -12,7 +12,7 @@ from typing import Any, TypeAlias
 
 from sequencer_spec import pvss
 from sequencer_spec.encoding import InvalidError, encode
-from sequencer_spec.ethereum import PAYER_MARKER_ADDRESS
+from sequencer_spec.ethereum import PAYER_MARKER_ADDRESS, EvmTerms
 from sequencer_spec.execution.decryption import Decryption
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Json, to_hex
@@ -27,13 +27,17 @@ from sequencer_spec.generators.encrypted_bundles import (
     release_shares,
     set_entries,
 )
+from sequencer_spec.generators.execution.devnet import make_devnet_genesis
 from sequencer_spec.generators.execution.network import ALICE, ALPHA, BETA, BOB, CAROL, DELTA, FLAT_FEES, make_genesis
 from sequencer_spec.generators.execution.run import Chain
 from sequencer_spec.generators.execution.scenario import fail, leg, op, put
 from sequencer_spec.generators.execution.staking import UNIT, make_staking_genesis
+from sequencer_spec.generators.execution.validity import make_validity_genesis
+from sequencer_spec.generators.execution.wrappers import ONE
 from sequencer_spec.generators.inbox import certify, deposit, force
 from sequencer_spec.generators.samples import list_validators, sign_bundle
 from sequencer_spec.types.bundle import Bundle, Equals, Leg
+from sequencer_spec.types.control import Mine
 from sequencer_spec.types.encryption import ValidatorShares, compute_label, compute_payer_marker, pad
 from sequencer_spec.types.genesis import Genesis
 from sequencer_spec.types.inbox import InboxBody
@@ -344,4 +348,34 @@ def _(b: Blocks) -> None:
         ("a deposit | forced: an encrypted bundle | forced: sequence 0 | forced: sequence 1", inbox_range),
         ("encrypted: spends the deposit", b.encrypt(b.bundle(leg(ALPHA, op("transfer", "eth", BOB, 5))))),
         expect="NO:alpha:INSUFFICIENT* COMMIT COMMIT UNKNOWN_KIND SEQUENCE_USED COMMIT COMMIT",
+    )
+
+
+def _make_validity_genesis() -> Genesis:
+    return add_encryption_keys(make_validity_genesis())
+
+
+@_case("a plaintext that declares no gas needs the budget of a secured rollup", "H8.2 W4.2", _make_validity_genesis)
+def _(b: Blocks) -> None:
+    sends = leg(ALPHA, *[op("send", DELTA, "usd", BOB, 2_000)] * 3)
+    b.add(
+        *(("encrypted: three sends to delta", b.encrypt(b.bundle(sends, sequence=number))) for number in (0, 1)),
+        expect="NO:alpha:INSUFFICIENT* GAS_FULL COMMIT BAD_PLAINTEXT:GAS_FULL",
+        shares=partial(release_shares, validators=[0]),
+    )
+
+
+def _make_development_genesis() -> Genesis:
+    return add_encryption_keys(make_devnet_genesis(evms=1, is_development=True))
+
+
+@_case("a decrypted transaction makes an exclusive control abort", "H8.1 A44.4", _make_development_genesis)
+def _(b: Blocks) -> None:
+    access_list = ((PAYER_MARKER_ADDRESS, (compute_payer_marker(b.outer()),)),)
+    signed = samples.sign_as_sender(samples.make_transaction(chain_id=900 + ONE, access_list=access_list))
+    b.add(
+        ("a control that mines", b.bundle(leg(0, op("control"), entries=[encode(Mine(1, 0))]), nonce_key=1)),
+        ("encrypted: a payment", b.encrypt(encode((7, EvmTerms(0), [signed.raw])), gas=50_000)),
+        expect="COMMIT BUSY COMMIT",
+        shares=partial(release_shares, validators=[0]),
     )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from sequencer_spec.generators.execution import directory
 from sequencer_spec.generators.execution.network import ALPHA, BOB, DELTA, EPSILON
 from sequencer_spec.generators.execution.scenario import Scenario, Suite, fail, leg, op, put, ref
 
@@ -80,3 +81,29 @@ def _(s: Scenario) -> None:
     s.roots(1)
     s.advance(restart=True)
     s.roots(2, state_root=bytes(32))
+
+
+@EXECUTOR.case("a false verdict that never counted is not disputed", "A12.5")
+def _(s: Scenario) -> None:
+    s.bundle(put(DELTA), expect="PENDING")
+    bundle = s.bundle(fail(EPSILON), put(DELTA), expect="NO:epsilon:*")
+    s.no(bundle, assumption=bytes(32))
+    s.no(bundle, EPSILON)
+
+
+@EXECUTOR.case("after 16 disputes of one kind, a new signer and a freeze are still disputed", "A12.1 A12.5")
+def _(s: Scenario) -> None:
+    for signers in (*[{0: 0, 1: 1}] * 16, {1: 1, 2: 2}):
+        bundle = s.bundle(fail(DELTA), put(ALPHA, value=ref(0, "absent")), expect="NO:alpha:NO_OUTPUT*")
+        s.yes(bundle, is_false=True, signers=signers)
+    s.yes(s.bundle(fail(DELTA)), is_false=True)
+
+
+@EXECUTOR.case(
+    "an executor of a registered rollup starts with it", "A53.1", make=directory.make_network, executes=directory.NEW
+)
+def _(s: Scenario) -> None:
+    directory.register(s, "new", "transfer", seats=(BOB,))
+    directory.set_executor(s, directory.NEW, 0, "new-a")
+    s.advance(3)
+    s.yes(s.bundle(put(directory.NEW)), directory.NEW)

@@ -33,6 +33,10 @@ def _share_account() -> Genesis:
     return replace(make_genesis(), validators=tuple(replace(each, account=ALICE) for each in list_validators(1, 1)))
 
 
+def _name_hosts() -> Genesis:
+    return replace(make_genesis(), validators=(replace(list_validators(1)[0], votes="host", data="no key"),))
+
+
 def _add_rollup(state: Mapping[str, StateValue], vm: str = "amm") -> Genesis:
     """Return a genesis whose embedded rollups hold 12,100 usd, and whose external rollup has this state."""
     genesis = make_genesis()
@@ -63,6 +67,7 @@ def list_cases() -> Iterator[Case]:
             False,
         ),
         ("two validators with one stake account are invalid", "K1.2", _share_account(), False),
+        ("a peer id has a record only if it can be part of a key", "K1.1", _name_hosts(), True),
         ("a supply of 2^64 - 1 is valid", "A19.6", _add_rollup({balance(BOB): U64_MAX - 12_100}), True),
         ("a supply of 2^64 is invalid", "A19.6", _add_rollup({balance(BOB): U64_MAX - 12_099}), False),
         ("a balance that holds bytes is invalid", "A19.6", _add_rollup({balance(BOB): b"1"}), False),

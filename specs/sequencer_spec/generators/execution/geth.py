@@ -68,3 +68,9 @@ def _(s: Scenario) -> None:
     s.roots(2)
     s.advance()
     s.expected_credits = {2: [5, 6]}
+
+
+@GETH_BLOCKS.case("a false state root is disputed without the client", "A12.6", is_negative=True)
+def _(s: Scenario) -> None:
+    s.advance()
+    s.certify(replace(s.own_roots[GETH, 1], state_root=fill(1)), "roots of height 1, false state_root")

@@ -133,3 +133,9 @@ def _(s: Scenario) -> None:
     with s.inbox_range():
         for bundle in refused:
             s.repeat(bundle)
+
+
+@INBOX.case("the count of anchored epochs stops at 2^64 - 1", "B3.2")
+def _(s: Scenario) -> None:
+    with s.inbox_range():
+        s.entry(checkpoint(U64_MAX, 1), "checkpoint of the last epoch")

@@ -73,3 +73,10 @@ def make_genesis(
     if room is not None:
         genesis = replace(genesis, parameters=Parameters(system_state_quota=sizes[0] + room, **parameters))
     return genesis
+
+
+def change_rollup(genesis: Genesis, rollup: int, added: Mapping[str, StateValue] = {}, **changes: Any) -> Genesis:
+    """Return the genesis with further entries in the state of one rollup, and with changes to its fields."""
+    old = genesis.get_rollup(rollup)
+    new = replace(old, state=tuple(sorted({**dict(old.state), **added}.items())), **changes)
+    return replace(genesis, rollups=tuple(new if each is old else each for each in genesis.rollups))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from sequencer_spec.generators.execution.network import ALICE, ALPHA, BETA, BOB, DELTA, EPSILON, FEED, GAMMA, ZETA
-from sequencer_spec.generators.execution.scenario import DIFFER, Scenario, Suite, fail, leg, op, put, ref
+from sequencer_spec.generators.execution.scenario import DIFFER, READ, WRITE, Scenario, Suite, fail, leg, op, put, ref
 from sequencer_spec.types.bundle import Equals, HeightWindow, TimeWindow
 
 EMBEDDED, EXTERNAL, CERTIFICATES = Suite(), Suite(has_executors=True), Suite(has_executors=True)
@@ -404,3 +404,95 @@ def _(s: Scenario) -> None:
 @CERTIFICATES.case("an admitted certificate does not satisfy a dep", "A16.1")
 def _(s: Scenario) -> None:
     s.bundle(put(BETA), deps=[s.yes(s.hold())], expect="DEP:*")
+
+
+@EXTERNAL.case("a claim on a whole rollup follows the last users of each key, and replaces them", "A7.4 A8.7 A9")
+def _(s: Scenario) -> None:
+    resolved = s.bundle(put(DELTA, "kv/d"))
+    for access in ({"a": WRITE, "b": WRITE}, {"c": READ}, {"a": WRITE}, {"b": WRITE}):
+        s.bundle(leg(DELTA, access=access), expect="PENDING")
+    s.yes(resolved)
+    for later in (None, {"a": WRITE}, {"c": WRITE}, None):
+        s.bundle(leg(DELTA, access=later), undeclared=[DELTA], expect="PENDING")
+
+
+@EXTERNAL.case("a key that one leg writes stays written if a later leg reads it", "A7.4 A8.7")
+def _(s: Scenario) -> None:
+    holder = s.bundle(put(ALPHA), leg(ALPHA, op("read", "kv/a")), put(DELTA))
+    s.bundle(leg(ALPHA, Equals("kv/a", 1)))
+    s.yes(holder)
+
+
+@EXTERNAL.case("a rollup that gave its verdict early applies its writes once", "A8.1 A11.1")
+def _(s: Scenario) -> None:
+    holder = s.hold()
+    s.bundle(leg(BETA, op("add", "kv/a", 1)), leg(ALPHA, op("add", "kv/a", 1)))
+    s.yes(holder)
+
+
+@EXTERNAL.case("legs before and after a stored output apply their writes once", "A8.6 A11.1 A15")
+def _(s: Scenario) -> None:
+    holder = s.hold()
+    legs = leg(ALPHA, op("add", "kv/a", 1)), leg(DELTA, op("read", "kv/a")), put(ALPHA, "kv/b", ref(1, "value"))
+    s.yes(s.bundle(*legs), outputs=[(1, "value", 1)])
+    s.yes(holder)
+
+
+@EXTERNAL.case("an output passes through an embedded rollup to a second external one", "A8.6 A9.5 A15")
+def _(s: Scenario) -> None:
+    legs = leg(DELTA, op("read", "kv/n")), leg(ALPHA, op("add", "kv/n", ref(0, "value")))
+    bundle = s.bundle(*legs, put(EPSILON, value=ref(1, "value")))
+    s.advance()
+    s.yes(bundle, outputs=[(0, "value", 7)])
+    s.advance()
+    s.yes(bundle, EPSILON)
+
+
+@EXTERNAL.case("a leg that references a rollup with a certified NO does not run", "A8.6 A8.8")
+def _(s: Scenario) -> None:
+    s.no(s.bundle(fail(DELTA), put(ALPHA, value=ref(0, "value")), expect=f"NO:delta:{DIFFER}"))
+
+
+@EXTERNAL.case("certified outputs of the same name belong to their own legs", "A15")
+def _(s: Scenario) -> None:
+    add = leg(DELTA, op("add", "kv/n", 1))
+    bundle = s.bundle(add, add, put(ALPHA, "kv/a", ref(0, "value")), put(ALPHA, "kv/b", ref(1, "value")))
+    s.yes(bundle, outputs=[(0, "value", 8), (1, "value", 9)])
+
+
+@EXTERNAL.case("a bundle waits only for those of its deps that are undecided, even across a restart", "A16.1 A8.10")
+def _(s: Scenario) -> None:
+    deps = s.bundle(put(GAMMA)), s.bundle(put(DELTA))
+    s.bundle(put(BETA), deps=deps, at=2)
+    s.advance(restart=True)
+    s.yes(deps[1])
+
+
+@EXTERNAL.case("an aborted bundle behind an ancestor fails a dep, and takes no further verdict", "A16.1 A9.6")
+def _(s: Scenario) -> None:
+    s.bundle(put(ALPHA), put(ZETA), expect="PENDING")
+    holder = s.bundle(put(DELTA))
+    aborted = s.bundle(fail(EPSILON), put(ALPHA), put(DELTA), expect="NO:*")
+    s.no(aborted, EPSILON)
+    s.yes(holder)
+    s.yes(aborted, expect="STALE")
+    s.bundle(put(BETA), deps=[aborted], expect="DEP:*", at=1)
+    s.advance(restart=True)
+
+
+@CERTIFICATES.case("a verdict on a waiting delivery is stale", "A9.6")
+def _(s: Scenario) -> None:
+    s.bundle(leg(DELTA, op("read_balance", "usd", BOB)), expect="PENDING")
+    s.bundle(leg(ALPHA, op("send", DELTA, "usd", BOB, 5)))
+    s.advance()
+    s.yes(s.state.undecided[-1].item_id, assumption=UNKNOWN, expect="STALE")
+
+
+@EMBEDDED.case("a commit satisfies deps for 120 s if blocks are fast", "A16.1")
+def _(s: Scenario) -> None:
+    old = s.bundle(put(ALPHA))
+    s.advance(1024, interval_ms=100)
+    s.advance(interval_ms=17_700)
+    s.bundle(put(BETA), deps=[old])
+    s.advance(restart=True)
+    s.bundle(put(GAMMA), deps=[old], expect="DEP:*")

@@ -87,3 +87,8 @@ def _(s: Scenario) -> None:
     _run(s, op("set", "kv/one", 1), op("follow", "kv/one"))
     s.advance(restart=True)
     s.yes(holder)
+
+
+@PLUGINS.case("the key of an EVM's coinbase needs room on another VM", "A28.5", rollup_room=0)
+def _(s: Scenario) -> None:
+    s.bundle(leg(ALPHA, op("write", f"a/{bytes(20).hex()}", 1)), expect="STATE_FULL")

@@ -66,6 +66,7 @@ def _(s: Scenario) -> None:
     s.yes(second)
     s.hold(max_price=1, expect="UNDERPRICED")
     s.yes(s.hold(within=20))
+    s.yes(s.hold(within=6))
 
 
 @PRICES.case("a slow bundle that blocks another raises the price of keys", "A54.3 A54.4", idle_ms=1_000)
@@ -82,3 +83,24 @@ def _(s: Scenario) -> None:
     s.bundle(put(ALPHA), max_price=1)
     s.advance(5)
     s.yes(slow)
+
+
+@PRICES.case(
+    "UNDERPRICED precedes UNFUNDED, and a deposit counts no price above the accepted one",
+    "A3.3 A54.4",
+    rollup_room=1_500,
+)
+def _(s: Scenario) -> None:
+    s.bundle(put(BETA, value=bytes(1_000)))
+    s.bundle(send(), payer=CAROL, max_price=1, expect="UNDERPRICED")
+    s.bundle(put(BETA, "kv/b"), put(DELTA), max_price=1, expect="PENDING")
+
+
+@PRICES.case("keys count only for a bundle that pays for them, and only where it waits elsewhere", "A54.3")
+def _(s: Scenario) -> None:
+    holder = s.hold()
+    s.bundle(put(DELTA), expect="PENDING")
+    s.bundle(put(ALPHA), put(BETA))
+    s.bundle(put(BETA))
+    s.advance(5)
+    s.yes(holder)

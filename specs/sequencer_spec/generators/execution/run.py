@@ -71,8 +71,8 @@ EXECUTOR_DESCRIPTION = """
     The node also executes the external rollup whose id is the input `executes`. Each block has the further output
     `executor`, with these fields:
     - `frozen`: whether the rollup is frozen (A12).
-    - `state`: the rollup's whole state, or null if it is frozen.
-    - `entry`: the `resolved_height` and the two roots that the executor computes, or null if the rollup is frozen.
+    - `state`: the rollup's whole state, or null if it is frozen or has not started.
+    - `entry`: the `resolved_height` and the two roots that the executor computes, or null if `state` is null.
     - `disputes`: all disputes so far, oldest first, each with the `signers` (executor indices) of the certificate and
     either its `bundle` or the `height` of its roots.
     """
@@ -221,8 +221,8 @@ def _render_executor(state: ChainState, rollup: RollupId, certificates: list[Exe
             disputes.append({"bundle": to_hex(attested.bundle_id), "signers": list(certificate.signers)})
         else:
             disputes.append({"height": attested.height, "signers": list(certificate.signers)})
-    if rollup in state.frozen:
-        return {"frozen": True, "state": None, "entry": None, "disputes": disputes}
+    if rollup in state.frozen or rollup not in state.base:
+        return {"frozen": rollup in state.frozen, "state": None, "entry": None, "disputes": disputes}
     own = compute_execution_entry(state, rollup)
     entry = {"resolved_height": own.resolved_height, **_render_roots(own)}
     return {"frozen": False, "state": _render_state(state.states[rollup]), "entry": entry, "disputes": disputes}

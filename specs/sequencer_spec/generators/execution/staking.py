@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 from eth_hash.auto import keccak
@@ -10,10 +11,12 @@ from eth_keys.datatypes import PrivateKey
 
 from sequencer_spec.encoding import encode
 from sequencer_spec.ethereum import get_address
-from sequencer_spec.generators.execution.network import ALICE, BOB, CAROL, GAMMA, make_genesis
+from sequencer_spec.generators.execution.network import ALICE, BOB, CAROL, FLAT_FEES, GAMMA, make_genesis
 from sequencer_spec.generators.execution.scenario import Scenario, Suite, leg, op
+from sequencer_spec.generators.inbox import FREEZE, checkpoint
 from sequencer_spec.generators.samples import fill, get_key, get_seed, list_validators
 from sequencer_spec.signatures import EQUIVOCATIONS, compute_signing_bytes, sign
+from sequencer_spec.types.batch import MAX_BATCH_PAYLOAD_BYTES
 from sequencer_spec.types.bundle import Argument
 from sequencer_spec.types.genesis import Genesis
 from sequencer_spec.types.l1 import L1Config, sign_l1_digest
@@ -120,6 +123,7 @@ def _(s: Scenario) -> None:
 @STAKING.case("bond and unbond report their first failure", "K1.3 K1.4")
 def _(s: Scenario) -> None:
     run(s, CAROL, "bond", 0, fails="BAD_ARGUMENT")
+    run(s, CAROL, "bond", UNIT, 1, fails="BAD_ARGUMENT")
     run(s, CAROL, "bond", 10**10, fails="INSUFFICIENT")
     run(s, CAROL, "bond", UNIT - 1, fails="BELOW_MINIMUM")
     run(s, ALICE, "unbond", 1, 1, fails="BAD_ARGUMENT")
@@ -166,6 +170,8 @@ def _(s: Scenario) -> None:
 
 
 JAILING: dict[str, Any] = {"epoch_ms": 8_000, "jail_min_views": 3}
+STRICT = JAILING | {"jail_min_views": 1}
+"""Parameters with which one epoch suffices to jail a validator."""
 
 
 @STAKING.case("two of seven are jailed, and one returns", "K1.3 K5.1 K5.2 K5.3 K5.4 K5.5", powers=(1,) * 7, **JAILING)
@@ -248,6 +254,8 @@ def _(s: Scenario) -> None:
     run(s, BOB, "accuse", encode(equivocate(s, "v0", 0)))
     run(s, CAROL, "accuse", encode(equivocate(s, "v0", 0)), fails="SLASHED")
     run(s, ALICE, "bond", UNIT, fails="SLASHED")
+    run(s, ALICE, "unbond", 1, fails="SLASHED")
+    run(s, ALICE, "unjail", fails="SLASHED")
     set_keys(s, ALICE, "v0", "a1", fails="SLASHED")
 
 
@@ -318,3 +326,180 @@ def _(s: Scenario) -> None:
     run(s, ALICE, "unbond", UNIT)
     s.advance(10)
     accuse(s, equivocate(s, "v0", 1), "the retired key")
+
+
+def _release_by(entry: bytes, s: Scenario) -> None:
+    run(s, CAROL, "bond", UNIT)
+    run(s, CAROL, "unbond", UNIT)
+    s.advance(7)
+    for each, unbonding in ((checkpoint(0, 1), UNIT), (entry, 0)):
+        with s.inbox_range():
+            s.entry(each, "freeze" if each == FREEZE else "checkpoint")
+        s.advance()
+        assert s.state.staking.stakes[CAROL].unbonding == unbonding
+
+
+STAKING.case("anchoring its last epoch releases a stake", "K4.3", has_l1=True)(partial(_release_by, checkpoint(1, 2)))
+STAKING.case("the freeze releases a stake", "K4.3", has_l1=True)(partial(_release_by, FREEZE))
+
+
+@STAKING.case("a bond may take the whole fee balance", "K1.3", **FLAT_FEES)
+def _(s: Scenario) -> None:
+    run(s, CAROL, "bond", 10**10 - 1_000)
+
+
+@STAKING.case("a registration may keep all keys, and a key is not liable before its first epoch", "K2.2 K3.2")
+def _(s: Scenario) -> None:
+    set_keys(s, ALICE, "v0", "a1")
+    set_keys(s, ALICE, "alice", "a1")
+    s.advance()
+    accuse(s, equivocate(s, "a1", 1), "the new key in an earlier epoch", "STALE")
+    accuse(s, equivocate(s, "a1", 2), "the new key in its first epoch")
+
+
+# The steps of an election
+
+
+def _join(s: Scenario, amount: int = UNIT) -> None:
+    run(s, CAROL, "bond", amount)
+    set_keys(s, CAROL, "carol", "c1", hosts="ghi")
+
+
+def _change_both_keys(s: Scenario) -> None:
+    set_keys(s, ALICE, "alice", "a1")
+    set_keys(s, BOB, "bob", "b1", hosts="def")
+
+
+@STAKING.case("scaling leaves every member a power of at least 1", "K1.6", powers=(2**32 - 1, 1), stake_unit=1)
+def _(s: Scenario) -> None:
+    run(s, ALICE, "bond", 1)
+    s.advance()
+    assert s.list_elected() == {"v0": 2**31, "v1": 1}
+
+
+@STAKING.case(
+    "a budget below the unit admits a newcomer, who can replace one of two founders",
+    "K1.6 K1.7",
+    powers=(1, 1),
+    epoch_ms=6_000,
+)
+def _(s: Scenario) -> None:
+    _join(s)
+    s.advance(30)
+    run(s, ALICE, "unbond", UNIT)
+    s.advance(6)
+    assert list(s.list_elected()) == ["v1", "carol"]
+
+
+@STAKING.case("a rest of the budget that is below the unit admits no newcomer", "K1.6", powers=(16,))
+def _(s: Scenario) -> None:
+    _join(s, 3 * UNIT + 1)
+    run(s, BOB, "bond", UNIT)
+    set_keys(s, BOB, "bob", "b1")
+    s.advance()
+    assert list(s.list_elected()) == ["v0", "carol"]
+
+
+STAKING.case("a committee has at most 128 members", "K1.6", powers=(1,) * 128)(_join)
+STAKING.case(
+    "a committee has no more members than there are lanes that hold the largest batch",
+    "K1.6",
+    powers=(1,) * ((64 << 20) // (MAX_BATCH_PAYLOAD_BYTES + 1_024)),
+    max_batch_bytes=MAX_BATCH_PAYLOAD_BYTES,
+)(_join)
+
+
+@STAKING.case("the larger of two departures from five validators waits", "K1.6 K1.7", powers=(1, 2, 1, 1, 1))
+def _(s: Scenario) -> None:
+    run(s, ALICE, "unbond", UNIT)
+    run(s, BOB, "unbond", 2 * UNIT)
+    s.advance()
+    assert list(s.list_elected()) == ["v1", "v2", "v3", "v4"]
+
+
+@STAKING.case("two of seven validators depart together", "K1.6", powers=(1,) * 7)
+def _(s: Scenario) -> None:
+    for account in (ALICE, BOB):
+        run(s, account, "unbond", UNIT)
+
+
+@STAKING.case("less than a third of the stake changes keys together, and gets no increase", "K1.6", powers=(1,) * 7)
+def _(s: Scenario) -> None:
+    _change_both_keys(s)
+    run(s, ALICE, "bond", UNIT)
+    s.advance()
+    assert (s.list_elected()["alice"], s.list_elected()["bob"]) == (1, 1)
+
+
+STAKING.case("a change of keys waits if it reaches exactly a third", "K1.6", powers=(1,) * 6)(_change_both_keys)
+
+
+@STAKING.case(
+    "neither the first change of keys nor that of an offline validator waits",
+    "K1.6",
+    powers=(2, 1, 1, 1),
+    epoch_ms=16_000,
+)
+def _(s: Scenario) -> None:
+    _change_both_keys(s)
+    s.advance_without("v1", blocks=16)
+    assert list(s.list_elected()) == ["v2", "v3", "alice", "bob"]
+
+
+@STAKING.case("stake that was unbonded must be proven again", "K5.3", powers=(3, 1, 1, 1), epoch_ms=4_000)
+def _(s: Scenario) -> None:
+    run(s, ALICE, "unbond", 2 * UNIT)
+    s.advance(4)
+    run(s, ALICE, "bond", 2 * UNIT)
+    s.advance(3)
+
+
+@STAKING.case(
+    "a block proves no stake while its leader is offline, and an epoch without a miss ends that",
+    "K5.3",
+    epoch_ms=16_000,
+    jail_min_views=1,
+)
+def _(s: Scenario) -> None:
+    run(s, ALICE, "bond", 1)
+    s.advance(35)
+    s.advance_without("v0", blocks=12)
+    s.advance()
+    assert (s.state.staking.services[ALICE].proven, s.state.staking.services[ALICE].is_offline) == (UNIT, True)
+    s.advance(16)
+    assert not s.state.staking.services[ALICE].is_offline
+
+
+@STAKING.case("a validator is not jailed for a key that is being replaced", "K5.3", powers=FIVE, **STRICT)
+def _(s: Scenario) -> None:
+    set_keys(s, ALICE, "alice", "a1")
+    s.advance(7)
+    s.advance_without("v0", blocks=9)
+    assert "alice" in s.list_elected()
+
+
+@STAKING.case("a departure waits in place of a jailed validator", "K1.7 K5.5", powers=FIVE, **STRICT)
+def _(s: Scenario) -> None:
+    run(s, BOB, "unbond", UNIT)
+    s.advance_without("v0", blocks=8)
+    assert list(s.list_elected()) == ["v1", "v2", "v3", "v4"]
+
+
+@STAKING.case("only one of five full members is jailed", "K5.4", powers=(1, 1, 2, 2, 2), **STRICT)
+def _(s: Scenario) -> None:
+    s.advance_without("v0", "v1", blocks=8)
+    assert list(s.list_elected()) == ["v1", "v2", "v3", "v4"]
+
+
+@STAKING.case("one block jails a power of at most F", "K5.4", powers=(1,) * 9, **STRICT)
+def _(s: Scenario) -> None:
+    s.advance(7)
+    s.advance_without("v0", "v1", "v2", blocks=9)
+    assert len(s.list_elected()) == 7
+
+
+@STAKING.case("a newcomer is jailed although there are only four full members", "K5.4", **STRICT)
+def _(s: Scenario) -> None:
+    _join(s)
+    s.advance_without("carol", blocks=24)
+    assert "carol" not in s.list_elected()

@@ -147,3 +147,30 @@ def _(s: Scenario) -> None:
     s.repeat(first, "SEQUENCE_USED")
     s.add(encode((7, EvmTerms(), [sign_as_sender(wrappers.pay(rollup, nonce=1)).raw])), "the next payment")
     assert evm.gas_limit == evm.head.gas_limit + 3 * 2**24
+
+
+@UPGRADES.case(
+    "a limit below the reserved state excludes only rollups that reserve some",
+    "U4.1 A51.2",
+    make=directory.make_network,
+)
+def _(s: Scenario) -> None:
+    directory.register(s, "news", "data")
+    _upgrade(s, registration=replace(directory.OPEN, state_bytes=0))
+    directory.register(s, "late", "data", "NO:system:QUOTA_FULL@*")
+    directory.register(s, "new", "transfer", seats=(BOB,))
+
+
+@UPGRADES.case(
+    "unjail makes a candidate of a stake that a lower unit has made eligible",
+    "U4.2 K1.5",
+    make=staking.make_staking_genesis,
+    powers=staking.FIVE,
+    **staking.STRICT,
+)
+def _(s: Scenario) -> None:
+    staking.run(s, ALICE, "unbond", 1)
+    s.advance_without("v0", blocks=16)
+    _upgrade(s, stake_unit=1_000)
+    staking.run(s, ALICE, "unjail")
+    assert ALICE in s.state.staking.candidates

@@ -9,13 +9,14 @@ from dataclasses import replace
 from typing import Any
 
 from sequencer_spec.encoding import encode
-from sequencer_spec.generators.execution.network import ALICE, ALPHA, BOB, CAROL, DELTA, EPSILON, GAMMA, balance
+from sequencer_spec.execution.security.execution import make_true_assertion
+from sequencer_spec.generators.execution.network import ALICE, ALPHA, BOB, CAROL, DELTA, EPSILON, GAMMA, ZETA, balance
 from sequencer_spec.generators.execution.scenario import Scenario, Suite, leg, op, put, ref
 from sequencer_spec.generators.execution.security.network import make_secured_genesis
 from sequencer_spec.generators.inbox import deposit
 from sequencer_spec.generators.samples import fill
 from sequencer_spec.hashing import Tag, hash_tagged
-from sequencer_spec.poseidon import to_bytes
+from sequencer_spec.poseidon import hash_elements, to_bytes
 from sequencer_spec.types.bundle import AtLeast, HeightWindow, Leg
 from sequencer_spec.types.genesis import Genesis, Rollup, Security
 from sequencer_spec.types.primitives import RollupId
@@ -267,11 +268,13 @@ def _(s: Scenario) -> None:
 
 @VALIDITY.case("1,024 steps that are not final admit only escapes", "Z8.2", has_l1=True, executes=None)
 def _(s: Scenario) -> None:
-    for count in (*[64] * 15, 63):
+    for count in (*[64] * 15, 62):
         with s.inbox_range():
             for _ in range(count):
                 s.entry(deposit(DELTA, BOB, 1), "deposit")
         s.advance()
+    s.bundle(leg(ALPHA, op("send", DELTA, "usd", BOB, 6)))
+    s.advance()
     s.yes(s.bundle(PAY))
     s.bundle(PAY, expect="PENDING_FULL")
     s.bundle(leg(ALPHA, op("send", DELTA, "usd", BOB, 6)), expect="PENDING_FULL")
@@ -297,3 +300,22 @@ def _(s: Scenario) -> None:
     _expect(s, _prove(s), 1)
     s.advance(2)
     assert len(s.state.proven[EPSILON].payments) == 512
+
+
+@VALIDITY.case("a validity rollup takes no assertion, and an optimistic one no proof", "W10.1 Z6.1")
+def _(s: Scenario) -> None:
+    _escape(s, PAY, put(ZETA))
+    assertion = replace(make_true_assertion(s.state, DELTA, 0), start_root=s.state.secured[DELTA].asserted_root)
+    s.certify(assertion, "assertion", expect="STALE")
+    _upload(s, _change(_prove(s), rollup=ZETA), "UPLOAD_STALE")
+
+
+@VALIDITY.case("a void step just beyond the segments is refused even if the proof covers it", "Z6.2", is_negative=True)
+def _(s: Scenario) -> None:
+    _escape(s, PAY)
+    rollup, proof = s.state.proven[DELTA], _prove(s)
+    last = rollup.compute_last_state(proof.rollups[0])
+    assert last is not None
+    last = last._replace(void_chain=hash_elements(*last.void_chain, 1))
+    proof = replace(proof, proof=simulate_proof([rollup.compute_transition(proof.rollups[0], last)]))
+    _expect(s, _change(proof, void_steps=(1,)), 0)

@@ -287,3 +287,29 @@ def _(s: Scenario) -> None:
     s.bundle(put(DELTA), within=6, expect="TIMEOUT:delta", at=56)
     s.advance(50, is_lagging=True)
     s.advance(5)
+
+
+@BLOCKING.case(
+    "a quarter of the joint slots shortens only the long deadlines of joint bundles with a dep",
+    "A25.2",
+    max_joint_bundles_per_rollup=4,
+)
+def _(s: Scenario) -> None:
+    deps = [s.hold(expect="PENDING")]
+    s.bundle(leg(DELTA), deps=deps, expect="PENDING")
+    for within in (20, 6):
+        s.bundle(leg(BETA), leg(DELTA), deps=deps, within=within, expect="PENDING")
+    assert [each.deadline for each in s.state.undecided] == [21, 21, 11, 7]
+
+
+@BLOCKING.case("nothing happens at a deadline that was lowered", "A25.1")
+def _(s: Scenario) -> None:
+    holder = s.hold(within=11)
+    s.bundle(put(ALPHA))
+    s.yes(holder)
+    s.advance(11)
+
+
+@BLOCKING.case("a bundle that does not wait needs no deposit", "A26.2", fee_balances=POOR_BOB, **FLAT_FEES)
+def _(s: Scenario) -> None:
+    s.bundle(put(ALPHA), deps=[s.bundle(put(BETA))], payer=BOB)

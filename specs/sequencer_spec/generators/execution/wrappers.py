@@ -107,16 +107,17 @@ def _bind(
     legs = []
     for index, part in enumerate(parts):
         if isinstance(part, Transaction):
-            raw, rollup = sign_as_sender(replace(part, access_list=(marker,))).raw, (part.chain_id or 0) - 900
+            raw = sign_as_sender(replace(part, access_list=(marker,))).raw
+            (rollup,) = (each.id for each in s.state.genesis.rollups if each.chain_id == part.chain_id)
             steps = TimeWindow(0, 1_000 * until + 999), op("transact", part.gas)
             entries = [raw, *map(encode, messages.get(index, ()))]
-            part = leg(rollup, *steps, access={} if rollup in (ONE, TWO) else None, entries=entries)
+            part = leg(rollup, *steps, access={} if rollup in s.state.evms else None, entries=entries)
         legs.append(part)
     return legs
 
 
 def _add(s: Scenario, legs: Sequence[Leg], **options: Any) -> Digest:
-    is_external = any(s.genesis.get_rollup(each.rollup).executors for each in legs)
+    is_external = any(s.state.genesis.get_rollup(each.rollup).executors for each in legs)
     return s.bundle(*legs, **{"within": 20 * is_external, "undeclared": range(12), **options})
 
 
@@ -327,7 +328,7 @@ def _(s: Scenario) -> None:
     wrap(s, pay(ONE), put(ALPHA), expect="STATE_FULL")
 
 
-@WRAPPERS.case("the gas of waiting mixed bundles is limited", "A48", evm_gas_burst=104_000)
+@WRAPPERS.case("the gas of waiting mixed bundles is limited", "A48", evm_gas_burst=112_000)
 def _(s: Scenario) -> None:
     wrap(s, pay(ONE), pay(REMOTE), expect="PENDING")
     s.advance()
@@ -341,3 +342,14 @@ def _(s: Scenario) -> None:
         publish(s, pay(REMOTE))
         publish(s, pay(REMOTE, 1, gas=500_001), expect="OVERSIZE")
         wrap(s, pay(ONE), put(ALPHA), expect="UNKNOWN_ROLLUP")
+
+
+@WRAPPERS.case("the NO of an EVM leg precedes STATE_FULL", "A48.3 A41.1", is_full=True)
+def _(s: Scenario) -> None:
+    wrap(s, pay(ONE), _revert(TWO), put(ALPHA), expect="NO:two:REVERT@legs[1]")
+
+
+@WRAPPERS.case("a mixed bundle keeps a deadline below the blocking limit", "A48.1")
+def _(s: Scenario) -> None:
+    wrap(s, pay(ONE), pay(REMOTE), within=6, expect="TIMEOUT:remote", at=7)
+    s.advance(6)

@@ -14,6 +14,7 @@ from sequencer_spec.generators.execution.network import (
     BOB,
     CAROL,
     DELTA,
+    FLAT_FEES,
     ZETA,
     balance,
 )
@@ -39,10 +40,11 @@ from sequencer_spec.generators.execution.security.network import (
 )
 from sequencer_spec.generators.execution.staking import run
 from sequencer_spec.generators.samples import fill
+from sequencer_spec.hashing import Tag, hash_tagged
 from sequencer_spec.state_tree import compute_state_root
 from sequencer_spec.types.bundle import HeightWindow, Leg
 from sequencer_spec.types.steps import Applied, Void
-from sequencer_spec.types.uploads import MAX_UPLOAD_BYTES, AccountAssertion
+from sequencer_spec.types.uploads import MAX_UPLOAD_BYTES, AccountAssertion, Announcement
 
 CHALLENGES = Suite(make_secured_genesis, executes=DELTA)
 
@@ -86,12 +88,18 @@ def _(s: Scenario) -> None:
 
 @CHALLENGES.case("an upload that stays incomplete for five minutes loses its deposit", "W8.4", is_negative=True)
 def _(s: Scenario) -> None:
+    escape(s, PAY)
+    data = encode(make_challenge(s, truth := get_truth(s)))
+    send_part(s, len(data), 0, data[:1_024], CAROL)
+    send_part(s, 1, 0, b"x", SEAT_KEY, expect="UPLOAD_MALFORMED")
     for payer in (ALICE, BOB):
         send_part(s, 2_048, 0, bytes(1_024), payer)
     s.advance()
     send_part(s, 2_048, 0, bytes(1_024), BOB)
     s.advance(298)
     s.advance()
+    add_assertion(s, truth)
+    send_part(s, len(data), 1_024, data[1_024:], CAROL)
     s.advance()
     assert list(s.state.uploads.open) == [BOB]
 
@@ -247,3 +255,30 @@ def _(s: Scenario) -> None:
     upload(s, make_challenge(s, false))
     s.advance(3)
     expect_progress(s, final=1, frauds=1, slashed=FAULTY)
+
+
+@CHALLENGES.case("a deposit may take the whole fee balance", "W8.2", fee_balances={ALICE: DEPOSIT + 1_000}, **FLAT_FEES)
+def _(s: Scenario) -> None:
+    upload(s, Announcement(fill(1)))
+
+
+@CHALLENGES.case("a challenge does not count as an assertion, nor an assertion as a challenge", "W8.3")
+def _(s: Scenario) -> None:
+    escape(s, PAY)
+    s.advance(3)
+    upload(s, make_challenge(s, truth := get_truth(s)), BOB, "UPLOAD_STALE")
+    add_assertion(s, truth)
+    upload(s, AccountAssertion(truth), BOB, "UPLOAD_STALE")
+
+
+@CHALLENGES.case(
+    "a challenge at a reserved place does not shorten the wait for a later one", "W11.2 W16.2", is_negative=True
+)
+def _(s: Scenario) -> None:
+    challenge = make_challenge(s, steal(s))
+    invalid = replace(challenge, witness=())
+    upload(s, Announcement(hash_tagged(Tag.UPLOAD, BOB, encode(invalid))), BOB)
+    upload(s, challenge)
+    upload(s, invalid, BOB)
+    s.advance(2)
+    expect_progress(s, frauds=1, slashed=FAULTY)

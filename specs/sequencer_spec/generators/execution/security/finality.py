@@ -14,6 +14,8 @@ from sequencer_spec.generators.execution.network import (
     EPSILON,
     GAMMA,
     ZETA,
+    balance,
+    change_rollup,
 )
 from sequencer_spec.generators.execution.scenario import Scenario, Suite, fail, leg, op, put, ref
 from sequencer_spec.generators.execution.security.network import (
@@ -37,6 +39,7 @@ from sequencer_spec.generators.execution.security.network import (
 from sequencer_spec.generators.execution.staking import run
 from sequencer_spec.generators.inbox import deposit
 from sequencer_spec.generators.samples import fill, get_key
+from sequencer_spec.types.genesis import Genesis
 from sequencer_spec.types.steps import Applied
 from sequencer_spec.types.uploads import AccountAssertion, Announcement
 
@@ -175,6 +178,28 @@ def _(s: Scenario) -> None:
         upload(s, challenge, payer)
     s.advance()
     expect_progress(s, final=1)
+
+
+def _make_rich_genesis() -> Genesis:
+    genesis = change_rollup(make_secured_genesis(has_l1=True), DELTA, {balance(BOB): 10**6})
+    return change_rollup(genesis, ZETA, vm="transfer")
+
+
+@FINALITY.case(
+    "a final transfer reaches an optimistic rollup, but neither a VM without balances nor the L1 as a token",
+    "W7.4 W7.5",
+    make=_make_rich_genesis,
+    is_negative=True,
+)
+def _(s: Scenario) -> None:
+    transfers = [
+        replace(THEFT, destination=to, amount=amount, bundle_id=escape(s, leg(DELTA, op("send", to, "usd", BOB, 1))))
+        for to, amount in ((ZETA, 1), (GAMMA, 2), (0, 10**6))
+    ]
+    s.advance(2)
+    add_lie(s, *(Applied(fill(2), each) for each in transfers))
+    s.advance(4)
+    s.expected_credits = {7: [1]}
 
 
 # Assertions

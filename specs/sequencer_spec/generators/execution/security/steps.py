@@ -6,9 +6,11 @@ from typing import Any
 
 from sequencer_spec.execution.claims import GWEI, WITHDRAWALS_ADDRESS
 from sequencer_spec.generators.execution import wrappers
+from sequencer_spec.generators.execution.admission import limits
 from sequencer_spec.generators.execution.network import (
     ALICE,
     ALPHA,
+    BETA,
     BOB,
     DELTA,
     EPSILON,
@@ -160,7 +162,37 @@ def _(s: Scenario) -> None:
     expect_progress(s, final=2)
 
 
+@STEPS.case("the pending limits also bind a secured rollup", "A3.3", **limits(1))
+def _(s: Scenario) -> None:
+    s.bundle(PAY, expect="PENDING")
+    s.bundle(PAY, expect="PENDING_FULL")
+
+
+@STEPS.case("a send on another rollup does not make a step a sender", "W6.1")
+def _(s: Scenario) -> None:
+    s.yes(s.bundle(leg(ALPHA, op("send", BETA, "usd", BOB, 1)), PAY))
+
+
+@STEPS.case("a segment closes after a second, however many blocks that takes", "W6.3", executes=None)
+def _(s: Scenario) -> None:
+    escape(s, PAY)
+    s.advance(3, interval_ms=333)
+    s.advance(interval_ms=1)
+
+
+@STEPS.case("a send from a secured rollup is an exit, which needs no room", "A28.5 A28.6", room=0)
+def _(s: Scenario) -> None:
+    escape(s, SEND)
+    escape(s, SEND)
+
+
 # Bonds
+
+
+@STEPS.case("a stake unit may be bonded although the executor bond is larger", "K1.3 W5.2")
+def _(s: Scenario) -> None:
+    run(s, ALICE, "bond", BOND // 2 - 1, fails="BELOW_MINIMUM")
+    run(s, ALICE, "bond", BOND // 2)
 
 
 @STEPS.case("a signature counts only while its seat's account is bonded", "W5.1 W5.2 W5.3")

@@ -1,0 +1,117 @@
+"""The handler `block_queries`, which asks the execution engine for what it derives from executed blocks."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from sequencer.api.encoding import to_hex
+from sequencer.execution import proofs
+from sequencer.protocol.chain.commitment import CommitmentCertificate
+from sequencer.protocol.codec import encode
+from sequencer.protocol.errors import LocalError, UnknownEpochError
+from sequencer.protocol.items.attestation import HeartbeatAttestation
+from sequencer.protocol.primitives import RollupId
+from sequencer.testing.conformance.handlers.execution import Chain, run_until
+from sequencer.testing.conformance.vectors import Json, from_hex
+from sequencer.vm.evm.execution import run_to_end
+from sequencer.vm.steps import StepVM, replay_step
+
+
+def _run_queries(given: Json) -> Json:
+    chain, answers = Chain(given), []
+    for block in given["blocks"]:
+        run_until(chain, block)
+        node = _Answers(chain, given.get("executes", 0))
+        answers += [getattr(node, f"answer_{name}")(*arguments) for name, *arguments in block.get("queries", ())]
+    return {"answers": answers}
+
+
+class _Answers:
+    """The answers just after one block."""
+
+    def __init__(self, chain: Chain, executes: RollupId) -> None:
+        self._chain, self._engine, self._executes = chain, chain.engine, executes
+        self._block, last = chain.blocks[chain.engine.height], chain.engine.commitment
+        self._certificate = CommitmentCertificate(last.epoch, last.height, last.digest, b"\1", (bytes(64),))
+
+    def _prove(self, build: Callable[..., bytes], subject: int | bytes) -> Json:
+        try:
+            return to_hex(build(self._block, (), self._certificate, subject))
+        except LocalError:
+            return None
+
+    def answer_inclusion(self, index: int) -> Json:
+        return self._prove(proofs.build_inclusion_proof, index)
+
+    def answer_list(self, namespace: RollupId) -> Json:
+        return self._prove(proofs.build_list_proof, namespace)
+
+    def answer_effects(self, transaction_hash: str) -> Json:
+        return self._prove(proofs.build_effects_proof, from_hex(transaction_hash))
+
+    def answer_outcome(self, item_id: str, height: int) -> Json:
+        ordered, *later = (block for key, block in self._chain.blocks.items() if key >= height)
+        commitments, decided = [each.commitment for each in later], later[-1] if later else None
+        return to_hex(proofs.build_receipt(ordered, commitments, self._certificate, from_hex(item_id), decided))
+
+    def answer_state(self, namespace: RollupId, key: str) -> Json:
+        proof = self._engine.prove_state(self._engine.height, namespace, key)
+        return to_hex(proofs.build_state_proof_file(proof, [self._block.commitment], self._certificate))
+
+    def answer_data(self, rollup: RollupId) -> Json:
+        items = {key: each.item_bytes for key, each in self._chain.bundles.items()}
+        return to_hex(encode(proofs.build_data_proof(self._block, rollup, items)))
+
+    def answer_verdicts(self, item_id: str) -> Json:
+        (decision,) = (each for each in self._block.decisions if each.item_id == from_hex(item_id))
+        return [
+            [rollup, None if verdict is None else verdict.name.lower(), reason, source and source.value]
+            for rollup, verdict, reason, source in decision.verdicts
+        ]
+
+    def answer_appended(self) -> Json:
+        return [to_hex(item) for item in self._block.appended]
+
+    def answer_pending(self, item_id: str) -> Json:
+        engine, digest, rollups = self._engine, from_hex(item_id), list(self._chain.names)
+        return {
+            "deadline": engine.get_deadline(digest),
+            "rollups": [each for each in rollups if engine.is_waiting_on(digest, each)],
+            "final": [each for each in rollups if engine.is_assumption_final(digest, each)],
+        }
+
+    def answer_rollup(self, rollup: RollupId) -> Json:
+        engine, seats = self._engine, range(len(self._engine.genesis.get_rollup(rollup).executors))
+        unbonded = [seat for seat in seats if engine.lacks_bond(rollup, seat)]
+        return {"suspended": engine.is_suspended(rollup), "frozen": engine.is_frozen(rollup), "unbonded": unbonded}
+
+    def answer_heartbeat(self, rollup: RollupId, height: int) -> Json:
+        return self._engine.check_certificate(HeartbeatAttestation(rollup, height)) is None
+
+    def answer_committee(self, epoch: int) -> Json:
+        try:
+            return to_hex(self._engine.committees.get_committee(epoch).digest)
+        except UnknownEpochError:
+            return None
+
+    def answer_solvency(self) -> Json:
+        assert self._engine.claims is not None
+        totals = {each.asset: [str(total) for total in each.subtotals] for each in self._engine.claims.assets}
+        return {"is_solvent": not self._engine.insolvency, "totals": totals}
+
+    def answer_assertion(self) -> Json:
+        context, log = self._engine.make_security_context(self._executes), self._engine.get_step_log(self._executes)
+        count = len(context.get_segment(segment := context.progress.asserted).steps)
+        return to_hex(encode(log.make_assertion(self._executes, self._engine.height, segment, count)))
+
+    def answer_challenge(self) -> Json:
+        log, vm = self._engine.get_step_log(self._executes), self._engine.create_vms()[self._executes]
+        if log.fraud is None:
+            return None
+        assert isinstance(vm, StepVM)
+        challenge = log.make_challenge(vm, self._engine.get_state(self._executes))
+        result = run_to_end(replay_step(vm, log.fraud.get_root(challenge.index), challenge.witness, challenge.step))
+        return {"segment": log.fraud.segment, "index": challenge.index, "result": to_hex(encode(result))}
+
+
+HANDLERS = {"block_queries": _run_queries}

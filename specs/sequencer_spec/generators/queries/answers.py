@@ -1,0 +1,270 @@
+"""Answer the queries of a case with the specification."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from dataclasses import fields, replace
+from typing import NamedTuple
+
+import rlp
+from eth_hash.auto import keccak
+
+from sequencer_spec.claims import ClaimKind
+from sequencer_spec.encoding import encode
+from sequencer_spec.evm_blocks import encode_receipts
+from sequencer_spec.evm_calls import encode_system_transaction
+from sequencer_spec.execution.certificates import check_attestation, find_undecided
+from sequencer_spec.execution.commitment import list_execution_entries
+from sequencer_spec.execution.entry import LogEntry
+from sequencer_spec.execution.evm.development import list_mined_items
+from sequencer_spec.execution.security.bonds import is_bonded
+from sequencer_spec.execution.security.execution import make_true_assertion
+from sequencer_spec.execution.state import ChainState, Decision
+from sequencer_spec.execution.vm import State
+from sequencer_spec.generators import samples
+from sequencer_spec.generators.case import Json, from_hex, to_hex
+from sequencer_spec.generators.code_results import read_results
+from sequencer_spec.generators.execution.run import Chain, run_until
+from sequencer_spec.generators.samples import to_wire
+from sequencer_spec.merkle import MerklePath
+from sequencer_spec.proofs import (
+    AbortedBundle,
+    AbsenceProof,
+    CertifiedChain,
+    CommittedBundle,
+    CommittedEvmBlock,
+    DataProof,
+    EffectsProof,
+    EntryProof,
+    InclusionProof,
+    KeyProof,
+    ListProof,
+    Position,
+    Receipt,
+    StateProof,
+)
+from sequencer_spec.state_tree import TreeProof, compute_state_root
+from sequencer_spec.types.attestation import HeartbeatAttestation
+from sequencer_spec.types.commitment import Commitment, CommitmentCertificate, ExecutionEntry, list_namespace_entries
+from sequencer_spec.types.item import CheckedItem, EvmBundle, compute_item_id, get_item_kind, list_leaves, list_legs
+from sequencer_spec.types.outcome import OutcomeLeaf, Status
+from sequencer_spec.types.primitives import Height, RollupId
+from sequencer_spec.types.transfer import Transfer
+
+DESCRIPTION = """
+    Input: that of `execution_executor`, in which `executes` is optional and a block may have `queries`.
+    Output: `answers` has one element for each query, which is answered just after its block. A query is an array of a
+    name and arguments. Rollups are ids, and objects are encoded. A proof file's chain ends with the block, and its
+    certificate has the signer 0 with a signature of 64 zero bytes.
+    - [inclusion, index]: the inclusion proof of one of the block's items, or null if there is none.
+    - [outcome, id, height]: the receipt of an item that was admitted at this height and that the block has decided.
+    - [list, namespace]: the list proof, or the absence proof if the list is empty.
+    - [state, namespace, key]: the state proof.
+    - [effects, hash]: the effects proof, given a transaction or its system transaction. Null if the block has neither.
+    - [data, rollup]: the data proof.
+    - [verdicts, id]: [rollup, verdict, reason, source] as in `seq_getBundleReceipt`, for each rollup of a bundle that
+    the block has decided.
+    - [appended]: the block's mined items (A44) and deliveries (A19).
+    - [pending, id]: `deadline` as in `seq_getBundleReceipt`, the `rollups` of the item if it is an undecided bundle,
+    and the external rollups for which its assumption is then `final` (A9).
+    - [rollup, rollup]: whether it is `suspended` (A13) or `frozen` (A12), and the seats that are `unbonded` (W5).
+    - [heartbeat, rollup, height]: whether the next block would admit this heartbeat with enough signatures (A13).
+    - [committee, epoch]: the validators hash, or null if the committee has not been elected.
+    - [solvency]: for a closing block, `is_solvent` (S6), and by asset the decimal `totals` of each kind of claim.
+    - [assertion]: what the executor asserts at this height on the first segment without an assertion (W10).
+    - [challenge]: the `segment` and `index` that the executor challenges, and the `result` that its witness proves.
+    Null if it challenges nothing (W13).
+    """
+
+
+class _Block(NamedTuple):
+    commitment: Commitment
+    items: list[tuple[bytes, CheckedItem]]
+    states: dict[RollupId, State]
+
+
+def run_queries(given: Json) -> Json:
+    """Execute the blocks and answer their queries."""
+    chain = Chain(samples.read_genesis(given), run_code=read_results(given))
+    node, answers = _Answers(chain.state, given.get("executes", 0)), []
+    for block in given["blocks"]:
+        run_until(chain, block)
+        node.blocks[block["height"]] = _Block(
+            chain.commitment, chain.state.items, {0: chain.state.system_state, **chain.state.states}
+        )
+        answers += [getattr(node, f"answer_{name}")(*arguments) for name, *arguments in block.get("queries", ())]
+    return {"answers": answers}
+
+
+def _build_path(elements: Sequence[object], index: int) -> MerklePath:
+    return MerklePath.build([encode(each) for each in elements], index)
+
+
+def _prove_entries(leaves: Mapping[RollupId, Sequence[bytes]]) -> dict[RollupId, EntryProof]:
+    entries = list_namespace_entries(leaves)
+    return {each.namespace: EntryProof(*each, _build_path(entries, index)) for index, each in enumerate(entries)}
+
+
+class _Answers:
+    def __init__(self, state: ChainState, executes: RollupId) -> None:
+        self._state, self._executes = state, executes
+        self.blocks: dict[Height, _Block] = {}
+        """The listed blocks, which must include all those in the chain of a proof."""
+
+    def _certify(self, first: Height | None = None) -> CertifiedChain:
+        last = self.blocks[self._state.height].commitment
+        commitments = tuple(self.blocks[height].commitment for height in range(first or last.height, last.height + 1))
+        return CertifiedChain(
+            commitments, CommitmentCertificate(last.epoch, last.height, last.digest, b"\1", (bytes(64),))
+        )
+
+    def _prove_item(self, height: Height, index: int) -> InclusionProof:
+        items = self.blocks[height].items
+        (item, checked), leaves = items[index], list_leaves(items)
+        counts = Counter({namespace: len(each) for namespace, each in list_leaves(items[:index]).items()})
+
+        def locate_next(namespace: RollupId) -> Position:
+            path = MerklePath.build(leaves[namespace], counts[namespace])
+            counts[namespace] += 1
+            return Position(namespace, path, _prove_entries(leaves)[namespace].path)
+
+        legs = tuple((digest, locate_next(rollup)) for rollup, digest in list_legs(checked))
+        return InclusionProof(
+            self._certify(height), get_item_kind(checked), compute_item_id(item, checked), locate_next(0), legs
+        )
+
+    def _prove_roots(self, namespace: RollupId) -> tuple[ExecutionEntry, MerklePath]:
+        entries = list_execution_entries(self._state)
+        index = [each.namespace for each in entries].index(namespace)
+        return entries[index], _build_path(entries, index)
+
+    def _find_decision(self, item_id: str) -> tuple[LogEntry, Decision]:
+        index = [each.item_id for each in self._state.decided].index(from_hex(item_id))
+        return self._state.decided[index], self._state.decisions[index]
+
+    def answer_inclusion(self, index: int) -> Json:
+        return to_wire(self._prove_item(self._state.height, index)) if 0 <= index < len(self._state.items) else None
+
+    def answer_outcome(self, item_id: str, height: Height) -> Json:
+        outcomes = sorted(
+            OutcomeLeaf(each.item_id, each.status, each.reason, each.fee) for each in self._state.decisions
+        )
+        index = [each.bundle_id for each in outcomes].index(from_hex(item_id))
+        item = self._prove_item(height, self._find_decision(item_id)[0].index)
+        outcome = outcomes[index], _build_path(outcomes, index)
+        return to_wire(Receipt(item.chain, self._state.height - height, item.kind, *outcome, item.envelope, item.legs))
+
+    def answer_list(self, namespace: RollupId) -> Json:
+        entries = _prove_entries(leaves := list_leaves(self._state.items))
+        if namespace in entries:
+            return to_wire(ListProof(self._certify(), namespace, tuple(leaves[namespace]), entries[namespace].path))
+        before = next((entries[key] for key in reversed(entries) if key < namespace), None)
+        after = next((entries[key] for key in entries if key > namespace), None)
+        return to_wire(AbsenceProof(self._certify(), before, after))
+
+    def answer_state(self, namespace: RollupId, key: str) -> Json:
+        entry, path = self._prove_roots(namespace)
+        versions = (block.states[namespace] for block in self.blocks.values())
+        state = next(each for each in versions if compute_state_root(each) == entry.state_root)
+        proof = KeyProof(
+            namespace, key, state.get(key), TreeProof.build(state, key), entry.resolved_height, entry.receipt_root, path
+        )
+        return to_wire(StateProof(self._certify(), proof))
+
+    def answer_effects(self, transaction_hash: str) -> Json:
+        state = self._state
+        blocks = tuple(
+            CommittedEvmBlock(
+                rlp.encode(block.header),
+                tuple(each.raw for each in block.receipts),
+                tuple(encode_receipts(block.receipts)),
+            )
+            for _, block in sorted(state.sealed.items())
+        )
+        for leg in (leg for _, item in state.items if isinstance(item, EvmBundle) for leg in item.transactions):
+            calls = (
+                encode_system_transaction(evm.chain_id, leg.chain_id or 0, leg.hash) for evm in state.evms.values()
+            )
+            if from_hex(transaction_hash) in (leg.hash, *map(keccak, calls)):
+                return to_wire(EffectsProof(self._certify(), leg.hash, tuple(list_execution_entries(state)), blocks))
+        return None
+
+    def answer_data(self, rollup: RollupId) -> Json:
+        bundles: list[CommittedBundle | AbortedBundle] = []
+        for entry in self._state.decided:
+            if (bundle := entry.bundle) is None or rollup not in bundle.rollups:
+                continue
+            if entry.status is Status.COMMIT:
+                terms = {each.name: getattr(bundle, each.name) for each in fields(CommittedBundle)}
+                terms["legs"] = tuple(leg if leg.rollup == rollup else leg.digest for leg in bundle.legs)
+                bundles.append(CommittedBundle(**terms))
+            else:
+                indices = tuple(index for index, leg in enumerate(bundle.legs) if leg.rollup == rollup)
+                bundles.append(AbortedBundle(bundle.id, indices))
+        return to_wire(DataProof(*self._prove_roots(rollup), tuple(bundles)))
+
+    def answer_verdicts(self, item_id: str) -> Json:
+        (entry, decision), rollups = self._find_decision(item_id), self._state.rollups
+        answer: list[Json] = []
+        for rollup in sorted(
+            {rollup for rollup, _ in list_legs(self.blocks[entry.block.height].items[entry.index][1])}
+        ):
+            reason = "" if entry.status is Status.COMMIT else entry.verdicts.get(rollup)
+            if decision.reason.startswith(prefix := f"NO:{rollups.names[rollup]}:"):
+                reason = decision.reason.removeprefix(prefix)
+            source = "certificate" if rollup in rollups.external else "embedded"
+            answer.append(
+                [rollup, None, "", None] if reason is None else [rollup, "no" if reason else "yes", reason, source]
+            )
+        return answer
+
+    def answer_appended(self) -> Json:
+        deliveries = [(item, checked) for item, checked in self._state.items if isinstance(checked, Transfer)]
+        return [to_hex(item) for item, _ in (*list_mined_items(self._state), *deliveries)]
+
+    def answer_pending(self, item_id: str) -> Json:
+        if (entry := find_undecided(self._state, from_hex(item_id))) is None:
+            return {"deadline": None, "rollups": [], "final": []}
+        deadline = entry.deadline + self._state.height - self._state.tick
+        return {"deadline": deadline, "rollups": entry.rollups if entry.bundle else [], "final": sorted(entry.ready)}
+
+    def answer_rollup(self, rollup: RollupId) -> Json:
+        state = self._state
+        accounts = state.secured[rollup].rollup.seat_accounts if rollup in state.secured else ()
+        return {
+            "suspended": rollup in state.suspended,
+            "frozen": rollup == self._executes and rollup in state.frozen,
+            "unbonded": [seat for seat, account in enumerate(accounts) if not is_bonded(state, account)],
+        }
+
+    def answer_heartbeat(self, rollup: RollupId, height: Height) -> Json:
+        later = replace(self._state, block=self._state.block._replace(height=self._state.height + 1))
+        return not check_attestation(later, HeartbeatAttestation(rollup, height))
+
+    def answer_committee(self, epoch: int) -> Json:
+        committee = self._state.epochs.committees.get(epoch)
+        return None if committee is None else to_hex(committee.digest)
+
+    def answer_solvency(self) -> Json:
+        assert self._state.claims is not None
+        totals = {
+            asset: [str(sum(each.amount for each in claims if each.kind is kind)) for kind in ClaimKind]
+            for asset, claims in self._state.claims.claims.items()
+        }
+        return {"is_solvent": self._state.claims.is_solvent, "totals": totals}
+
+    def answer_assertion(self) -> Json:
+        segment = len(self._state.secured[self._executes].assertions)
+        return to_wire(make_true_assertion(self._state, self._executes, segment))
+
+    def answer_challenge(self) -> Json:
+        secured = self._state.secured[self._executes]
+        for segment, admitted in enumerate(secured.assertions[secured.final :], secured.final):
+            truth = make_true_assertion(self._state, self._executes, segment)
+            if truth.start_root != admitted.assertion.start_root:
+                break  # A false root is final, and the executor has no state for it.
+            for index, result in enumerate(truth.results):
+                if result != admitted.assertion.results[index]:
+                    return {"segment": segment, "index": index, "result": to_wire(result)}
+        return None

@@ -1,0 +1,231 @@
+"""Cases for the queries that `answers` defines."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Any
+
+from eth_hash.auto import keccak
+
+from sequencer_spec.encoding import encode
+from sequencer_spec.ethereum import EvmTerms
+from sequencer_spec.evm_calls import CALLS_ADDRESS, encode_system_transaction
+from sequencer_spec.execution.claims import GWEI, WITHDRAWALS_ADDRESS
+from sequencer_spec.generators.case import to_hex
+from sequencer_spec.generators.evm_programs import encode_crossing
+from sequencer_spec.generators.execution.devnet import bind, make_devnet_genesis, mark, transact
+from sequencer_spec.generators.execution.network import (
+    ALPHA,
+    BETA,
+    BOB,
+    DELTA,
+    EPSILON,
+    FEED,
+    GAMMA,
+    ZETA,
+    change_rollup,
+    make_genesis,
+)
+from sequencer_spec.generators.execution.scenario import Scenario, Suite, fail, leg, op, put, ref
+from sequencer_spec.generators.execution.security.network import (
+    PAY,
+    SEND,
+    add_assertion,
+    add_lie,
+    escape,
+    get_truth,
+    make_challenge,
+    make_secured_genesis,
+    upload,
+)
+from sequencer_spec.generators.execution.staking import run
+from sequencer_spec.generators.execution.wrappers import ONE, TWO, pay
+from sequencer_spec.generators.samples import fill, sign_as_sender
+from sequencer_spec.types.control import MineItems, Trigger
+from sequencer_spec.types.genesis import Genesis
+from sequencer_spec.types.steps import Applied
+
+QUERIES = Suite(partial(make_genesis, has_executors=True))
+
+
+def _ask(s: Scenario, name: str, *arguments: int | str | bytes) -> None:
+    """Add a query, which is answered at the end of the block."""
+    query = [name, *(to_hex(each) if isinstance(each, bytes) else each for each in arguments)]
+    s.blocks[-1].setdefault("queries", []).append(query)
+
+
+@QUERIES.case(
+    "each copy of an item has its own inclusion proof, and the admitted one has the receipt", "objects#proof-files"
+)
+def _(s: Scenario) -> None:
+    bundle = s.bundle(put(BETA), put(ALPHA), put(BETA), sequence=1, expect="SEQUENCE_GAP")
+    s.bundle(put(ALPHA))
+    s.repeat(bundle)
+    s.repeat(bundle, "SEQUENCE_USED")
+    for index in (-1, 0, 3, 4):
+        _ask(s, "inclusion", index)
+    _ask(s, "outcome", bundle, 1)
+
+
+@QUERIES.case("the receipt of a bundle that has waited spans its blocks", "objects#proof-files")
+def _(s: Scenario) -> None:
+    bundle = s.hold()
+    s.advance()
+    s.yes(bundle)
+    _ask(s, "outcome", bundle, 1)
+
+
+@QUERIES.case("an empty list is proven by the neighbours that it has", "objects#proof-files")
+def _(s: Scenario) -> None:
+    s.bundle(put(BETA))
+    for namespace in (0, ALPHA, BETA, GAMMA):
+        _ask(s, "list", namespace)
+    s.advance()
+    _ask(s, "list", ALPHA)
+
+
+@QUERIES.case("an executor proves the last certified state of its rollup", "objects#proof-files A11.6", executes=DELTA)
+def _(s: Scenario) -> None:
+    s.yes(s.hold())
+    s.advance()
+    s.yes(s.hold("kv/b"))
+    s.roots(1)
+    for namespace in (0, ALPHA, DELTA):
+        _ask(s, "state", namespace, "kv/b")
+
+
+@QUERIES.case(
+    "a transaction and its system transaction have the same effects proof",
+    "objects#proof-files A46.1",
+    make=make_devnet_genesis,
+)
+def _(s: Scenario) -> None:
+    transact(s, pay(ONE))
+    call = sign_as_sender(pay(ONE, 1, to=CALLS_ADDRESS, data=encode_crossing(900 + TWO, fill(1)), gas=90_000, value=0))
+    transact(s, call)
+    for digest in (call.hash, keccak(encode_system_transaction(900 + TWO, 900 + ONE, call.hash)), fill(1)):
+        _ask(s, "effects", digest)
+
+
+@QUERIES.case("a data proof has the committed and the aborted bundles of its rollup", "objects#data-proofs")
+def _(s: Scenario) -> None:
+    s.bundle(put(ALPHA), leg(FEED, entries=[b"a"]))
+    s.bundle(put(BETA))
+    s.bundle(fail(ALPHA), leg(FEED, entries=[b"b"]), expect="NO:*")
+    _ask(s, "data", FEED)
+
+
+@QUERIES.case("a decided bundle has the verdicts that counted", "A8.6 A8.8")
+def _(s: Scenario) -> None:
+    _ask(s, "verdicts", s.bundle(fail(ALPHA), put(BETA, value=ref(0, "value")), put(GAMMA), expect="NO:*"))
+    s.no(bundle := s.bundle(fail(DELTA), put(ALPHA), put(EPSILON), expect="NO:*"))
+    _ask(s, "verdicts", bundle)
+
+
+@QUERIES.case("an EVM rollup has no verdict if a leg fails before its own", "A32.1", make=make_devnet_genesis)
+def _(s: Scenario) -> None:
+    _ask(s, "verdicts", bind(s, pay(ONE), pay(TWO)))
+    _ask(s, "verdicts", bind(s, mark(ONE, 1, b"!"), pay(TWO), expect="NO:*"))
+
+
+@QUERIES.case(
+    "a block ends with its mined items and its deliveries", "A44.8 A19.3", make=make_devnet_genesis, is_development=True
+)
+def _(s: Scenario) -> None:
+    s.bundle(leg(ALPHA, op("send", BETA, "usd", BOB, 5)))
+    control = MineItems((encode((7, EvmTerms(0), [sign_as_sender(pay(ONE)).raw])),), Trigger.AUTOMATIC)
+    s.bundle(leg(0, op("control"), entries=[encode(control)]))
+    s.apply_mined("COMMIT")
+    _ask(s, "appended")
+
+
+@QUERIES.case(
+    "only an undecided item has a deadline, and an assumption is final once the ancestors are resolved", "A9 A55.1"
+)
+def _(s: Scenario) -> None:
+    s.bundle(put(DELTA), undeclared=[DELTA], expect="PENDING")
+    waiting = s.bundle(put(DELTA), put(EPSILON), expect="PENDING")
+    s.no(aborted := s.bundle(fail(ZETA), put(DELTA), expect="NO:*"), ZETA)
+    sender = s.bundle(leg(ALPHA, op("send", DELTA, "usd", BOB, 5)))
+    s.advance(3, interval_ms=100)
+    for item in (waiting, aborted, sender, s.state.undecided[-1].item_id):
+        _ask(s, "pending", item)
+
+
+@QUERIES.case("a suspension and a missing bond show between blocks", "A13.3 W5.2", make=make_secured_genesis)
+def _(s: Scenario) -> None:
+    run(s, BOB, "unbond", 1)
+    _ask(s, "heartbeat", EPSILON, 1)
+    s.suspend(EPSILON)
+    for rollup in (DELTA, EPSILON):
+        _ask(s, "rollup", rollup)
+        _ask(s, "heartbeat", rollup, 8)
+
+
+@QUERIES.case("a closing block has solvent claims and elects one committee", "S6.1 E1.1", epoch_ms=1_000)
+def _(s: Scenario) -> None:
+    _ask(s, "solvency")
+    for epoch in (2, 3):
+        _ask(s, "committee", epoch)
+
+
+def _make_insolvent_genesis(**options: Any) -> Genesis:
+    withdrawal = {f"s/{WITHDRAWALS_ADDRESS.hex()}/{1:064x}": GWEI.to_bytes(4)}
+    return change_rollup(make_devnet_genesis(has_l1=True, **options), ONE, withdrawal)
+
+
+@QUERIES.case(
+    "a withdrawal that no deposit covers makes the claims insolvent",
+    "S6.1",
+    make=_make_insolvent_genesis,
+    epoch_ms=1_000,
+    is_negative=True,
+)
+def _(s: Scenario) -> None:
+    _ask(s, "solvency")
+
+
+@QUERIES.case(
+    "an executor challenges the first false result until its assertion is dropped",
+    "W10.4 W13.1 W13.2 W13.3",
+    make=make_secured_genesis,
+    executes=DELTA,
+    challenge_heights=20,
+)
+def _(s: Scenario) -> None:
+    escape(s, PAY)
+    s.advance()
+    _ask(s, "assertion")
+    s.advance()
+    add_assertion(s, get_truth(s))
+    _ask(s, "challenge")
+    for step in (PAY, SEND, PAY):
+        escape(s, step)
+    s.advance(2, restart=True)
+    first, _, last = get_truth(s, 1).results
+    false = add_lie(s, first, Applied(fill(1)), last, segment=1)
+    escape(s, PAY)
+    s.advance(2, restart=True)
+    add_lie(s, Applied(fill(2)), segment=2)
+    _ask(s, "challenge")
+    s.advance()
+    upload(s, make_challenge(s, false, 1))
+    _ask(s, "challenge")
+    _ask(s, "assertion")
+
+
+@QUERIES.case(
+    "an executor cannot challenge an assertion that starts from a false final root",
+    "W13",
+    make=make_secured_genesis,
+    executes=DELTA,
+    is_negative=True,
+)
+def _(s: Scenario) -> None:
+    escape(s, PAY)
+    s.advance(2)
+    add_lie(s, Applied(fill(1)))
+    escape(s, PAY)
+    s.advance(4)
+    add_lie(s, Applied(fill(2)), segment=1)
+    _ask(s, "challenge")
