@@ -99,6 +99,12 @@ class _Answers:
         totals = {each.asset: [str(total) for total in each.subtotals] for each in self._engine.claims.assets}
         return {"is_solvent": not self._engine.insolvency, "totals": totals}
 
+    def answer_own_root(self, height: int) -> Json:
+        return None if (state := self._engine.find_state(self._executes, height)) is None else to_hex(state.root)
+
+    def answer_final_root(self) -> Json:
+        return None if (state := self._engine.find_final_state(self._executes)) is None else to_hex(state.root)
+
     def answer_assertion(self) -> Json:
         context, log = self._engine.make_security_context(self._executes), self._engine.get_step_log(self._executes)
         count = len(context.get_segment(segment := context.progress.asserted).steps)

@@ -488,7 +488,7 @@ def _(s: Scenario) -> None:
 @DIRECTORY.case("verdicts and the roots of a closing block outlast a change of the directory", "A50.1 A8.9 A11.6")
 def _(s: Scenario) -> None:
     register(s, "news", "data")
-    s.hold(within=6, expect="TIMEOUT:delta")
+    s.bundle(put(ALPHA), put(EPSILON), within=6, expect="TIMEOUT:epsilon")
     s.advance(2)
     s.roots(2)
     s.advance(4)

@@ -232,7 +232,9 @@ def _(b: Blocks) -> None:
 
 
 def _make_geth_genesis() -> Genesis:
-    return replace(_make_genesis(), rollups=(samples.GENESIS.get_rollup(samples.GETH),))
+    return replace(
+        _make_genesis(), rollups=(replace(samples.GENESIS.get_rollup(samples.GETH), gas_per_second=4_000_000),)
+    )
 
 
 @_case("an encrypted wrapper needs declared gas and the payer marker", "H5.2 H8.2 A36.2", _make_geth_genesis)

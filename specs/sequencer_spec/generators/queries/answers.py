@@ -72,6 +72,8 @@ DESCRIPTION = """
     - [heartbeat, rollup, height]: whether the next block would admit this heartbeat with enough signatures (A13).
     - [committee, epoch]: the validators hash, or null if the committee has not been elected.
     - [solvency]: for a closing block, `is_solvent` (S6), and by asset the decimal `totals` of each kind of claim.
+    - [own_root, height]: the root of the executor's state at this height, or null if the height is a later one.
+    - [final_root]: the root of the state tree of the executor's validity rollup after its last final step.
     - [assertion]: what the executor asserts at this height on the first segment without an assertion (W10).
     - [challenge]: the `segment` and `index` that the executor challenges, and the `result` that its witness proves.
     Null if it challenges nothing (W13).
@@ -253,6 +255,13 @@ class _Answers:
             for asset, claims in self._state.claims.claims.items()
         }
         return {"is_solvent": self._state.claims.is_solvent, "totals": totals}
+
+    def answer_own_root(self, height: Height) -> Json:
+        return to_hex(compute_state_root(self.blocks[height].states[self._executes])) if height in self.blocks else None
+
+    def answer_final_root(self) -> Json:
+        later = self._state.executed[self._executes][self._state.proven[self._executes].proven_steps :]
+        return to_hex(compute_state_root(later[0].before if later else self._state.states[self._executes]))
 
     def answer_assertion(self) -> Json:
         segment = len(self._state.secured[self._executes].assertions)

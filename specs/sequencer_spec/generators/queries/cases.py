@@ -39,6 +39,7 @@ from sequencer_spec.generators.execution.security.network import (
     upload,
 )
 from sequencer_spec.generators.execution.staking import run
+from sequencer_spec.generators.execution.validity import make_validity_genesis
 from sequencer_spec.generators.execution.wrappers import ONE, TWO, pay
 from sequencer_spec.generators.samples import fill, sign_as_sender
 from sequencer_spec.types.control import MineItems, Trigger
@@ -92,6 +93,18 @@ def _(s: Scenario) -> None:
     s.roots(1)
     for namespace in (0, ALPHA, DELTA):
         _ask(s, "state", namespace, "kv/b")
+    for height in (1, 2, 3):
+        _ask(s, "own_root", height)
+
+
+@QUERIES.case(
+    "the state that provers start from has no unproven step", "Z9", make=make_validity_genesis, executes=DELTA
+)
+def _(s: Scenario) -> None:
+    _ask(s, "final_root")
+    s.advance()
+    escape(s, PAY)
+    _ask(s, "final_root")
 
 
 @QUERIES.case(
