@@ -97,6 +97,9 @@ export class LightClient {
     const slot = `${epoch}/${height}`;
     const known = this.#certificates.get(slot) ?? certificate;
     if (known.digest !== certificate.digest) throw new ForkError(height, listForkEvidence(members, known, certificate));
+    // The certificate of a trusted or old closing block is not among the remembered ones.
+    const isRival = height === end?.closing.height && certificate.digest !== hashCommitment(end.closing);
+    ensure(!isRival, `the certificate contradicts the end of epoch ${epoch}`);
     this.#certificates.set(slot, known);
     if (this.#certificates.size > MAX_CERTIFICATES) this.#certificates.delete(this.#certificates.keys().next().value!);
     if (signed.timeMs > this.#newestTimeMs) this.#newestTimeMs = signed.timeMs;

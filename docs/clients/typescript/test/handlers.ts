@@ -59,7 +59,7 @@ const verifier =
     try {
       return { valid: true, ...verify(input) };
     } catch (error) {
-      const refusals = [MalformedError, VerificationError, TrustExpiredError];
+      const refusals = [MalformedError, VerificationError, ForkError, TrustExpiredError];
       if (refusals.some((type) => error instanceof type)) return { valid: false };
       throw error;
     }
