@@ -12,11 +12,12 @@ from bisect import bisect
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
-from functools import partial
+from functools import cache, partial
 from importlib import import_module
 from itertools import accumulate
 from pathlib import Path
 from types import CodeType, FunctionType
+from typing import Any
 
 import sequencer
 from scripts.mutation.operators import HOOKS_NAME, Hooks, Mutant, compile_mutants
@@ -53,8 +54,9 @@ def run_mutants(mutants: Sequence[Mutant], files: Sequence[VectorFile], max_seco
     numbers = {mutant: number for number, mutant in enumerate(mutants)}
     patches = _compile_patches(numbers)
     checks = [bind_vector(file.handler, case, call_node_handler) for file in files for case in file.cases]
+    caches = _list_caches()
     gc.freeze()  # A collection in a child would otherwise copy every page.
-    seconds, reaching = _run_controls(checks, patches)
+    seconds, reaching = _run_controls(checks, patches, caches)
     for module, patch in patches.items():
         useful: set[int] = set()
         for mutant in (mutant for mutant in mutants if mutant.module == module):
@@ -103,8 +105,19 @@ def _install(patch: dict[FunctionType, CodeType], switch: Callable[[int], object
         function.__code__ = code
 
 
+def _list_caches() -> list[Any]:
+    """Return the functions of the node that `functools.cache` wraps."""
+    kind = type(cache(int))
+    wrapped = [each for each in gc.get_objects() if type(each) is kind and each.cache_info().maxsize is None]
+    return [each for each in wrapped if each.__module__.startswith("sequencer.")]
+
+
+def _count_entries(caches: list[Any]) -> int:
+    return sum(each.cache_info().currsize for each in caches)
+
+
 def _run_controls(
-    checks: list[Check], patches: dict[str, dict[FunctionType, CodeType]]
+    checks: list[Check], patches: dict[str, dict[FunctionType, CodeType]], caches: list[Any]
 ) -> tuple[list[float], defaultdict[int, list[int]]]:
     """Return the CPU time of each case, and by mutant the indices of the cases in which it would take effect."""
     receiver, sender = _FORK.Pipe(duplex=False)
@@ -113,10 +126,16 @@ def _run_controls(
         reached: set[int] = set()
         for patch in patches.values():
             _install(patch, reached.add)
+        cached: set[int] = set()
         for check in checks:
             reached.clear()
-            started = time.process_time()
-            sender.send((run_check(check), time.process_time() - started, reached))
+            started, size = time.process_time(), _count_entries(caches)
+            result, seconds, first = run_check(check), time.process_time() - started, set(reached)
+            if _count_entries(caches) != size:  # What a second run no longer reaches can affect any later case.
+                reached.clear()
+                run_check(check)
+                cached |= first - reached
+            sender.send((result, seconds, first | cached))
 
     process = _FORK.Process(target=run, daemon=True)
     process.start()

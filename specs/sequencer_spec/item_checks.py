@@ -254,10 +254,10 @@ def check_bundle(bundle: Bundle, genesis: Genesis) -> None:
 def _check_secured_legs(bundle: Bundle, genesis: Genesis) -> None:
     """W3."""
     secured = genesis.secured_rollups
-    for leg in bundle.legs:
+    for index, leg in enumerate(bundle.legs):
         check(leg.rollup not in secured or all(each.name != "burn" for each in leg.operations), Reason.NOT_FINAL)
-        sources = {bundle.legs[each.leg].rollup for each in leg.references} - {leg.rollup}
-        check(secured.isdisjoint(sources), Reason.NOT_FINAL)
+        users = {other.rollup for other in bundle.legs for each in other.references if each.leg == index}
+        check(leg.rollup not in secured or users <= {leg.rollup}, Reason.NOT_FINAL)
         if leg.rollup in secured and genesis.get_rollup(leg.rollup).security is Security.VALIDITY:
             _check_payment(bundle, leg)
     if secured and any(leg.gas for leg in bundle.legs):

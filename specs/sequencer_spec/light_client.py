@@ -48,6 +48,8 @@ class LightClient:
         start, end = self._closing.get(epoch - 1), self._closing.get(epoch)
         require(start is None or start.height < certificate.height, "the height must be above the epoch's start")
         require(end is None or certificate.height <= end.height, "the height must not be above the epoch's end")
+        if end is not None and certificate.height == end.height:
+            require(certificate.digest == end.digest, "the certificate must not contradict the epoch's end (E12)")
         if self.now_ms is None or self.genesis.time_ms <= DEVELOPMENT_TIME_MS:
             return
         if end is not None:

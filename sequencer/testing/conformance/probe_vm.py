@@ -31,11 +31,23 @@ def _output(context: LegContext, arguments: tuple[Any, ...]) -> None:
     context.outputs.update({f"{prefix}{index}": 1 for index in range(count)})
 
 
+def _total(context: LegContext, arguments: tuple[Any, ...]) -> None:
+    context.outputs["value"] = sum(arguments) - 1
+
+
 def _follow(context: LegContext, arguments: tuple[Any, ...]) -> None:
     context.set(f"kv/{context.get_amount(arguments[0])}", 1)
 
 
-_OPERATIONS = {"crash": _crash, "refuse": _refuse, "write": _write, "pad": _pad, "output": _output, "follow": _follow}
+_OPERATIONS = {
+    "crash": _crash,
+    "refuse": _refuse,
+    "write": _write,
+    "pad": _pad,
+    "output": _output,
+    "total": _total,
+    "follow": _follow,
+}
 PROBE = VMDefinition(
     operations={**BUILTIN_VMS["transfer"].operations, **_OPERATIONS}, dynamic_operations=("write", "pad")
 )

@@ -57,17 +57,19 @@ def is_valid_write(key: str, value: int | bytes) -> bool:
         return False
     if isinstance(value, int):
         return 0 <= value <= U64_MAX
-    return len(value) <= MAX_VALUE_BYTES and not key.startswith(("balance/", "pool/"))
+    return type(value) is bytes and len(value) <= MAX_VALUE_BYTES and not key.startswith(("balance/", "pool/"))
 
 
 def sum_assets(entries: State) -> Counter[str]:
-    """Return the amount of each asset in the balances and pools among the entries (A40)."""
+    """Return the amount of each asset in the balances, pools and withdrawn totals among the entries (A40)."""
     totals: Counter[str] = Counter()
     for key, value in entries.items():
         if isinstance(value, int) and key.startswith("balance/"):
             totals[key.split("/")[1]] += value
         elif isinstance(value, int) and key.startswith("pool/"):
             totals[key.split("/")[-1]] += value
+        elif isinstance(value, int) and key.startswith("withdrawn/"):
+            totals["eth"] += value
     return totals
 
 

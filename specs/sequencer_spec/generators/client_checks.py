@@ -285,6 +285,7 @@ def _list_committee_cases() -> list[Case]:
             "A next committee with another encryption key",
             give(1, recent, validators=put(following.validators, [4, 6], b"\2")),
         ),
+        ("A next committee from a height outside its epoch", give(1, replace(recent, height=5))),
         ("A next committee without a quorum", give(1, recent, signers=(0, 1))),
         ("A next committee from a block that is too old", give(1, replace(recent, time_ms=now_ms - 120_001))),
         ("A next committee whose own epoch is known to have ended", give(3, recent)),

@@ -144,18 +144,25 @@ def _list_object_cases() -> list[Case]:
 
     references, read = (Operation("put", (OutputReference(0, "a"),) * 8),) * 4, AccessMode.READ
     no = {"verdict": Verdict.NO, "reason": "TOO_LOW@legs[1].conditions[0]"}
+    zero = fill(0), SIGNATURE
     legs, attestations = "objects#leg", "objects#verdictattestation"
     valid = [
         ("The largest integer", "1 2", operation(U64_MAX)),
         ("An operation with arguments of the largest sizes", "2", operation("é" * 64, bytes(1_024), *range(6))),
         ("A text that starts with a byte order mark", "1 2", operation("\ufeffa")),
         ("A leg with 32 references", legs, leg(*references)),
+        ("A leg with 32 references in five operations", legs, leg(*references, Operation("put", ()))),
         ("A leg with an access set", legs, leg(access=(("B", read), ("a", AccessMode.WRITE)))),
         ("A batch header", "objects#batchheader", ("BatchHeader", BATCH.header)),
         ("A block header with flags 15", "objects#blockheader", ("BlockHeader", replace(HEADER, flags=15))),
         ("A commitment", "objects#commitment", ("Commitment", COMMITMENT)),
         ("A YES with outputs", attestations, verdict(outputs=((0, "b", 1), (1, "a", 0)))),
         ("A NO with a reason", attestations, verdict(**no)),
+        (
+            "A nullify and a finalize vote for the zero digest",
+            "K3",
+            ("Offence", ConsensusOffence(fill(1), 3, 0, 7, zero, zero)),
+        ),
         ("An assertion", "objects#assertion", assertion(Applied(fill(2), samples.TRANSFER), Void(fill(3)))),
     ]
     invalid = [
@@ -283,6 +290,17 @@ def _list_genesis_cases() -> list[Case]:
         ("A genesis with allowed validators", "17", replace(GENESIS, allowed_validators=(fill(1), fill(2)))),
         ("A genesis with an L1", "16", with_l1(*addresses)),
         ("A validator with its own stake account", "objects#validator", validator(account=fill(7))),
+        (
+            "A pace of twice the base timeout, which is also the longest",
+            "14",
+            parameters(pace_ms=600, max_view_timeout_ms=300),
+        ),
+        ("A validator's account with a seat of an attested rollup", "22", rollup(external, executors=(seated,))),
+        (
+            "A committee whose faulty leaders have exactly F",
+            "A21",
+            replace(GENESIS, validators=samples.list_validators(2, 1, 1, 1, 1, 1)),
+        ),
         ("A committee of ten", "A21", replace(GENESIS, validators=samples.list_validators(*[1] * 10))),
         (
             "A committee with unequal powers",
@@ -329,6 +347,14 @@ def _list_genesis_cases() -> list[Case]:
         ("A validity rollup with the VM amm", "21", secure(security=Security.VALIDITY, vm="amm")),
         ("A validity rollup with a plug-in", "21", secure(security=Security.VALIDITY, plugin=Plugin("1.0", True))),
         ("A validator's account with a seat of a secured rollup", "22 W1.1", secure(executors=(seated,))),
+        (
+            "A separate stake account with such a seat",
+            "22",
+            replace(validator(account=executors[0].public_key), rollups=secure().rollups),
+        ),
+        ("An executor's key of small order", "8", with_second_external((1).to_bytes(32, "little"))),
+        ("A standard state with an amount", "objects#genesis", replace(GENESIS, ethereum_state=(("c/0", 1),))),
+        ("A name of 33 characters in 66 bytes", "objects#genesis", replace(GENESIS, name="é" * 33)),
         ("A challenge window of no heights", "14", parameters(challenge_heights=0)),
         ("Another signature scheme", "13", replace(GENESIS, scheme="ed25519-zip215")),
         ("A state quota above 1 TiB", "18", replace(GENESIS, rollups=oversized)),
@@ -432,7 +458,13 @@ def _list_message_cases() -> list[Case]:
     only_shares = messages.SyncResponse((), None, 1, 9, None, messages.BlockShares(9, (ValidatorShares(1, bytes(97)),)))
     valid.append(("A sync response with only the shares of a block", "H10", send(only_shares)))
     valid.append(("A block with shares of validator 127", "H10", sync(ValidatorShares(127, bytes(97)))))
+    valid.append(("A request for one batch", rule, send(messages.GetBatches(1, BATCH.digest, 1, 1))))
+    valid.append(("A signed nullify vote", rule, send(SignedDigest(3, 0, 1, 2, fill(0), SIGNATURE))))
     violations = {
+        "A signed nullify vote with a block digest": send(SignedDigest(3, 0, 1, 2, fill(1), SIGNATURE)),
+        "A request for the batch at position 0": send(messages.GetBatches(1, BATCH.digest, 0, 1)),
+        "A request for descending positions": send(messages.GetBatches(1, BATCH.digest, 2, 1)),
+        "A request for descending views": send(messages.GetCertificates(2, 1)),
         "A block with shares of validator 128": sync(ValidatorShares(128, bytes(97))),
         "A block with the shares of 129 validators": sync(*[ValidatorShares(0, b"")] * 129),
         "The unknown number 19": ("data", (19, ())),

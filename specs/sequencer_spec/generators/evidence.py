@@ -3,7 +3,7 @@
 from dataclasses import replace
 from typing import Any
 
-from sequencer_spec.encoding import encode
+from sequencer_spec.encoding import decode_value, encode
 from sequencer_spec.evidence import (
     Equivocation,
     Evidence,
@@ -75,10 +75,21 @@ def _list_cases() -> list[Case]:
         ("A proposal that advances a tip by five batches", "X7 9", _propose(Tip(10, fill(3)))),
         ("A batch that declares more than the limit", "X7 10", _sign_batch(MAX_BATCH_BYTES + 1, b"")),
         ("A batch that misstates its size", "X7 12 13", _sign_batch(MAX_BATCH_BYTES, b"abc")),
+        ("A misstated batch of the greatest size", "X7 11", _sign_batch(3, bytes(MAX_BATCH_BYTES))),
+        ("A nullify vote with a finalize vote for the zero digest", "X3 5", _equivocate(3, 0, 0)),
         ("A batch that understates its size", "X7 12 13", _sign_batch(2, b"abc")),
     ]
     invalid = [
         ("A file with a trailing byte", "1", encode(double) + b"\0"),
+        ("A file that is a number", "1", 1),
+        ("A file that is an empty array", "1", ()),
+        ("A file of another format", "1", ("other", *decode_value(encode(double))[1:])),
+        ("A file with a long array header", "1", b"\xdc\0" + bytes([encode(double)[0] & 15]) + encode(double)[1:]),
+        (
+            "A proposal and a parent with three tips",
+            "8",
+            _propose(backwards, 3, base=replace(PARENT, cut=PARENT.cut[:3])),
+        ),
         ("A file of kind 8", "1", replace(double, rule=8)),
         ("An invalid object of signature kind 2", "1", _propose(backwards, kind=2)),
         ("An equivocation in epoch 2", "2", _equivocate(1, epoch=2)),

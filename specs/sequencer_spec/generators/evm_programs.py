@@ -4,6 +4,7 @@ A *marker* is a storage slot that only one leg writes, so that the state shows w
 """
 
 import eth_abi.abi
+from eth_hash.auto import keccak
 
 from sequencer_spec.ethereum import Transaction
 from sequencer_spec.evm_calls import CALLS_ADDRESS, COLD_GAS, FIRST_WRITE_GAS, SWITCH_ADDRESS
@@ -66,7 +67,7 @@ def run_program(evm: EvmRollup, leg: Transaction) -> CodeResult:
     gas = leg.gas - leg.intrinsic_gas
     if leg.to == CALLS_ADDRESS:
         return _run_relay(evm, leg, gas)
-    if leg.to == MAILBOX_ADDRESS:
+    if leg.to == MAILBOX_ADDRESS or evm.get_account(leg.to).code_hash == keccak(PROGRAMS[MAILBOX_ADDRESS]):
         size = len(leg.data) - 64
         words = (size + 31) // 32
         log = Log(leg.to, (leg.data[:32], leg.data[32:64]), leg.data[64:])

@@ -71,6 +71,8 @@ def _list_cases() -> list[Case]:
     late_start = h.end(2, time_ms=START_MS + 2 * PERIOD_MS)
     other_members = replace(third, next_validators=first.next_validators)
     foreign, unclosed = h.commit(2, 30, genesis_hash=fill(9)), h.end(2, claims_root=fill(0))
+    closing = h.end(1, time_ms=second.commitment.time_ms, batch_root=FIRST.batch_root, outcome_root=FIRST.outcome_root)
+    stranger = replace(old, validators_hash=fill(9))
     naturalized = h.commit(3, 31, parent=foreign.digest)
     valid = [
         ("A receipt of epoch 1 without any change", "E8.2", h.ask([], old)),
@@ -79,6 +81,7 @@ def _list_cases() -> list[Case]:
         ("A receipt whose chain starts in the previous epoch", "E8.2", h.ask(changes, *crossing)),
         ("A history just before the genesis expires", "E9.1", h.ask(changes, new, now_ms=genesis_expiry - 1)),
         ("A receipt just before its committee expires", "E9.1", h.ask([third], new, trust=third, now_ms=expiry - 1)),
+        ("A receipt of a closing block", "E8.3", h.ask([first, closing], closing.commitment)),
         ("An old development network", "E9.1", seeded.ask(seeded.changes, seeded.commit(3, 35))),
         ("A history after a trusted epoch", "E10.1 E10.2", h.ask([second, third], new, trust=second)),
     ]
@@ -92,6 +95,14 @@ def _list_cases() -> list[Case]:
             "E8.2",
             h.ask(changes, replace(earlier, parent=fill(9)), crossing[1]),
         ),
+        (
+            "A chain that starts with another committee of its epoch",
+            "E8.2",
+            h.ask(changes, stranger, h.commit(1, 16, parent=stranger.digest)),
+        ),
+        ("A receipt that contradicts a closing block", "E12.1", h.ask(changes, h.commit(1, 20))),
+        ("A receipt that contradicts the trusted block", "E12.1", h.ask([second], h.commit(1, 20), trust=second)),
+        ("A history that starts with the second epoch", "E8.1", h.ask([second], old)),
         ("A receipt above its epoch's closing block", "E8.3", h.ask(changes, h.commit(1, 21))),
         ("A receipt at the previous epoch's closing height", "E8.3", h.ask(changes, h.commit(3, 30))),
         ("A history once the genesis has expired", "E9.1", h.ask(changes, new, now_ms=genesis_expiry)),

@@ -14,6 +14,7 @@ PLUGIN_DESCRIPTION = """
     - `write(key, value)` writes without any check of its own. The VM cannot determine its keys.
     - `pad(length, ...)` writes that many zero bytes to kv/0, kv/1 and so on. The VM cannot determine its keys.
     - `output(prefix, count)` outputs 1 under the prefix followed by each decimal number below the count.
+    - `total(amount, ...)` outputs their sum minus 1 as `value`, even if that is not a u64.
     - `follow(key)` reads an amount n and writes 1 to kv/<n>. It implies reading the key and writing kv/1.
     """
 
@@ -39,6 +40,10 @@ def _output(view: LegView, prefix: str, count: int) -> None:
     view.outputs |= {f"{prefix}{index}": 1 for index in range(count)}
 
 
+def _total(view: LegView, *amounts: int) -> None:
+    view.outputs["value"] = sum(amounts) - 1
+
+
 def _follow(view: LegView, key: str) -> None:
     view.write(f"kv/{view.amount(key)}", 1)
 
@@ -52,6 +57,7 @@ PLUGIN_VMS = {
             "write": _write,
             "pad": _pad,
             "output": _output,
+            "total": _total,
             "follow": _follow,
         },
         implied_keys={"follow": lambda key: [(key, AccessMode.READ), ("kv/1", AccessMode.WRITE)]},

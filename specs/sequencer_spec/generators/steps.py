@@ -6,19 +6,24 @@ from hashlib import sha256
 from itertools import count, islice
 from typing import Any
 
+import rlp
+from eth_hash.auto import keccak
+
 from sequencer_spec.encoding import U64_MAX, decode, encode
+from sequencer_spec.evm_blocks import decode_header
+from sequencer_spec.evm_mailbox import MAILBOX_ADDRESS
 from sequencer_spec.execution.claims import GWEI, WITHDRAWALS_ADDRESS
 from sequencer_spec.execution.evm.rollup import Account, make_evm_rollup
 from sequencer_spec.execution.evm.transactions import CodeResult, RunCode
 from sequencer_spec.execution.rollup_table import RollupTable
 from sequencer_spec.execution.security.evm_steps import run_evm_step
-from sequencer_spec.execution.security.steps import StepRun, run_step
+from sequencer_spec.execution.security.steps import WITHDRAWAL_TOPIC, StepRun, run_step
 from sequencer_spec.execution.security.witness import MAX_LOAD, MAX_WITNESS_SIZE, PartialTree, measure_nodes
 from sequencer_spec.execution.vm import State
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
 from sequencer_spec.generators.code_results import CODE_DESCRIPTION, read_results, record_results, render_results
-from sequencer_spec.generators.evm_programs import MARKER_CONTRACT, run_program
+from sequencer_spec.generators.evm_programs import MARKER_CONTRACT, PROGRAMS, run_program
 from sequencer_spec.generators.execution.network import balance
 from sequencer_spec.generators.execution.scenario import leg, op, ref
 from sequencer_spec.generators.execution.security.network import make_secured_genesis
@@ -167,6 +172,12 @@ def _list_update_cases() -> Iterator[Case]:
         ("A ninth entry splits a bucket", _make_step(_on_secured(op("set", "kv/a", 1))), dict.fromkeys(keys[:8], 1)),
         ("A deletion that collapses a branch loads all its children", deletion, few_children),
         ("A deletion loads children only until they have nine entries", deletion, larger),
+        ("A deletion that leaves eight children joins them", deletion, {each[0]: 1 for each in by_digit[:9]}),
+        (
+            "A deletion beside a branch joins nothing",
+            deletion,
+            dict.fromkeys((*max(by_digit[:5], key=len), by_digit[5][0]), 1),
+        ),
         ("A deletion that leaves nine children loads no other", deletion, many_children),
         (
             "The deletion of an absent key loads children too",
@@ -199,6 +210,7 @@ def _list_witness_cases() -> Iterator[Case]:
     elsewhere = next(key for key in _STATE if get_digit(key, 0) != get_digit("kv/0", 0))
     for subject, nodes in {
         "an unknown tag": [Tag.STATE_KEY.value + encode([("kv/0", 1)])],
+        "an unknown tag and the size of a branch": [bytes(len(Tag.STATE_NODE.value) + 512)],
         "a short branch": [Tag.STATE_NODE.value + bytes(511)],
         "a branch at depth 64": _stack_branches(65),
         "an empty bucket": [_make_bucket()],
@@ -289,7 +301,38 @@ def _list_evm_cases() -> Iterator[Case]:
         ("A malformed head makes the step void", "W9.6", transact(), {"head": b"x"}, "VM_ERROR"),
         ("A long block hash makes the step void", "W9.6", transact(), {"h/0": bytes(33)}, "VM_ERROR"),
     ]
+    head = decode_header(bytes(state["head"]))
+    false_fields: dict[str, Any] = {"number": 2**63, "timestamp": 2**63, "gas_limit": 2**63, "gas_used": b"\0"}
+    for name, value in (false_fields | {"coinbase": []}).items():
+        changes: State = {"head": rlp.encode(head._replace(**{name: value}))}
+        rows.append((f"A head with an invalid {name} makes the step void", "W9.6", transact(), changes, "VM_ERROR"))
+    for name, code in (("too long", b"\xef\1\0" + bytes(21)), ("of another prefix", bytes(23))):
+        changes = {sender: Account(0, 10**18, keccak(code)).to_bytes(), f"c/{keccak(code).hex()}/0": code}
+        rows.append((f"A sender whose delegation is {name} is a contract", "W9.6", transact(), changes, invalid))
+    for name, payee in (("zero", bytes(32)), ("a word that is no address", samples.fill(1))):
+        step = transact(to=WITHDRAWALS_ADDRESS, value=10**6 * GWEI, data=payee)
+        rows.append((f"A logged withdrawal to {name} is void", "W9.6", step, {}, "VM_ERROR"))
+    imitation = transact(to=MAILBOX_ADDRESS, data=WITHDRAWAL_TOPIC + bytes(32))
+    rows.append(("Another contract's log is no withdrawal", "W9.5", imitation, {}, ""))
+    rows.append(
+        (
+            "A code chunk that is an integer makes the step void",
+            "W9.6",
+            imitation,
+            {f"c/{keccak(PROGRAMS[MAILBOX_ADDRESS]).hex()}/0": 1},
+            "VM_ERROR",
+        )
+    )
+    rows.append(("A transaction below the base fee is void", "W9.6", transact(max_fee=1), {}, invalid))
     yield from (make(*row) for row in rows)
+    # A false state can give the contract any code. This one has the mailbox's, which logs two topics.
+    logger = {f"a/{WITHDRAWALS_ADDRESS.hex()}": state[f"a/{MAILBOX_ADDRESS.hex()}"]}
+    for name, topic, expect in (
+        ("another topic is ignored", bytes(32), ""),
+        ("no payee is void", WITHDRAWAL_TOPIC, "VM_ERROR"),
+    ):
+        step = transact(to=WITHDRAWALS_ADDRESS, data=topic + bytes(64))
+        yield make(f"A log of the withdrawal contract with {name}", "W9.5", step, logger, expect)
     yield make("A witness of a transaction without its last node is invalid", "W9.2", transact(), {}, "invalid", False)
 
 

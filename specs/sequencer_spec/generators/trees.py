@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import replace
 
+from sequencer_spec.claims import Claim, ClaimKind, encode_pages
 from sequencer_spec.encoding import U64_MAX, decode, require
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
 from sequencer_spec.generators.samples import fill, list_validity_cases, report_validity, to_wire
@@ -131,7 +132,71 @@ def _list_tree_proof_cases() -> list[Case]:
     )
 
 
+def _update_state(given: Json) -> Json:
+    state: dict[str, int] = {}
+    versions = []
+    for writes in given["updates"]:
+        changed = sorted(key for key, value in writes.items() if value != state.get(key, 0))
+        state = {key: value for key, value in (state | writes).items() if value}
+        versions.append({"root": to_hex(compute_state_root(state)), "changed": changed})
+    return {"versions": versions}
+
+
+def _list_state_updates() -> list[Case]:
+    keys = list(_make_state(400))
+    deep, other = ([key for key in keys if get_digit(key, 0) == digit][:12] for digit in (1, 2))
+    histories = {
+        "A bucket splits at nine entries and joins at eight": [(keys[:8], 1), (keys[:9], 1), (keys[:1], 0)],
+        "A branch with a branch below it stays": [([*deep, other[0]], 1), (other[:1], 0), (deep[:4], 0), (deep, 0)],
+        "A large state grows, changes and shrinks": [(keys[:150], 1), (keys[140:170], 2), ([], 1), (keys[8:170], 0)],
+    }
+    return [
+        Case(name, "objects#state-tree", {"updates": [dict.fromkeys(*update) for update in updates]})
+        for name, updates in histories.items()
+    ]
+
+
+def _update_claims(given: Json) -> Json:
+    amounts: dict[bytes, bytes] = {}
+    versions = []
+    for changes in given["updates"]:
+        amounts |= {each[:53]: each[53:] for each in map(from_hex, changes)}
+        kept = sorted((head, int.from_bytes(amount)) for head, amount in amounts.items() if amount)
+        root, pages = encode_pages([Claim(ClaimKind(head[0]), head[1:33], head[33:], amount) for head, amount in kept])
+        index = {f"page/eth/{path}": page for path, page in pages.items() if page}
+        versions.append({"root": to_hex(root.digest), "index_root": to_hex(compute_state_root(index))})
+    return {"versions": versions}
+
+
+def _list_claim_updates() -> list[Case]:
+    claims = [Claim(ClaimKind.BALANCE, fill(i), fill(i)[:20], i).to_bytes() for i in range(1, 31)]
+    removals = [each[:53] for each in claims]
+    histories = {
+        "A page splits at 15 claims and joins at 14": [claims[:14], claims[14:15], removals[:1]],
+        "A branch forgets a child that becomes empty": [claims, removals[:15], removals[15:]],
+    }
+    return [
+        Case(name, "S11", {"updates": [[*map(to_hex, update)] for update in updates]})
+        for name, updates in histories.items()
+    ]
+
+
 HANDLERS = [
+    Handler(
+        "state_tree_updates",
+        """Apply updates in turn to an empty state. Input: {updates (each has amounts by key, where 0 deletes)}.
+        Output: {versions: [{root, changed (the sorted keys whose values differ from the previous version's)}]}.""",
+        _update_state,
+        _list_state_updates,
+    ),
+    Handler(
+        "sum_tree_updates",
+        """Apply updates in turn to the empty sum tree of the asset eth (S11). Input: {updates}. Each lists claims as a
+        page stores them. One without its amount removes the claim.
+        Output: {versions: [{root, index_root (the state root of the tree's pages alone)}]}.""",
+        _update_claims,
+        _list_claim_updates,
+    ),
     Handler(
         "merkle_list",
         """Build a Merkle list (objects.md, "Merkle lists").

@@ -4,9 +4,9 @@ import enum
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
-from typing import Annotated, TypeAlias
+from typing import Annotated, NamedTuple, TypeAlias
 
-from sequencer_spec.encoding import U32_MAX, U64, Pattern, Range, encode, is_ascending, require
+from sequencer_spec.encoding import U32_MAX, U64, Pattern, Range, decode, encode, is_ascending, require
 from sequencer_spec.hashing import ZERO_DIGEST, Tag, hash_tagged
 from sequencer_spec.signatures import SCHEME, is_valid_public_key
 from sequencer_spec.types.block import BlockHeader, Tip
@@ -154,6 +154,15 @@ class RegistrationRules:
         require(is_ascending(self.call_groups), "open call groups must be strictly ascending")
 
 
+class Pin(NamedTuple):
+    """The block of another chain from which a rollup is forked (A56)."""
+
+    chain_id: U64
+    number: Annotated[int, Range(0, 2**53)]
+    hash: Digest
+    timestamp: Annotated[int, Range(0, 2**40)]
+
+
 @dataclass(frozen=True)
 class Predecessor:
     """The block after which a continuation resumes (U3)."""
@@ -211,6 +220,14 @@ class Genesis:
             addresses = [validator.l1_address for validator in self.validators]
             require(all(len(address) == 20 for address in addresses), "every validator needs an L1 address")
             require(_are_distinct(addresses), "L1 addresses must be distinct")
+        require(not self.pins or (self.l1 is None and self.predecessor is None), "a fork has no L1 or predecessor")
+
+    @property
+    def pins(self) -> dict[RollupId, Pin]:
+        """The pin of each forked rollup (A56)."""
+        evms = [each for each in self.rollups if self.is_development and each.vm == EVM_VM and not each.executors]
+        values = {each.id: dict(each.state).get("pin") for each in evms}
+        return {rollup: decode(value, Pin) for rollup, value in values.items() if isinstance(value, bytes)}
 
     @cached_property
     def hash(self) -> Digest:

@@ -10,6 +10,7 @@ from sequencer.protocol.codec import decode, encode
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import DecodeError, PeerError, VerificationError
 from sequencer.protocol.light import LightClient, TrustedEpoch, TrustExpiredError, verify_receipt, verify_trusted
+from sequencer.protocol.light.client import ForkError
 from sequencer.protocol.light.follower import CommitteeFollower
 from sequencer.testing.conformance.vectors import Json, from_hex
 
@@ -40,7 +41,7 @@ def _verify_with_light_client(given: Json) -> Json:
         for change in given["changes"]:
             light.apply(decode(from_hex(change), EpochChange, "changes"), now_ms)
         receipt = verify_trusted(verify_receipt, from_hex(given["receipt"]), light, now_ms)
-    except (DecodeError, VerificationError, TrustExpiredError):
+    except (DecodeError, VerificationError, TrustExpiredError, ForkError):
         return {"valid": False}
     return {"valid": True, "height": str(receipt.height), "epoch": receipt.certificate.epoch}
 

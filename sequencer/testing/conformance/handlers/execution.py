@@ -222,6 +222,7 @@ _SUBJECTS = (
     "fees",
     "prices",
     "inbox",
+    "legs",
     "limits",
     "transfers",
     "operations",

@@ -21,15 +21,15 @@ from sequencer.protocol.crypto.signatures import Ed25519Signer, verify_ed25519
 from sequencer.protocol.errors import DecodeError, PeerError, VerificationError
 from sequencer.protocol.ethereum.binding import compute_binding
 from sequencer.protocol.ethereum.transaction import Transaction
-from sequencer.protocol.host.peer_messages import Stream, decode_message
+from sequencer.protocol.host.peer_messages import Stream, decode_message, encode_message
 from sequencer.protocol.items.accusation import Offence
 from sequencer.protocol.items.attestation import Attestation
 from sequencer.protocol.items.bundle import Bundle, Leg, Operation
-from sequencer.protocol.items.evm_bundle import EvmBundle, EvmCondition, EvmConditionKind, hash_conditions
+from sequencer.protocol.items.evm_bundle import EvmCondition, EvmConditionKind, hash_conditions
 from sequencer.protocol.items.inbox import InboxBody, InboxRange, cut_ranges
-from sequencer.protocol.items.item import CheckedItem, SignedBundle, check_item, compute_item_id, get_item_kind
+from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.leaves import MerklePath
-from sequencer.protocol.items.outcome import OutcomeLeaf, Rejection
+from sequencer.protocol.items.outcome import OutcomeLeaf
 from sequencer.protocol.items.steps import Step
 from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.light.data import verify_data
@@ -212,18 +212,9 @@ def _describe_genesis(given: Json) -> Json:
 
 
 def _decode_message(given: Json) -> Json:
-    return {"message": type(decode_message(from_hex(given["bytes"]), Stream(given["stream"]))).__name__}
-
-
-def _check_item(given: Json) -> Json:
-    item = from_hex(given["item"])
-    checked = check_item(item, _read_genesis(given).item_rules, verify_ed25519)
-    return {
-        "reason": checked.reason.value if isinstance(checked, Rejection) else None,
-        "kind": int(get_item_kind(checked)),
-        "item_id": to_hex(compute_item_id(item, checked)),
-        "legs": [{"rollup": rollup, "digest": to_hex(digest)} for rollup, digest in _list_legs(checked)],
-    }
+    message = decode_message(data := from_hex(given["bytes"]), Stream(given["stream"]))
+    assert encode_message(message) == data
+    return {"message": type(message).__name__}
 
 
 def _cut_ranges(given: Json) -> Json:
@@ -241,16 +232,6 @@ def _cut_ranges(given: Json) -> Json:
             for inbox_range in cut_ranges(block)
         ]
     }
-
-
-def _list_legs(checked: CheckedItem) -> list[tuple[int, bytes]]:
-    match checked:
-        case SignedBundle(bundle) if not bundle.is_system:
-            return [(leg.rollup, leg.digest) for leg in bundle.legs]
-        case EvmBundle(transactions, rollups):
-            return [(rollup, each.hash) for rollup, each in zip(rollups, transactions, strict=True)]
-        case _:
-            return []
 
 
 _TYPES: dict[str, object] = {
@@ -287,8 +268,6 @@ HANDLERS: dict[str, Callable[[Json], Json]] = {
     "evm_binding": _compute_binding,
     "protocol_signing": _sign_digest,
     "signature_verification": _verify_signature,
-    "item_check": _check_item,
-    "evm_item_check": _check_item,
     "inbox_ranges": _cut_ranges,
     "batch_payload": _read_payload,
     "merkle_list": _build_list,

@@ -127,6 +127,10 @@ def make_evm_rollup(rollup: Rollup, genesis: Genesis) -> EvmRollup:
         extra_data=genesis.network_id[:24] + rollup.chain_id.to_bytes(8),
         base_fee=evm.first_base_fee,
     )
+    if evm.has_controls and genesis.pins:  # A56
+        header = header._replace(timestamp=max(pin.timestamp for pin in genesis.pins.values()))
+    if pin := genesis.pins.get(rollup.id):
+        header = header._replace(parent_hash=pin.hash, number=pin.number + 1, extra_data=b"")
     evm.state |= list_head_entries(header)
     return evm
 

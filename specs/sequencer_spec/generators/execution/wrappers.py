@@ -97,21 +97,21 @@ def publish(s: Scenario, *transactions: Transaction, **options: Any) -> Digest:
     return s.bundle(make_plain_leg(*transactions), **options)
 
 
-def _bind(
-    s: Scenario, *parts: Leg | Transaction, messages: Mapping[int, Sequence[Message]] = {}, until: int = 1_000
+def bind_legs(
+    genesis: Genesis, *parts: Leg | Transaction, messages: Mapping[int, Sequence[Message]] = {}, until: int = 1_000
 ) -> list[Leg]:
     """Return the legs of a wrapper. Their gas leaves out deliveries to the geth rollup."""
     extra = compute_extra([(index, part) for index, part in enumerate(parts) if isinstance(part, Leg)])
     transactions = [part for part in parts if isinstance(part, Transaction)]
-    marker = MARKER_ADDRESS, (compute_binding(s.genesis.network_id, EvmTerms(until), transactions, extra),)
+    marker = MARKER_ADDRESS, (compute_binding(genesis.network_id, EvmTerms(until), transactions, extra),)
     legs = []
     for index, part in enumerate(parts):
         if isinstance(part, Transaction):
             raw = sign_as_sender(replace(part, access_list=(marker,))).raw
-            (rollup,) = (each.id for each in s.state.genesis.rollups if each.chain_id == part.chain_id)
+            (rollup,) = (each.id for each in genesis.rollups if each.chain_id == part.chain_id)
             steps = TimeWindow(0, 1_000 * until + 999), op("transact", part.gas)
             entries = [raw, *map(encode, messages.get(index, ()))]
-            part = leg(rollup, *steps, access={} if rollup in s.state.evms else None, entries=entries)
+            part = leg(rollup, *steps, access=None if genesis.get_rollup(rollup).executors else {}, entries=entries)
         legs.append(part)
     return legs
 
@@ -124,7 +124,7 @@ def _add(s: Scenario, legs: Sequence[Leg], **options: Any) -> Digest:
 def wrap(s: Scenario, *parts: Leg | Transaction, **options: Any) -> Digest:
     """Add a wrapper that is not plain."""
     binding = {name: options.pop(name) for name in ("messages", "until") if name in options}
-    return _add(s, _bind(s, *parts, **binding), **options)
+    return _add(s, bind_legs(s.state.genesis, *parts, **binding), **options)
 
 
 WRAPPERS = Suite(make_ethereum_genesis, executes=REMOTE)
@@ -165,7 +165,7 @@ def _(s: Scenario) -> None:
 
 @WRAPPERS.case("the form and the binding of a wrapper that needs verdicts", "A36.2")
 def _(s: Scenario) -> None:
-    first, second, third = _bind(s, pay(REMOTE), pay(ONE), DECLARED_PUT)
+    first, second, third = bind_legs(s.state.genesis, pay(REMOTE), pay(ONE), DECLARED_PUT)
     for changes in ({"signer": BOB}, {"access": ()}, {"conditions": (TimeWindow(0, 1_000_000),)}):
         _add(s, [replace(first, **changes), second, third], expect="MALFORMED")
     _add(s, [first, replace(second, access=None), third], expect="MALFORMED")
@@ -186,9 +186,9 @@ def _(s: Scenario) -> None:
         wrap(s, *parts, messages=messages, expect="MALFORMED")
     for declared in (many, [many[0], many[0]._replace(payload=b"y")]):
         wrap(s, *reversed(parts), messages={0: declared}, expect="MALFORMED")
-    first, second = _bind(s, *parts, messages={0: [message]})
+    first, second = bind_legs(s.state.genesis, *parts, messages={0: [message]})
     _add(s, [first, replace(second, operations=(op("transact", 170_000),))], expect="PENDING")
-    first, second = _bind(s, *reversed(parts), messages={0: [make_message(REMOTE)]})
+    first, second = bind_legs(s.state.genesis, *reversed(parts), messages={0: [make_message(REMOTE)]})
     _add(s, [first, second], expect="MALFORMED")
     _add(s, [replace(first, operations=(op("transact", 100_000),)), second], expect="PENDING")
 
@@ -232,7 +232,7 @@ def _(s: Scenario) -> None:
 
 @WRAPPERS.case("a committed wrapper is one block, and its transactions cannot commit again", "A47.1 A47.2")
 def _(s: Scenario) -> None:
-    legs = _bind(s, pay(REMOTE), pay(GETH), pay(REMOTE, 1))
+    legs = bind_legs(s.state.genesis, pay(REMOTE), pay(GETH), pay(REMOTE, 1))
     first, second = _add(s, legs), _add(s, legs, expect="NO:remote:NONCE@legs[0]")
     s.advance(restart=True)
     s.yes(first, GETH)

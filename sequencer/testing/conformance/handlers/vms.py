@@ -1,0 +1,76 @@
+"""The handlers for the blocks of geth rollups and the states of forked rollups."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from sequencer.api.encoding import to_hex
+from sequencer.execution.engine.genesis_state import make_genesis_states
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.codec import decode
+from sequencer.protocol.errors import DecodeError
+from sequencer.protocol.ethereum.block import Log
+from sequencer.protocol.ethereum.state import read_bytes, read_head
+from sequencer.protocol.host.execution_api import GethAccount, GethReceipt
+from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.wrapper import read_wrapper
+from sequencer.testing.conformance.vectors import Json, from_hex
+from sequencer.vm.evm.factory import make_rollup_factory
+from sequencer.vm.evm.upstream import NotLoadedError, Upstream
+from sequencer.vm.geth.contents import BlockContents, find_false_yes, judge
+
+
+def _fill_geth_block(given: Json) -> Json:
+    def get_receipt(digest: bytes) -> GethReceipt:
+        if (result := given["results"].get(to_hex(digest))) is None:
+            return GethReceipt(digest, True, ())
+        logs = [Log(from_hex(at), tuple(map(from_hex, topics)), from_hex(data)) for at, topics, data in result["logs"]]
+        return GethReceipt(digest, result["is_success"], tuple(logs), result["output"] and from_hex(result["output"]))
+
+    rollup, senders = given["rollup"], given["senders"].items()
+    accounts = {from_hex(key): GethAccount(nonce, int(wei), has_code) for key, (nonce, wei, has_code) in senders}
+    contents = BlockContents(rollup, accounts, given["base_fee"], given["timestamp"])
+    wrappers = [read_wrapper(decode(from_hex(each), Bundle, "wrappers"), (rollup,)) for each in given["wrappers"]]
+    failures = list(map(contents.add, wrappers))
+    receipts = [get_receipt(each.hash) for each in contents.transactions]
+    admitted = {index: each for index, each in enumerate(wrappers) if not each.is_plain and not failures[index]}
+    for index, wrapper in admitted.items():
+        failures[index] = judge(wrapper, rollup, iter(receipts))
+    return {
+        "reasons": [each.reason if each else "" for each in failures],
+        "transactions": [to_hex(each.hash) for each in receipts],
+        "freezes": find_false_yes(list(admitted.values()), rollup, receipts) is not None,
+    }
+
+
+def _look_up(values: Json, key: str) -> bytes | None:
+    # A node loads code together with its account, and so never records that a part of it is absent.
+    text = values.get(key, None if key.startswith("c/") else "0x")
+    return None if text is None else from_hex(text)
+
+
+def _access_forks(given: Json) -> Json:
+    try:
+        genesis = Genesis.from_bytes(from_hex(given["genesis"]))
+    except DecodeError:
+        return {"valid": False}
+    states, listed = make_genesis_states(genesis), given["upstreams"].items()
+    upstreams = [Upstream(genesis.get_rollup(int(rollup)), partial(_look_up, values)) for rollup, values in listed]
+    journals = {
+        each.id: make_rollup_factory(each, genesis, upstreams=upstreams)(states[each.id]).journal
+        for each in genesis.rollups
+        if each.chain_id
+    }
+    heads, reads = [to_hex(read_head(journal).hash) for journal in journals.values()], list[str | None]()
+    for rollup, key, *written in given["steps"]:
+        if written:
+            journals[rollup].set(key, from_hex(written[0]))
+        try:
+            reads.append(to_hex(read_bytes(journals[rollup], key)))
+        except NotLoadedError:
+            reads.append(None)
+    roots = [to_hex(journal.compute_state().root) for journal in journals.values()]
+    return {"valid": True, "heads": heads, "reads": reads, "roots": roots}
+
+
+HANDLERS = {"geth_block": _fill_geth_block, "evm_forks": _access_forks}

@@ -1,0 +1,77 @@
+"""Vectors for the resources that a bundle uses, and for the prices of state (A3, A54, W4, W15)."""
+
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import replace
+
+from sequencer_spec.encoding import decode
+from sequencer_spec.execution.charges import compute_step_fees, list_paid_uses
+from sequencer_spec.execution.fees import count_excess_bytes, count_work
+from sequencer_spec.execution.genesis import make_genesis_state
+from sequencer_spec.execution.meters import count_use, get_price
+from sequencer_spec.execution.state import Environment
+from sequencer_spec.generators import samples
+from sequencer_spec.generators.case import Case, Handler, Json, from_hex
+from sequencer_spec.generators.execution.scenario import READ, leg, op
+from sequencer_spec.generators.items.limits import ALPHA, BETA, GENESIS, OPTIMISTIC, REMOTE, VALIDITY
+from sequencer_spec.generators.samples import BOB, to_wire
+from sequencer_spec.types.bundle import Bundle, HeightWindow
+
+
+def _measure(given: Json) -> Json:
+    state = make_genesis_state(samples.read_genesis(given), Environment())
+    bundle, uses = decode(from_hex(given["bundle"]), Bundle), Counter[str]()
+    for namespace, resource, amount in list_paid_uses(state, bundle):
+        if resource != "state":
+            uses[f"{namespace}/{resource}"] += amount
+    sizes = {"work": count_work(bundle), "excess_bytes": count_excess_bytes(bundle)}
+    return {**sizes, "uses": uses, "step_fees": sum(compute_step_fees(state, bundle).values())}
+
+
+def _list_bundles() -> Iterator[Case]:
+    unsecured = replace(GENESIS, rollups=GENESIS.rollups[:BETA])
+    dear = replace(GENESIS, parameters=replace(GENESIS.parameters, fee_per_work=32_000))
+    large = leg(ALPHA, HeightWindow(1, 9), *[op("set", "kv/a", bytes(1_024))] * 4, access={"kv/a": READ})
+    sends = leg(ALPHA, *(op("send", each, "usd", BOB, 1) for each in (BETA, OPTIMISTIC, VALIDITY)))
+    wrapped, withdrawal = leg(REMOTE, op("transact", 50_000), entries=[b"?"]), leg(ALPHA, op("withdraw", bytes(20), 1))
+    for name, rules, genesis, legs in (
+        ("Each element of a leg adds to the excess size", "A3", unsecured, [large]),
+        ("An Ethereum leg uses gas at any position", "A54", unsecured, [leg(ALPHA), wrapped]),
+        ("An encrypted bundle uses a decryption", "A54", unsecured, [leg(0, op("decrypt", 9), entries=[bytes(256)])]),
+        ("Each send uses a slot, and one to a secured rollup pays a step fee", "A54 W15", dear, [sends]),
+        ("A withdrawal from another rollup adds no gas to a step", "W4", GENESIS, [withdrawal, leg(OPTIMISTIC)]),
+    ):
+        yield Case(name, rules, {"genesis": to_wire(genesis), "bundle": to_wire(samples.make_bundle(*legs))})
+
+
+def _price_state(given: Json) -> Json:
+    state = make_genesis_state(samples.read_genesis(given), Environment())
+    count_use(state, given["rollup"], "state", given["bytes"])
+    state.block = state.block._replace(time_ms=state.block.time_ms + given["elapsed_ms"])
+    return {"price": str(get_price(state, given["rollup"], "state"))}
+
+
+def _list_quotas() -> Iterator[Case]:
+    for exponent in (20, 25, 40):
+        genesis = replace(GENESIS, rollups=(replace(GENESIS.get_rollup(ALPHA), state_quota=2**exponent),))
+        given = {"genesis": to_wire(genesis), "rollup": ALPHA, "bytes": 2**21, "elapsed_ms": 2_000}
+        yield Case(f"A quota of 2^{exponent} bytes determines the target and the tolerance", "A54", given)
+
+
+HANDLERS = [
+    Handler(
+        "bundle_costs",
+        """Measure a bundle without checking it. Input: {genesis, bundle (without signatures)}, both encoded.
+        Output: {work and excess_bytes (A3), uses, step_fees (their sum, W15)}. uses has what the bundle pays for at
+        admission (A54) under "<namespace>/<resource>", for every resource but state.""",
+        _measure,
+        _list_bundles,
+    ),
+    Handler(
+        "state_price",
+        """Add bytes to the empty state meter of a rollup, and read its price after some time (A54).
+        Input: {genesis (encoded), rollup (its id), bytes, elapsed_ms}. Output: {price (decimal)}.""",
+        _price_state,
+        _list_quotas,
+    ),
+]

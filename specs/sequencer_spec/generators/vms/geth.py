@@ -1,0 +1,123 @@
+"""Vectors for the contents of a geth rollup's block, and for the verdicts on its bundles (A38)."""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from typing import Any
+
+from sequencer_spec.encoding import decode
+from sequencer_spec.ethereum import MIN_BASE_FEE, Transaction
+from sequencer_spec.evm_mailbox import MAILBOX_ADDRESS, Log
+from sequencer_spec.execution.evm.geth_contents import OpenBlock, Sender, Simulated, admit_wrapper, judge_bundle
+from sequencer_spec.generators import samples
+from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
+from sequencer_spec.generators.execution import wrappers
+from sequencer_spec.generators.execution.wrappers import GETH, REMOTE, make_message, pay, send_message, take_message
+from sequencer_spec.types.bundle import Bundle, Leg
+from sequencer_spec.wrappers import COURIER, get_valid_until, list_transactions
+
+_ROLLUPS = tuple(replace(each, state=()) for each in wrappers.make_ethereum_genesis().rollups[-2:])
+_GENESIS = replace(samples.GENESIS, validators=samples.list_validators(1), rollups=_ROLLUPS)
+_REVERT, _HALT, _IMPOSTOR = b"\1" * 20, b"\2" * 20, b"\3" * 20
+"""The cases pretend that these contracts revert with their calldata, halt, and log like the mailbox."""
+
+
+def _run(given: Json) -> Json:
+    genesis = samples.read_genesis(given)
+    senders = {
+        from_hex(key): Sender(nonce, int(wei), has_code) for key, (nonce, wei, has_code) in given["senders"].items()
+    }
+    block = OpenBlock(genesis.get_rollup(given["rollup"]), given["timestamp"], given["base_fee"], senders)
+    results = {
+        from_hex(key): Simulated(
+            each["is_success"],
+            each["output"] and from_hex(each["output"]),
+            [
+                Log(from_hex(address), tuple(map(from_hex, topics)), from_hex(data))
+                for address, topics, data in each["logs"]
+            ],
+        )
+        for key, each in given["results"].items()
+    }
+    reasons, judged = [], []
+    for bundle in (decode(from_hex(each), Bundle) for each in given["wrappers"]):
+        legs, valid_until = list_transactions(bundle, genesis), get_valid_until(bundle)
+        reasons.append(admit_wrapper(block, legs, valid_until))
+        if valid_until and not reasons[-1]:
+            reasons[-1] = judge_bundle(block.rollup, legs, results)
+            judged.append(reasons[-1])
+    transactions = [to_hex(each.hash) for each in block.transactions]
+    return {"reasons": reasons, "transactions": transactions, "freezes": any(judged)}
+
+
+def _simulate(transaction: Transaction) -> Json:
+    to, data = transaction.to, transaction.data
+    log = [to_hex(to), [to_hex(data[:32]), to_hex(data[32:64])], to_hex(data[64:])]
+    logs = [log] if to in (MAILBOX_ADDRESS, _IMPOSTOR) else []
+    return {"is_success": to not in (_REVERT, _HALT), "output": to_hex(data) if to == _REVERT else None, "logs": logs}
+
+
+def _make_case(name: str, codes: str, *wrapped: Sequence[Leg]) -> Case:
+    """`codes` has the code of each wrapper's NO, or a hyphen."""
+    bundles = [samples.make_bundle(*legs) for legs in wrapped]
+    legs = [leg for each in bundles for leg in list_transactions(each, _GENESIS) if leg.rollup == GETH]
+    alice, carol = (to_hex(samples.make_transaction(each).sender) for each in ("alice", "carol"))
+    funds = str(10**18)
+    given = {
+        "genesis": samples.to_wire(_GENESIS),
+        "rollup": GETH,
+        "timestamp": 1_000,
+        "base_fee": MIN_BASE_FEE,
+        "senders": {alice: [0, funds, False], carol: [0, funds, True], to_hex(COURIER): [128, funds, False]},
+        "wrappers": [*map(samples.to_wire, bundles)],
+        "results": {to_hex(leg.transaction.hash): _simulate(leg.transaction) for leg in legs},
+    }
+    assert [each.partition("@")[0] or "-" for each in _run(given)["reasons"]] == codes.split(), name
+    return Case(name, "A38.2" if "NONCE" in codes else "A38", given, bool(codes.strip("- ")))
+
+
+def _list_cases() -> Iterator[Case]:
+    def wrap(*legs: Transaction, **options: Any) -> list[Leg]:
+        return wrappers.bind_legs(_GENESIS, *legs, **options)
+
+    other, half = pay(REMOTE, sender="bob"), 5 * 10**17
+    invalid = pay(GETH, 9, sender="carol", max_fee=1), pay(GETH, 9, max_fee=1), pay(GETH, 9), pay(GETH, 1, value=half)
+    plain = wrappers.make_plain_leg(pay(GETH, value=half), *invalid, pay(GETH, 1), rollup=GETH)
+    yield _make_case("A plain wrapper skips its invalid transactions", "-", [plain])
+    yield _make_case(
+        "A bundle with an invalid transaction adds none",
+        "NOT_EOA UNDERPRICED NONCE INSUFFICIENT - -",
+        *(wrap(pay(GETH, value=half), each) for each in invalid),
+        *(wrap(other, pay(GETH, nonce)) for nonce in (0, 1)),
+    )
+    timed = (wrap(other, pay(GETH), until=until) for until in (999, 1_000))
+    yield _make_case("A bundle is valid until its last second", "OUTSIDE_TIMES -", *timed)
+    inward, outward = make_message(GETH, payload=bytes(33)), make_message(REMOTE)
+    take = take_message(REMOTE, inward)
+    exchange = wrap(
+        other, take, send_message(GETH, outward, 1), pay(GETH, 2), other, messages={0: [inward], 2: [outward]}
+    )
+    yield _make_case("The courier delivers and permits the declared messages", "-", exchange)
+    for name, code, transaction in (
+        ("reverts", "REVERT", pay(GETH, to=_REVERT)),
+        ("halts", "HALT", pay(GETH, to=_HALT)),
+        ("lacks a permit", "MESSAGE_MISMATCH", pay(GETH, to=_REVERT, data=b"!Mailbox: undeclared message!")),
+        ("sends an undeclared message", "MESSAGE_MISMATCH", send_message(GETH, outward)),
+        ("only imitates the taking of a message", "UNTAKEN_MESSAGE", replace(take, to=_IMPOSTOR)),
+    ):
+        yield _make_case(f"A leg that {name} gives {code}", code, wrap(other, transaction, messages={0: [inward]}))
+
+
+HANDLERS = [
+    Handler(
+        "geth_block",
+        """Admit wrappers to the open block of a geth rollup, and judge them by what geth reports (A38).
+        Input: {genesis, rollup (its id), timestamp, base_fee, senders (by address: [nonce, decimal balance, has code]
+        at the parent), wrappers (encoded bundles without signatures, which need no stateless checks), results (by
+        transaction hash: {is_success, output (null unless it reverted), logs: [[address, topics, data]]})}.
+        The courier's transactions succeed.
+        Output: {reasons (for each wrapper, that of its NO or ""), transactions (the hashes of all admitted ones),
+        freezes (whether the audit would fail if every admitted bundle had committed)}.""",
+        _run,
+        _list_cases,
+    )
+]

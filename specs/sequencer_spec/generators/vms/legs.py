@@ -1,0 +1,157 @@
+"""Cases for how VMs read the arguments, references and outputs of legs."""
+
+from dataclasses import replace
+from typing import Any
+
+from sequencer_spec.evm_calls import CALLS_ADDRESS
+from sequencer_spec.generators.case import Handler
+from sequencer_spec.generators.code_results import CODE_DESCRIPTION
+from sequencer_spec.generators.evm_programs import encode_crossing
+from sequencer_spec.generators.execution.network import (
+    ALPHA,
+    BETA,
+    BOB,
+    DELTA,
+    GAMMA,
+    balance,
+    make_genesis,
+    make_rollup,
+)
+from sequencer_spec.generators.execution.plugins import make_plugin_genesis
+from sequencer_spec.generators.execution.run import DESCRIPTION, EXECUTOR_DESCRIPTION, run_blocks
+from sequencer_spec.generators.execution.scenario import Scenario, Suite, fail, leg, op, put, ref
+from sequencer_spec.generators.execution.wrappers import (
+    GETH,
+    ONE,
+    REMOTE,
+    make_ethereum_genesis,
+    make_plain_leg,
+    pay,
+    publish,
+    wrap,
+)
+from sequencer_spec.generators.plugins import PLUGIN_DESCRIPTION
+from sequencer_spec.types.genesis import Genesis
+
+LEGS = Suite()
+
+
+def _make_unusual_genesis(**options: Any) -> Genesis:
+    genesis, state = make_genesis(**options), {"pool/eth-usd/eth": 5, balance(BOB, "a" * 16): 1}
+    return replace(genesis, rollups=(genesis.rollups[0], make_rollup(BETA, "beta", "amm", state)))
+
+
+@LEGS.case("every operation refuses a surplus argument", "A4")
+def _(s: Scenario) -> None:
+    for operation in (
+        op("swap", "usd", "eth", 100, 1),
+        op("add_liquidity", "usd", "eth", 1, 1),
+        op("delete", "kv/a"),
+        op("add", "kv/a", 1),
+        op("read", "kv/a"),
+        op("require_equal", 1, 1),
+        op("transfer", "usd", BOB, 1),
+        op("read_balance", "usd", BOB),
+    ):
+        s.bundle(leg(BETA, op(operation.name, *operation.arguments, 1)), expect="NO:beta:BAD_ARGUMENT*")
+
+
+@LEGS.case("an asset has up to 16 letters and digits, and a pool needs both reserves", "A4", make=_make_unusual_genesis)
+def _(s: Scenario) -> None:
+    s.bundle(leg(BETA, op("read_balance", "a" * 16, BOB)))
+    s.bundle(leg(BETA, op("read_balance", "a-b", BOB)), expect="NO:beta:BAD_ARGUMENT*")
+    for pair in (("usd", "eth"), ("eth", "usd")):
+        s.bundle(leg(BETA, op("swap", *pair, 1, 0)), expect="NO:beta:NO_POOL*")
+
+
+@LEGS.case("a text is no value, and a sum may have one term", "A4")
+def _(s: Scenario) -> None:
+    s.bundle(put(ALPHA, value="text"), expect="NO:alpha:BAD_ARGUMENT*")
+    s.bundle(leg(ALPHA, op("require_at_least", 1, 1)))
+
+
+@LEGS.case("a send needs another rollup with balances, and a withdrawal a VM that has it", "A19")
+def _(s: Scenario) -> None:
+    for destination in (ALPHA, GAMMA):
+        s.bundle(leg(ALPHA, op("send", destination, "usd", BOB, 1)), expect="NO:alpha:*")
+    s.bundle(leg(GAMMA, op("withdraw", b"\1" * 20, 1)), expect="NO:gamma:UNKNOWN*")
+
+
+@LEGS.case("a failure does not stop a leg that refers to another rollup", "A15")
+def _(s: Scenario) -> None:
+    reader, user = leg(BETA, op("read", "kv/a")), leg(ALPHA, op("require_equal", ref(1, "value"), 1))
+    s.bundle(fail(GAMMA), reader, user, expect="NO:alpha:*")
+
+
+@LEGS.case("a verdict has only the outputs that exist and leave the rollup", "A15", has_executors=True, executes=DELTA)
+def _(s: Scenario) -> None:
+    reader = leg(DELTA, op("read", "kv/n"))
+    s.yes(s.bundle(reader, put(DELTA, value=ref(0, "value"))))
+    s.yes(s.bundle(reader, put(ALPHA, value=ref(0, "other")), expect="NO:alpha:NO_OUTPUT*"))
+
+
+@LEGS.case("an operation with a reference implies its keys", "A7", has_executors=True)
+def _(s: Scenario) -> None:
+    holder = s.hold("kv/a")
+    s.bundle(leg(BETA, op("read", "kv/n")), leg(ALPHA, op("add", "kv/a", ref(0, "value"))), at=2)
+    s.advance()
+    s.yes(holder)
+
+
+@LEGS.case("an attested rollup cannot withdraw", "S10", has_executors=True, has_l1=True, executes=DELTA)
+def _(s: Scenario) -> None:
+    bundle = s.bundle(leg(DELTA, op("withdraw", b"\1" * 20, 1)), expect="NO:delta:NO_BRIDGE*")
+    s.no(bundle, reason="NO_BRIDGE@legs[0].operations[0]")
+
+
+@LEGS.case("a withdrawal implies its keys even without an L1", "A7", has_executors=True)
+def _(s: Scenario) -> None:
+    holder = s.bundle(leg(ALPHA, op("read_balance", "eth", BOB)), put(DELTA))
+    s.bundle(leg(ALPHA, op("withdraw", b"\1" * 20, 1), signer=BOB), expect="NO:alpha:NO_BRIDGE*", at=2)
+    s.advance()
+    s.yes(holder)
+
+
+@LEGS.case("a plug-in takes deliveries, and may output zero", "A40", make=make_plugin_genesis)
+def _(s: Scenario) -> None:
+    s.bundle(leg(BETA, op("send", ALPHA, "usd", BOB, 5)), leg(ALPHA, op("read", "kv/absent")))
+    s.expected_credits = {1: [5]}
+
+
+@LEGS.case(
+    "a plug-in cannot output a non-u64, store a text or invent a withdrawal", "A40.3 A40.5", make=make_plugin_genesis
+)
+def _(s: Scenario) -> None:
+    withdrawal = op("write", f"withdrawn/{'11' * 20}", 1)
+    for operation in (op("total"), op("total", 2**64 - 1, 2), op("write", "kv/a", "text"), withdrawal):
+        s.bundle(leg(ALPHA, operation), expect="NO:alpha:VM_ERROR*")
+    s.bundle(leg(ALPHA, op("write", f"withdrawn/{'11' * 20}", b"1")))
+
+
+@LEGS.case("bytes that replace an amount count with their own size", "A28")
+def _(s: Scenario) -> None:
+    s.bundle(put(ALPHA, "kv/n", bytes(100)))
+
+
+@LEGS.case("an external EVM rollup cannot call another chain", "A45", make=make_ethereum_genesis, executes=REMOTE)
+def _(s: Scenario) -> None:
+    publish(s, pay(REMOTE, to=CALLS_ADDRESS, data=encode_crossing(900 + ONE, bytes(32)), gas=100_000, value=0))
+
+
+@LEGS.case("a block of geth stays open for its whole second", "A38.1", make=make_ethereum_genesis, executes=GETH)
+def _(s: Scenario) -> None:
+    for nonce in range(4):
+        s.bundle(make_plain_leg(pay(GETH, nonce), rollup=GETH))
+        s.advance(interval_ms=400)
+    s.yes(wrap(s, pay(GETH, 4), pay(GETH, 5)), GETH)
+    s.advance()
+
+
+HANDLERS = [
+    Handler(
+        "execution_legs",
+        f"Arguments, references and outputs.{DESCRIPTION}{EXECUTOR_DESCRIPTION}{PLUGIN_DESCRIPTION}{CODE_DESCRIPTION}",
+        run_blocks,
+        LEGS.list_cases,
+    )
+]
