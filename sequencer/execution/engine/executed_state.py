@@ -289,6 +289,12 @@ class ExecutedState:
         record = self.get_pending(bundle_id)
         return record is not None and record.bundle is not None and rollup in record.bundle.rollups
 
+    def has_referenced_legs(self, bundle_id: Digest, rollup: RollupId) -> bool:
+        """Return whether another rollup refers to one of this rollup's legs in a pending bundle (A15)."""
+        bundle = self._latest.pending_by_id[bundle_id].bundle
+        assert bundle is not None
+        return any(bundle.legs[index].rollup == rollup for names in bundle.inputs.values() for index, _ in names)
+
     def get_active_height(self, rollup: RollupId) -> Height:
         """Return the latest height at which an external rollup started, changed or was suspended."""
         keys = system_state.make_changed_key(rollup), system_state.make_suspended_key(rollup)

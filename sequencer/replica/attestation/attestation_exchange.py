@@ -109,7 +109,7 @@ class AttestationExchange:
             self._pool.on_votes(votes)
 
     def on_batch(self, items: Iterable[CheckedItem]) -> None:
-        """Record the certificates in a batch, so that this validator does not immediately duplicate them."""
+        """Record the certificates in another lane's batch, so that this validator does not duplicate them at once."""
         seen = [compute_subject(item.attestation) for item in items if isinstance(item, ExecutorCertificate)]
         self._inclusion.on_seen(seen, self._engine.height)
 

@@ -75,6 +75,10 @@ class ExecutedStateView(Protocol):
 
     def is_waiting_on(self, bundle_id: Digest, rollup: RollupId) -> bool: ...
 
+    def is_suspended(self, rollup: RollupId) -> bool: ...
+
+    def has_referenced_legs(self, bundle_id: Digest, rollup: RollupId) -> bool: ...
+
     def get_active_height(self, rollup: RollupId) -> Height: ...
 
 
@@ -197,10 +201,7 @@ class AttestationPool:
         return list(self._select(tallies))
 
     def pop_prediction_changed(self) -> bool:
-        """Return whether a verdict certified since the last call could change a prediction.
-
-        Speculation assumes YES by default, so only a NO or a verdict with outputs can do so.
-        """
+        """Return whether a verdict certified since the last call could change a prediction."""
         changed, self._prediction_changed = self._prediction_changed, False
         return changed
 
@@ -353,7 +354,8 @@ class AttestationPool:
         if not isinstance(attestation, VerdictAttestation):
             key = (attestation.rollup, attestation.KIND)
             self._newest[key] = max(attestation.height, self._newest.get(key, 0))
-        self._prediction_changed |= _changes_prediction(attestation)
+        else:
+            self._prediction_changed |= _changes_prediction(attestation, self._state)
         self.counters.certificates += 1
 
     def _record_latest(self, vote: ExecutorVote) -> None:
@@ -439,10 +441,11 @@ def compute_subject(attestation: Attestation) -> Digest:
     return attestation.digest
 
 
-def _changes_prediction(attestation: Attestation) -> bool:
-    return isinstance(attestation, VerdictAttestation) and (
-        attestation.verdict is Verdict.NO or bool(attestation.outputs)
-    )
+def _changes_prediction(verdict: VerdictAttestation, state: ExecutedStateView) -> bool:
+    """Speculation assumes a YES, unless the rollup is suspended or another one waits for its outputs (A14)."""
+    if verdict.verdict is Verdict.NO or state.is_suspended(verdict.rollup):
+        return True
+    return state.has_referenced_legs(verdict.bundle_id, verdict.rollup)
 
 
 def _count_outputs(attestation: Attestation) -> int:

@@ -36,8 +36,6 @@ class InclusionCandidate(NamedTuple):
     item: bytes
     urgent_height: Height | None = None
     """The executed height from which every validator includes the item immediately, if it has a deadline."""
-    rank_offset: int = 0
-    """Rotates the ranking so that this rank goes first."""
 
 
 @dataclass(slots=True)
@@ -76,16 +74,6 @@ class RankedInclusion:
         """The number of items added to the lane."""
         self.postponed = 0
         """The number of times a candidate was postponed by `MAX_CANDIDATES`."""
-
-    @property
-    def has_lane(self) -> bool:
-        """Whether this node can include items."""
-        return self._add_to_lane is not None and self._own_index is not None
-
-    @property
-    def committee_size(self) -> int:
-        """The number of ranks."""
-        return self._committee_size
 
     @property
     def size(self) -> int:
@@ -151,5 +139,5 @@ class RankedInclusion:
             self.postponed += 1
             return None
         rank = compute_rank(candidate.subject, self._own_index, self._committee_size)
-        rank = (rank - candidate.rank_offset - self._epoch) % self._committee_size
+        rank = (rank - self._epoch) % self._committee_size
         return _Turn(height + rank * self._heights_per_rank, is_first=rank == 0)

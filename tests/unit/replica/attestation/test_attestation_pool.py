@@ -57,6 +57,12 @@ class FakeState:
     def is_waiting_on(self, bundle_id: Digest, rollup: RollupId) -> bool:
         return self.get_deadline(bundle_id) is not None
 
+    def is_suspended(self, rollup: RollupId) -> bool:
+        return False
+
+    def has_referenced_legs(self, bundle_id: Digest, rollup: RollupId) -> bool:
+        return False
+
     def get_active_height(self, rollup: RollupId) -> Height:
         return 0
 
