@@ -1,18 +1,17 @@
-"""Request, verify and serve finalized blocks (R2, E6, H10, and p2p.md, "Requesting blocks")."""
+"""Request and verify finalized blocks (R2, E6, H10, and p2p.md, "Requesting blocks")."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import replace
+from itertools import pairwise
 
 from sequencer_spec.consensus.ordering import order_positions
 from sequencer_spec.encoding import require
-from sequencer_spec.peer_messages import BlockShares, SyncRequest, SyncResponse
+from sequencer_spec.peer_messages import SyncRequest, SyncResponse
 from sequencer_spec.replication.node import Node
-from sequencer_spec.replication.state_sync import list_trusted_epochs
+from sequencer_spec.replication.state_sync import list_trusted_epochs, pauses_block_sync
 from sequencer_spec.signatures import verify
 from sequencer_spec.types.batch import compute_payload_hash
-from sequencer_spec.types.block import BlockHeader, FinalizedBlock, make_base_header
+from sequencer_spec.types.block import BlockHeader, FinalizedBlock
 from sequencer_spec.types.epoch_change import EpochChange
 from sequencer_spec.types.vote import VoteKind
 
@@ -20,46 +19,101 @@ MAX_BLOCKS = 32
 REQUEST_INTERVAL_MS = 50
 TIMEOUT_MS = 2_000
 PEER_TERM_MS = 10_000
-SHARES_WAIT_MS = 1_000
+DATA_WAIT_MS = 1_000
+DATA_RETRY_MS = 250
+BEHIND_HEIGHTS = 8
+MAX_HEADERS = 512
 
 
 def request_blocks(node: Node) -> None:
     """Ask for the next block if that is due, and switch peers after a failure or a full term."""
-    sync, now_ms = node.block_sync, node.now_ms
-    is_following = node.settings.index is None or len(node.changes) > node.epoch.number
-    lacks_shares = node.decryption is not None and now_ms >= node.waiting_since_ms + SHARES_WAIT_MS
-    is_expired = is_following and not (list_trusted_epochs(node) or node.genesis.is_development)  # E13
-    is_paused = is_expired or node.is_before_trust or node.is_closed or node.state_sync.deadline_ms is not None
-    if is_paused or not (is_following or lacks_shares) or now_ms < max(sync.next_ms, sync.deadline_ms or 0):
+    sync, now_ms, height = node.block_sync, node.now_ms, node.head.height
+    is_expired = node.is_following and not (list_trusted_epochs(node) or node.genesis.is_development)  # E13
+    if is_expired or node.is_before_trust or node.is_closed or pauses_block_sync(node):
         return
-    if sync.deadline_ms is not None or now_ms >= sync.switch_ms or lacks_shares:
-        sync.advance(node.peers.keys() - sync.pruned or node.peers)
+    if sync.deadline_ms is not None:
+        if not node.has_passed(sync.deadline_ms):
+            return
+        sync.deadline_ms, sync.switch_ms, sync.late = None, 0, sync.late | {sync.last}
+    wait_ms = 0 if node.decryption and node.index is None else DATA_WAIT_MS  # H10
+    is_blocked = node.waiting_since_ms is not None and node.has_passed(node.waiting_since_ms + wait_ms)
+    if not (peers := list_sources(node, is_blocked)) or not node.has_passed(sync.next_ms):
+        return
+    if now_ms >= sync.switch_ms or node.decryption or not node.is_following:
+        sync.advance(peers - node.pruned or peers)
         sync.switch_ms = now_ms + PEER_TERM_MS
-    sync.deadline_ms, sync.next_ms = now_ms + TIMEOUT_MS, now_ms + REQUEST_INTERVAL_MS
-    node.send(sync.last, SyncRequest(node.head.height + 1, MAX_BLOCKS))
+    sync.next_ms = now_ms + (DATA_RETRY_MS if is_blocked else REQUEST_INTERVAL_MS * node.is_following)
+    sync.proven = {above: digest for above, digest in sync.proven.items() if above > height}
+    sync.start, sync.deadline_ms = max(height, min(sync.proven, default=0) - MAX_HEADERS) + 1, now_ms + TIMEOUT_MS
+    node.deadlines.add(sync.deadline_ms)
+    node.send(sync.last, SyncRequest(sync.start, MAX_BLOCKS))
 
 
-def accept_response(node: Node, peer: int, response: SyncResponse) -> bool:
-    """Queue the new blocks of a response, and return whether it was requested."""
-    sync, parent = node.block_sync, node.newest_header
-    if peer != sync.last or sync.deadline_ms is None:
-        return False
-    sync.deadline_ms = None
+def list_sources(node: Node, is_blocked: bool) -> set[int]:
+    """Return the peers that may have the next block, or none if the node has no reason to request it."""
+    if node.is_following:
+        return set(node.peers if is_blocked or not node.waiting else ())
+    is_behind = max(node.heights.values(), default=0) >= node.newest_header.height + BEHIND_HEIGHTS
+    has_backlog = len(node.waiting) >= BEHIND_HEIGHTS and not node.decryption
+    is_due = is_behind or (has_backlog and node.block_sync.start != node.head.height + 1)
+    return {peer for peer, height in node.heights.items() if is_blocked or (is_due and height > node.head.height)}
+
+
+def verify_response(node: Node, peer: int, response: SyncResponse) -> list[FinalizedBlock]:
+    """Return the new final blocks of a response, if the node has requested it."""
+    sync, parent = node.block_sync, node.get_parent(node.waiting[0].header if node.decryption else node.head)
     blocks = [block for block in response.blocks if block.header.height > parent.height]
-    if not blocks or blocks[0].header.height > parent.height + 1:
-        sync.switch_ms = 0
-        if response.oldest > node.head.height + 1:
-            sync.pruned.add(peer)
-        return True
-    if parent.epoch < node.epoch.number:
-        parent = make_base_header(parent, node.committee.size)
+    is_outdated = response.blocks and response.blocks[-1].header.height < sync.start
+    if peer == sync.last and sync.deadline_ms is not None and not is_outdated:
+        sync.deadline_ms = None
+    elif peer in sync.late and (blocks or not response.blocks):
+        sync.late.remove(peer)
+    else:
+        return []
+    if parent.is_closing and response.blocks:
+        return []
+    sync.oldest[peer] = 0 if blocks else response.oldest
+    is_long = sync.proven or len(response.blocks) > MAX_HEADERS
+    if not blocks or (blocks[0].header.height > parent.height + 1 and not is_long):
+        sync.switch_ms *= peer != sync.last
+        node.heights[peer] = min(node.heights.get(peer, 0), parent.height)
+        return []
+    if is_long:
+        blocks = walk_backwards(node, blocks, response.epoch_change)
+    else:
+        verify_finality(node, blocks[-1], response.epoch_change)
+    has_batches = any(block.batches for block in blocks)
+    require(len(blocks) <= MAX_BLOCKS or not has_batches, "a long run has only headers")
     for block in blocks:
         verify_link(node, block.header, parent)
-        verify_batches(node, block, parent)
+        if block.finalization and block.finalization.digest == block.header.digest:
+            verify_finality(node, block, None)
+        if has_batches:
+            verify_batches(node, block, parent)
         parent = block.header
-    verify_finality(node, blocks[-1], response.epoch_change)
-    node.waiting += blocks
-    return True
+    return blocks
+
+
+def walk_backwards(node: Node, blocks: list[FinalizedBlock], change: EpochChange | None) -> list[FinalizedBlock]:
+    """Return the proven blocks if they reach down to the head. Otherwise record the digest below them (R2)."""
+    proven, first = node.block_sync.proven, blocks[0].header.height
+    lowest, has_gap = min(proven, default=0), blocks[-1].header.height >= first + len(blocks)
+    run = blocks[: lowest + 1 - first] if first <= lowest < first + len(blocks) - has_gap else []
+    require(not run or run[-1].header.digest == proven[lowest], "the block conflicts with a final one")
+    is_anchored = run and (has_gap or run == blocks)
+    if not is_anchored:
+        run = blocks[-1:] if has_gap else blocks
+    if not is_anchored or run[-1].finalization:
+        verify_finality(node, run[-1], change)
+    if (below := run[0].header.height - 1) == node.head.height:
+        return run
+    for parent, child in pairwise(run):
+        verify_link(node, child.header, parent.header)
+    if not proven or below < lowest:
+        proven[below] = run[0].header.parent_digest
+    else:
+        node.block_sync.switch_ms = 0
+    return []
 
 
 def verify_link(node: Node, header: BlockHeader, parent: BlockHeader) -> None:
@@ -94,21 +148,3 @@ def verify_finality(node: Node, last: FinalizedBlock, change: EpochChange | None
         require(change and change.commitment.block_digest == header.digest, "the last block must be proven")
         assert change is not None
         change.verify(node.genesis.hash, node.genesis.l1, node.committee)
-
-
-def serve_blocks(node: Node, peer: int, request: SyncRequest) -> None:
-    """Respond with stored blocks, or else with the headers that lead to a waiting block's finalization (E6, H10)."""
-    stored = [block for block in node.stored if block.header.height >= request.from_height]
-    stored = [block for block in stored if block.header.epoch == stored[0].header.epoch][: request.count]
-    if proven := _list_proven(stored):
-        node.send(peer, SyncResponse(tuple(stored[: proven[-1]]), node.certificate, 1, node.head.height))
-        return
-    run = [*stored, *node.waiting] if request.from_height <= node.head.height + 1 else []
-    headers = tuple(replace(block, batches=(), shares=()) for block in run[: min(_list_proven(run), default=0)])
-    shares = BlockShares(request.from_height, stored[0].shares) if stored and stored[0].shares else None
-    node.send(peer, SyncResponse(headers, None, 1, node.head.height, None, shares))
-
-
-def _list_proven(blocks: Sequence[FinalizedBlock]) -> list[int]:
-    """Return the lengths of the prefixes that end with a finalization."""
-    return [length for length, block in enumerate(blocks, 1) if block.finalization is not None]

@@ -7,29 +7,14 @@ from contextlib import suppress
 
 from sequencer_spec.encoding import InvalidError, require
 from sequencer_spec.peer_messages import EpochChanges, GetEpochChanges
-from sequencer_spec.replication.node import EpochState, Node
+from sequencer_spec.replication.commitments import on_certificate
+from sequencer_spec.replication.node import Node
 from sequencer_spec.signatures import encode_signers
-from sequencer_spec.types.commitment import CommitmentCertificate
 from sequencer_spec.types.epoch_change import EpochChange, L1Certificate
 from sequencer_spec.types.l1 import L1Vote, compute_l1_checkpoint_digest, recover_l1_signer, sign_l1_digest
 from sequencer_spec.types.primitives import Digest
 
 TIMEOUT_MS = 500
-
-
-def on_certificate(node: Node, certificate: CommitmentCertificate) -> None:
-    """Keep the newest commitment certificate (E2)."""
-    if certificate.height > (node.certificate.height if node.certificate else 0):
-        certificate.verify(node.genesis.hash, node.committee)
-        node.certificate = certificate
-
-
-def compare_results(node: Node) -> None:
-    """Raise the alarm if a quorum has certified a result other than the node's (E2, E5, R2)."""
-    own = node.ledger.commitments
-    for certificate in (node.certificate, *(change.certificate for change in node.changes)):
-        if certificate is not None and certificate.height < len(own):
-            node.has_alarm |= own[certificate.height].digest != certificate.digest
 
 
 def assemble_change(node: Node) -> None:
@@ -51,8 +36,8 @@ def assemble_change(node: Node) -> None:
 
 def sign_l1_checkpoint(node: Node, digest: Digest) -> None:
     """Broadcast the closing certificate and the node's L1 vote (E5)."""
-    if node.may_sign and node.settings.index is not None:
-        signature = node.epoch.l1_votes[node.settings.index] = sign_l1_digest(node.settings.l1_key, digest)
+    if node.may_sign and node.index is not None:
+        signature = node.epoch.l1_votes[node.index] = sign_l1_digest(node.settings.l1_key, digest)
         node.broadcast(node.certificate)
         node.broadcast(L1Vote(node.epoch.number, signature))
 
@@ -65,7 +50,7 @@ def collect_l1_votes(node: Node, digest: Digest) -> L1Certificate | None:
             if recover_l1_signer(digest, votes[signer]) == node.committee.validators[signer].l1_address:
                 continue
         del votes[signer]
-        node.ban(signer)
+        node.ban(node.committee.validators[signer].id)
     if not node.committee.is_quorum(votes):
         return None
     return L1Certificate(node.ledger.bridge, encode_signers(votes), tuple(votes[each] for each in sorted(votes)))
@@ -78,7 +63,7 @@ def enter_next_epoch(node: Node) -> bool:
     if not is_proven or node.has_alarm or number == node.settings.last_epoch:
         return False
     on_certificate(node, node.changes[number].certificate)
-    node.epoch = EpochState(number + 1, had_ended=len(node.changes) > number + 1)
+    node.enter(number + 1)
     return True
 
 
@@ -87,9 +72,10 @@ def request_changes(node: Node) -> None:
     sync, first = node.epoch_sync, len(node.changes)
     is_awaited = node.is_before_trust or (node.is_closed and first == node.epoch.number)
     peers = [peer for peer in node.peers if is_awaited or node.claims.get(peer, 0) > first]
-    if peers and node.now_ms >= (sync.deadline_ms or 0):
+    if peers and node.has_passed(sync.deadline_ms or 0):
         sync.advance(peers)
         sync.deadline_ms = node.now_ms + TIMEOUT_MS
+        node.deadlines.add(sync.deadline_ms)
         node.send(sync.last, GetEpochChanges(first))
 
 
@@ -109,3 +95,9 @@ def on_changes(node: Node, peer: int, response: EpochChanges) -> None:
     store_changes(node, response.changes)
     if peer == node.epoch_sync.last and len(node.changes) > known:
         node.epoch_sync.deadline_ms = None
+
+
+def list_connections(node: Node) -> list[int]:
+    """Return the ids of the members of the previous, the current and the next committee (E6)."""
+    epochs = range(max(node.epoch.number - 1, 0), node.epoch.number + 2)
+    return sorted({each.id for epoch in epochs for each in node.ledger.get_committee(epoch).validators})

@@ -2,18 +2,31 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import replace
 from typing import Any
 
 from sequencer_spec import peer_messages as messages
+from sequencer_spec.consensus.ordering import order_positions
 from sequencer_spec.consensus.signed_heights import is_signed_height
 from sequencer_spec.encoding import InvalidError, require
-from sequencer_spec.evidence import compute_evidence_id
+from sequencer_spec.evidence import Equivocation, SignedDigest
 from sequencer_spec.peer_messages import PROTOCOL_VERSION
-from sequencer_spec.replication import block_sync, epochs, inbox, shares, state_sync
-from sequencer_spec.replication.node import Node
-from sequencer_spec.signatures import SignatureKind, compute_signing_bytes, sign
-from sequencer_spec.types.block import BlockHeader, make_base_header
+from sequencer_spec.replication import (
+    block_sync,
+    commitments,
+    epochs,
+    evidence,
+    inbox,
+    lane,
+    serving,
+    shares,
+    state_sync,
+)
+from sequencer_spec.replication.node import Node, Settings
+from sequencer_spec.signatures import SignatureKind, decode_signers
+from sequencer_spec.types.batch import Batch
+from sequencer_spec.types.block import BlockHeader, FinalizedBlock
 from sequencer_spec.types.commitment import CommitmentCertificate, CommitmentVote
 from sequencer_spec.types.encryption import ValidatorShares
 from sequencer_spec.types.inbox import RangeVote
@@ -24,18 +37,52 @@ def connect(node: Node, peer: int) -> None:
     """Open a new connection to a peer."""
     node.peers[peer] = None
     greet(node, peer)
+    node.send(peer, *map(messages.EvidenceMessage, node.evidence[-32:]))
+
+
+def restart(node: Node, loses_blocks: bool) -> None:
+    """Start again from the store, or from the vote log alone (R1, D1)."""
+    assert node.decryption is None, "the model cannot undo the start of a block"
+    if loses_blocks:
+        node.is_observer |= any(epoch == node.logged_epoch for epoch, _ in node.lane)
+        node.clear_store()
+    node.clear_memory()
+    for commitment in node.signed_commitments:
+        if commitment.height > node.certified_height:
+            commitments.sign_commitment(node, commitment)
+    advance(node)
+
+
+def add_keys(node: Node, settings: Settings) -> None:
+    """Take the seat that the current committee has for a new key (K2)."""
+    node.settings = settings
+    if len(node.changes) == node.epoch.number and not node.has_alarm:
+        node.take_seat(node.epoch.number)
+        greet_all(node)
+        if node.decryption is not None:
+            shares.release_shares(node, node.decryption)
+
+
+def greet_all(node: Node) -> None:
+    """Greet the peers in an epoch that has not ended (E6)."""
+    for peer in () if node.epoch.had_ended else node.peers:
+        greet(node, peer)
 
 
 def greet(node: Node, peer: int) -> None:
-    """Send HELLO, and then what the peer may have missed (F5, E5, H7, B4). Only the HELLO's epochs are modelled."""
-    epoch, index = node.epoch, node.settings.index
-    if index is None:
-        return
-    consensus = (0, 0, 0, node.genesis.header.digest, (), (), messages.Have((), (), ()))
+    """Send HELLO, and then what a member may have missed (F5, E5, H7, B4). The HELLO has no votes and no batches."""
+    epoch, index, head = node.epoch, node.index, node.get_parent(node.newest_header)
+    certificates = tuple(
+        block.finalization for block in (*node.stored, *node.waiting) if block.header == head and block.finalization
+    )
+    consensus = (head.view + 1, head.height, head.view, head.digest, certificates, (), messages.Have((), (), ()))
     node.send(peer, messages.Hello(PROTOCOL_VERSION, node.genesis.hash, epoch.number, *consensus, len(node.changes)))
+    if node.find_member(peer) is None:
+        return
     node.send(peer, *epoch.released[-shares.RESENT_BLOCKS :], *inbox.list_own_votes(node))
-    certified_height = node.certificate.height if node.certificate else 0
-    node.send(peer, *(vote for vote in epoch.commitment_votes if vote.height > certified_height))
+    node.send(
+        peer, *(vote for vote in epoch.commitment_votes[-8:] if vote.height > node.certified_height and node.may_sign)
+    )
     if node.certificate is not None:
         node.send(peer, node.certificate)
     if index in epoch.l1_votes:
@@ -43,34 +90,52 @@ def greet(node: Node, peer: int) -> None:
 
 
 def on_hello(node: Node, peer: int, hello: messages.Hello) -> None:
-    """Check a HELLO, and greet a member again when it arrives in the node's epoch (messages.md, E6)."""
+    """Check a HELLO, and greet a member again when it arrives in the node's epoch (messages.md, D3, E6)."""
     require((hello.version, hello.genesis_hash) == (PROTOCOL_VERSION, node.genesis.hash), "another version or network")
     earlier = node.peers[peer]
     node.peers[peer] = max(hello.epoch, earlier or 0)
     node.claims[peer] = max(hello.newest_epoch, node.claims.get(peer, 0))
-    if earlier is not None and earlier < hello.epoch == node.epoch.number:
-        greet(node, peer)
+    node.heights[peer] = max(hello.finalized_height, node.heights.get(peer, 0))
+    if hello.epoch == node.epoch.number and (index := node.find_member(peer)) is not None:
+        if all(owner != node.index for owner, _, _ in hello.have.entries):
+            node.epoch.confirmations.add(index)
+        if earlier is not None and earlier < hello.epoch:
+            greet(node, peer)
+
+
+def on_finalized(node: Node, blocks: Iterable[FinalizedBlock]) -> None:
+    """Queue consecutive final blocks, which may lack their batches."""
+    for block in blocks:
+        node.batches |= {batch.digest: batch for batch in block.batches}
+        for batch in block.batches:
+            lane.on_batch(node, batch)
+        if block.header.height > node.newest_header.height:
+            node.waiting.append(block)
+            lane.check_finalized(node, block.header)
+        if block.finalization is not None:
+            node.record_heights(decode_signers(block.finalization.signer_bitmap), block.header.height)
 
 
 def on_sync_response(node: Node, peer: int, response: messages.SyncResponse) -> None:
-    """Take the blocks, shares, certificate and epoch change of a requested response (R2, H10, E6)."""
-    if not block_sync.accept_response(node, peer, response):
-        return
+    """Take the blocks of a response, and its shares, certificate and epoch change, which prove themselves (R2, H10)."""
+    blocks = block_sync.verify_response(node, peer, response)
     for block in response.blocks:
         shares.add_shares(node, peer, block.header.height, block.shares)
     if response.first_shares is not None:
         shares.add_shares(node, peer, response.first_shares.height, response.first_shares.shares)
     if response.commitment is not None and response.commitment.epoch == node.epoch.number:
-        epochs.on_certificate(node, response.commitment)
+        commitments.on_certificate(node, response.commitment)
     if response.epoch_change is not None:
         epochs.store_changes(node, [response.epoch_change])
+    on_finalized(node, blocks)
 
 
 def receive(node: Node, peer: int, message: Any) -> None:
     """Handle a message. One of another epoch is dropped, and an invalid one bans its sender (E6, G5)."""
     try:
-        if messages.get_epoch(message) in (None, node.epoch.number):
-            _dispatch(node, peer, message)
+        _dispatch(node, peer, message)
+        if messages.get_epoch(message) == node.epoch.number and (index := node.find_member(peer)) is not None:
+            _dispatch_from_member(node, peer, index, message)
     except InvalidError:
         node.ban(peer)
 
@@ -79,11 +144,14 @@ def _dispatch(node: Node, peer: int, message: Any) -> None:
     match message:
         case messages.Hello():
             on_hello(node, peer, message)
-        case messages.EvidenceMessage(evidence):
-            evidence.verify(node.genesis)
-            node.evidence.append(compute_evidence_id(evidence))
+        case messages.EvidenceMessage(Equivocation() as equivocation):
+            evidence.store(node, equivocation)
         case messages.SyncRequest():
-            block_sync.serve_blocks(node, peer, message)
+            serving.serve_blocks(node, peer, message)
+        case messages.GetBatches():
+            serving.serve_batches(node, peer, message)
+        case messages.Batches():
+            node.batches |= {batch.digest: batch for batch in message.batches}
         case messages.SyncResponse():
             on_sync_response(node, peer, message)
         case messages.SnapshotOffer():
@@ -96,56 +164,95 @@ def _dispatch(node: Node, peer: int, message: Any) -> None:
             node.send(peer, messages.EpochChanges(tuple(node.changes[first:][:32])))
         case messages.EpochChanges():
             epochs.on_changes(node, peer, message)
+
+
+def _dispatch_from_member(node: Node, peer: int, index: int, message: Any) -> None:
+    match message:
+        case CommitmentVote():
+            commitments.on_vote(node, index, message)
         case CommitmentCertificate():
-            epochs.on_certificate(node, message)
+            commitments.on_certificate(node, message)
+        case SignedDigest():
+            evidence.compare(node, message)
+        case Batch(header, signature):
+            node.batches[header.digest] = message
+            lane.on_batch(node, message)
+            fields = header.epoch, index, header.position, header.digest, signature
+            evidence.observe(node, SignedDigest(SignatureKind.BATCH_HEADER, *fields))
         case L1Vote():
-            node.epoch.l1_votes.setdefault(peer, message.signature)
+            node.epoch.l1_votes.setdefault(index, message.signature)
         case messages.DecryptionShares():
-            shares.add_shares(node, peer, message.height, [ValidatorShares(peer, message.shares)])
+            shares.add_shares(node, peer, message.height, [ValidatorShares(index, message.shares)])
         case RangeVote():
-            inbox.on_vote(node, peer, message)
+            inbox.on_vote(node, index, message)
+
+
+def find_batches(node: Node, header: BlockHeader) -> tuple[Batch, ...] | None:
+    """Return the batches of the next block, or None if one is missing (O2)."""
+    digests, batches = [tip.digest for tip in header.cut], []
+    for owner, _ in reversed(order_positions(node.committee.seed, header, node.get_parent(node.head))):
+        if digests[owner] not in node.batches:
+            return None
+        batches.append(node.batches[digests[owner]])
+        digests[owner] = batches[-1].header.parent
+    return tuple(reversed(batches))
 
 
 def execute_next_block(node: Node) -> bool:
-    """Execute and store the next finalized block unless it lacks shares, and return whether that happened (H7)."""
+    """Execute and store the next finalized block unless it lacks data, and return whether that happened (O1, H7)."""
     if not node.waiting:
         return False
+    node.waiting_since_ms = node.waiting_since_ms or node.now_ms
+    if (batches := find_batches(node, node.waiting[0].header)) is None:
+        return False
+    block, parent = replace(node.waiting[0], batches=batches), node.get_parent(node.head)
     if node.decryption is None:
-        node.decryption, node.waiting_since_ms = node.ledger.begin(node.waiting[0]), node.now_ms
+        node.decryption, node.waiting_since_ms = node.ledger.begin(block), node.now_ms
         shares.release_shares(node, node.decryption)
     if (collected := shares.collect_shares(node, node.decryption)) is None:
         return False
-    block, parent = node.waiting.pop(0), node.head
-    node.head, node.commitment, node.decryption = block.header, node.ledger.finish(node.decryption, collected), None
+    node.head, node.commitment = block.header, node.ledger.finish(node.decryption, collected)
+    node.waiting, node.decryption, node.waiting_since_ms = node.waiting[1:], None, None
     node.stored.append(replace(block, shares=tuple(collected)))
+    state = node.ledger.state
+    node.submitted = [item for item in node.submitted if item not in dict(state.items)]
     inbox.drop_executed(node)
-    epochs.compare_results(node)
-    sign_commitment(node, make_base_header(parent, node.committee.size) if parent.is_closing else parent)
+    commitments.compare_results(node)
+    if is_signed := is_signed_height(node.head, parent, bool(state.decisions), state.parameters.commitment_interval_ms):
+        node.signed_commitments.append(node.commitment)
+        commitments.sign_commitment(node, node.commitment)
+    if node.attester is not None:
+        node.attester.on_executed(state, is_signed)
     return True
-
-
-def sign_commitment(node: Node, parent: BlockHeader) -> None:
-    """Broadcast a vote on the head's commitment if it is a signed height (E2)."""
-    head, digest, interval_ms = node.head, node.commitment.digest, node.genesis.parameters.commitment_interval_ms
-    if node.may_sign and is_signed_height(head, parent, bool(node.ledger.outcomes[-1]), interval_ms):
-        message = compute_signing_bytes(node.genesis.hash, head.epoch, SignatureKind.COMMITMENT, head.height, digest)
-        vote = CommitmentVote(head.epoch, head.height, digest, sign(node.settings.secret_key, message))
-        node.epoch.commitment_votes.append(vote)
-        node.broadcast(vote)
 
 
 def advance(node: Node) -> None:
     """Do everything that the node's state now calls for."""
     while execute_next_block(node):
         pass
-    epochs.compare_results(node)
+    commitments.compare_results(node)
     epochs.assemble_change(node)
-    if epochs.enter_next_epoch(node) and not node.epoch.had_ended:
-        for peer in node.peers:
-            greet(node, peer)
+    if epochs.enter_next_epoch(node):
+        greet_all(node)
+    node.is_paused &= not node.is_lane_confirmed
     inbox.sign_ranges(node)
     inbox.verify_votes(node)
+    node.pool.follow_directory(node.ledger.state)
+    lane.add_items(node)
+    if node.attester is not None and not node.has_alarm:
+        lag = max(node.newest_header.height, node.certified_height) - node.head.height
+        node.published += node.attester.sign_votes(node.ledger.state, node.pool, lag)
+        node.published += node.attester.watcher.publish(node.head.height, lag)
     send_requests(node)
+
+
+def wait(node: Node, duration_ms: int) -> None:
+    """Let time pass."""
+    end_ms = node.now_ms + duration_ms
+    while due := [each for each in node.deadlines if node.now_ms < each <= end_ms]:
+        node.now_ms = min(due)
+        send_requests(node)
+    node.now_ms = end_ms
 
 
 def send_requests(node: Node) -> None:
@@ -154,4 +261,5 @@ def send_requests(node: Node) -> None:
     epochs.request_changes(node)
     state_sync.request_offers(node)
     state_sync.choose_offer(node)
+    state_sync.continue_download(node)
     block_sync.request_blocks(node)

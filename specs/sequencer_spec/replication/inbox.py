@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
+from sequencer_spec.encoding import encode
 from sequencer_spec.replication.node import Node
 from sequencer_spec.signatures import sign, verify
-from sequencer_spec.types.inbox import InboxBody, RangeVote, cut_ranges, is_range
+from sequencer_spec.types.inbox import InboxBody, InboxItem, RangeVote, cut_ranges, is_range
 from sequencer_spec.types.primitives import Digest
 
 MAX_RANGES = 32
@@ -42,9 +43,9 @@ def stop_bridge(node: Node) -> None:
 
 def sign_ranges(node: Node) -> None:
     """Broadcast a vote on each range that the member has not signed in this epoch (B4)."""
-    if not node.may_sign or node.settings.index is None:
+    if not node.may_sign or node.index is None:
         return
-    votes = node.epoch.range_votes.setdefault(node.settings.index, {})
+    votes = node.epoch.range_votes.setdefault(node.index, {})
     for inbox_range in node.ranges:
         end_index, inbox_hash = _get_end(inbox_range)
         if end_index not in votes:
@@ -55,7 +56,7 @@ def sign_ranges(node: Node) -> None:
 
 def list_own_votes(node: Node) -> list[RangeVote]:
     """Return the member's votes on unexecuted ranges (B4)."""
-    votes = node.epoch.range_votes.get(node.settings.index, {}) if node.settings.index is not None else {}
+    votes = node.epoch.range_votes.get(node.index, {}) if node.index is not None else {}
     return [votes[end] for end, _ in map(_get_end, node.ranges) if end in votes]
 
 
@@ -79,7 +80,32 @@ def verify_votes(node: Node) -> None:
             vote, key = votes.get(end_index), node.committee.validators[peer].public_key
             if vote and vote.inbox_hash == inbox_hash and not verify(key, message, vote.signature):
                 del votes[end_index]
-                node.ban(peer)
+                node.ban(node.committee.validators[peer].id)
+
+
+def make_item(node: Node) -> bytes:
+    """Return the longest INBOX item whose last range has the votes of a quorum, or no bytes (B4)."""
+    item, entries = b"", tuple[bytes, ...]()
+    for inbox_range in node.ranges:
+        if not is_range(entries := entries + inbox_range.entries):
+            break
+        end_index, inbox_hash = _get_end(inbox_range)
+        votes = {signer: each.get(end_index) for signer, each in sorted(node.epoch.range_votes.items())}
+        signatures = {
+            signer: vote.signature for signer, vote in votes.items() if vote and vote.inbox_hash == inbox_hash
+        }
+        if node.committee.is_quorum(signatures):
+            keys = tuple(node.committee.validators[signer].public_key for signer in signatures)
+            item = encode(
+                InboxItem(InboxBody(node.epoch.number, *node.ledger.inbox, entries, keys), (*signatures.values(),))
+            )
+    return item
+
+
+def is_lagging(node: Node) -> bool:
+    """Return whether Ethereum transactions must yield to the inbox (B4)."""
+    entries = [entry for each in node.ranges for entry in each.entries]
+    return bool(make_item(node)) and (len(node.ranges) == MAX_RANGES or not is_range(entries))
 
 
 def _get_end(inbox_range: InboxBody) -> tuple[int, Digest]:

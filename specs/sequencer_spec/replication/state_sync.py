@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+from dataclasses import replace
 from hashlib import sha256
 from itertools import pairwise
 
@@ -17,12 +19,19 @@ from sequencer_spec.peer_messages import (
     SnapshotOffer,
     StateNodes,
 )
-from sequencer_spec.replication.node import EpochState, Node, StateSync
+from sequencer_spec.replication.inbox import drop_executed
+from sequencer_spec.replication.lane import check_finalized
+from sequencer_spec.replication.ledger import Ledger
+from sequencer_spec.replication.node import Download, Node, StateSync
 from sequencer_spec.snapshots import Snapshot, verify_snapshot
-from sequencer_spec.types.primitives import Digest, Epoch, StateKey, StateValue, StoredValue
+from sequencer_spec.types.genesis import GETH_VM
+from sequencer_spec.types.primitives import Digest, Epoch, Height, StateKey, StateValue, StoredValue
 
 OFFER_TIMEOUT_MS = 2_000
-ROUND_PAUSE_MS = 1_000
+REQUEST_TIMEOUT_MS, MAX_TIMEOUTS = 2_000, 3
+DOWNLOAD_MS, MS_PER_CHUNK = 10_000, 500
+BLOCK_SYNC_PAUSE_MS = 2_000
+PENALTY_MS = 60_000
 
 
 def list_trusted_epochs(node: Node) -> list[Epoch]:
@@ -38,20 +47,44 @@ def list_trusted_epochs(node: Node) -> list[Epoch]:
 
 
 def is_pruned(node: Node) -> bool:
-    """Return whether a weak quorum has pruned the next block (R2, H10)."""
-    committee = node.committees[-1]
-    pruned = [index for index, each in enumerate(committee.validators) if each.id in node.block_sync.pruned]
-    return committee.is_weak_quorum(pruned)
+    """Return whether a weak quorum has pruned the next block, or all peers that may have had it (R2, H10)."""
+    sources = {peer for peer in node.peers if node.is_following or node.heights.get(peer, 0) > node.head.height}
+    return bool(node.pruned) and (node.is_weak_quorum(node.pruned) or sources <= node.pruned)
+
+
+def is_needed(node: Node) -> bool:
+    """Return whether the node looks for a snapshot."""
+    limit = node.head.height + node.genesis.parameters.retain_heights
+    is_behind = node.is_weak_quorum([peer for peer, height in node.heights.items() if height >= limit])
+    is_new = node.index is None and not node.backoff.rounds
+    is_allowed = not (node.is_before_trust or node.has_alarm) and bool(list_trusted_epochs(node))
+    return is_allowed and (is_pruned(node) or (node.attester is None and (is_behind or is_new)))
+
+
+def pauses_block_sync(node: Node) -> bool:
+    """Return whether the first round is about to start, or one is running that the node can rely on."""
+    sync = node.state_sync
+    if sync.deadline_ms is None:
+        return not node.backoff.rounds and is_needed(node) and not is_pruned(node)
+    is_doubtful = sync.download and not is_pruned(node) and not node.is_weak_quorum(sync.providers)
+    return not (is_doubtful and node.has_passed(sync.chosen_ms + BLOCK_SYNC_PAUSE_MS))
 
 
 def request_offers(node: Node) -> None:
-    """Start a round on a follower's first connections, or when block sync cannot progress."""
-    sync = node.state_sync
-    is_needed = is_pruned(node) or (node.settings.index is None and sync.next_ms is None)
-    is_free = sync.deadline_ms is None and node.now_ms >= (sync.next_ms or 0)
-    if is_needed and is_free and not (node.is_before_trust or node.has_alarm) and list_trusted_epochs(node):
-        sync.awaited, sync.deadline_ms = set(node.peers), node.now_ms + OFFER_TIMEOUT_MS
-        node.broadcast(GetSnapshot(node.head.height))
+    """Start a round with the peers that are not excluded."""
+    sync, backoff = node.state_sync, node.backoff
+    has_all_peers = len(node.peers) >= node.committee.size - (node.index is not None)
+    if (
+        sync.deadline_ms is None
+        and is_needed(node)
+        and ((has_all_peers and not backoff.rounds) or node.has_passed(backoff.next_ms))
+    ):
+        sync.awaited = {peer for peer in node.peers if node.has_passed(backoff.excluded_until_ms.get(peer, 0))}
+        for peer in sync.awaited:
+            node.send(peer, GetSnapshot(node.head.height))
+        if sync.awaited:
+            sync.deadline_ms = node.now_ms + OFFER_TIMEOUT_MS * backoff.factor
+            backoff.rounds += 1
 
 
 def on_offer(node: Node, peer: int, offer: SnapshotOffer) -> None:
@@ -72,7 +105,7 @@ def verify_offers(node: Node) -> None:
             verify_manifest(node, manifest := sync.unverified.pop(peer))
             sync.offers[peer] = manifest
         except InvalidError:
-            node.ban(peer)
+            _exclude(node, peer)
 
 
 def verify_manifest(node: Node, manifest: SnapshotManifest) -> None:
@@ -86,62 +119,91 @@ def verify_manifest(node: Node, manifest: SnapshotManifest) -> None:
 
 
 def choose_offer(node: Node) -> None:
-    """Once all peers have responded, download the snapshot that most of them offer. They must have equal powers."""
-    sync = node.state_sync
-    if (
-        sync.deadline_ms is None
-        or sync.chosen
-        or ((sync.awaited or sync.unverified) and node.now_ms < sync.deadline_ms)
-    ):
+    """Once all peers have responded or the time is up, choose the snapshot that the most power offers."""
+    sync, backoff = node.state_sync, node.backoff
+    late = sync.awaited | sync.unverified.keys()
+    if sync.deadline_ms is None or sync.chosen or (late and not node.has_passed(sync.deadline_ms)):
         return
+    if late and not node.is_weak_quorum(node.peers.keys() - late):
+        backoff.factor = min(2 * backoff.factor, 8)
     lowest = node.head.height + (1 if is_pruned(node) else node.genesis.parameters.retain_heights)
+
+    def rank(manifest: SnapshotManifest) -> tuple[int, int]:
+        peers = [peer for peer, each in sync.offers.items() if each == manifest]
+        return node.get_power(
+            [peer for peer in peers if node.now_ms >= backoff.slow_until_ms.get(peer, 0)]
+        ), manifest.header.height
+
     if useful := [manifest for manifest in sync.offers.values() if manifest.header.height >= lowest]:
-        sync.chosen = max(useful, key=useful.count)
-        node.send(_list_providers(sync)[0], GetSnapshotChunk(sync.chosen.header.height, 0))
+        sync.chosen, sync.chosen_ms = max(useful, key=rank), node.now_ms
+        sync.providers = sorted(peer for peer, manifest in sync.offers.items() if manifest == sync.chosen)
+        _start_download(node, GetSnapshotChunk(sync.chosen.header.height, 0))
     else:
-        _end_round(node)
+        end_round(node)
+
+
+def continue_download(node: Node) -> None:
+    """Send the request to the next provider unless it is open, or give up if the providers are too slow."""
+    download, backoff = node.state_sync.download, node.backoff
+    if download is None:
+        return
+    if download.asked in download.timeouts and node.has_passed(download.timeout_ms):
+        if (count := download.timeouts.pop(download.asked) + 1) < MAX_TIMEOUTS:
+            download.timeouts[download.asked] = count
+        download.asked = None
+    if not download.timeouts or node.has_passed(download.deadline_ms):
+        backoff.slow_until_ms |= dict.fromkeys(node.state_sync.providers, node.now_ms + PENALTY_MS)
+        backoff.factor = min(2 * backoff.factor, 8)
+        end_round(node)
+    elif download.asked not in download.timeouts:
+        download.asked = next(iter(download.timeouts))
+        download.timeout_ms = node.now_ms + REQUEST_TIMEOUT_MS * backoff.factor
+        node.deadlines.add(download.timeout_ms)
+        node.send(download.asked, download.request)
 
 
 def on_chunk(node: Node, peer: int, chunk: SnapshotChunk) -> None:
-    """Check a requested chunk against the manifest, and then request the next one or install the snapshot."""
-    sync, manifest = node.state_sync, node.state_sync.chosen
-    if manifest is None or sync.request or (peer, chunk.index) != (_list_providers(sync)[0], len(sync.chunks)):
+    """Check a requested chunk against the manifest, and then request the next one or check the snapshot."""
+    sync, manifest, download = node.state_sync, node.state_sync.chosen, node.state_sync.download
+    if (
+        not manifest
+        or not download
+        or (download.asked, download.request) != (peer, GetSnapshotChunk(chunk.height, chunk.index))
+    ):
         return
-    if hash_tagged(Tag.SNAPSHOT_CHUNK, chunk.data) != manifest.chunks[chunk.index]:
-        _end_round(node)
-        raise InvalidError("the chunk does not match the manifest")
-    sync.chunks.append(chunk.data)
-    if len(sync.chunks) < len(manifest.chunks):
-        node.send(peer, GetSnapshotChunk(chunk.height, chunk.index + 1))
-    else:
-        install(node, manifest)
+    is_valid = hash_tagged(Tag.SNAPSHOT_CHUNK, chunk.data) == manifest.chunks[chunk.index]
+    if _close_request(node, download, peer, bool(chunk.data), is_valid):
+        sync.chunks.append(chunk.data)
+        download.request = GetSnapshotChunk(chunk.height, chunk.index + 1)
+        download.deadline_ms += MS_PER_CHUNK * node.backoff.factor
+        if len(sync.chunks) == len(manifest.chunks):
+            check_download(node, manifest, download)
 
 
 def on_nodes(node: Node, peer: int, response: StateNodes) -> None:
     """Check requested nodes against the digests in their parents, and continue the download (R2)."""
-    sync, request = node.state_sync, node.state_sync.request
-    if sync.chosen is None or request is None or peer != _list_providers(sync)[0]:
+    manifest, download = node.state_sync.chosen, node.state_sync.download
+    if not manifest or not download or not isinstance(request := download.request, GetStateNodes):
         return
-    if response.request != sha256(encode(request)).digest():
-        return
-    digests = [sha256(each).digest() for each in response.preimages]
-    if not digests or digests != [digest for _, digest in request.nodes[: len(digests)]]:
-        _end_round(node)
-        require(not digests, "a node does not match its digest")
-        return
-    sync.preimages.update(zip(digests, response.preimages, strict=True))
-    install(node, sync.chosen)
+    if (peer, response.request) == (download.asked, sha256(encode(request)).digest()):
+        digests = [sha256(each).digest() for each in response.preimages]
+        is_valid = digests == [digest for _, digest in request.nodes[: len(digests)]]
+        if _close_request(node, download, peer, bool(digests), is_valid):
+            node.preimages.update(zip(digests, response.preimages, strict=True))
+            check_download(node, manifest, download)
 
 
-def read_tree(sync: StateSync, path: bytes, digest: Digest, state: dict[str, StateValue]) -> list[tuple[bytes, Digest]]:
+def read_tree(
+    preimages: Mapping[Digest, bytes], path: bytes, digest: Digest, state: dict[str, StateValue]
+) -> list[tuple[bytes, Digest]]:
     """Add a subtree's downloaded entries to `state`, and return its missing nodes."""
-    if digest not in sync.preimages:
+    if digest not in preimages:
         return [] if digest == ZERO_DIGEST else [(path, digest)]
-    if (preimage := sync.preimages[digest]).startswith(Tag.STATE_BUCKET.value):
+    if (preimage := preimages[digest]).startswith(Tag.STATE_BUCKET.value):
         state.update(decode(preimage.removeprefix(Tag.STATE_BUCKET.value), tuple[tuple[StateKey, StoredValue], ...]))
         return []
     body = preimage.removeprefix(Tag.STATE_NODE.value)
-    return [each for i in range(16) for each in read_tree(sync, path + bytes([i]), body[32 * i :][:32], state)]
+    return [each for i in range(16) for each in read_tree(preimages, path + bytes([i]), body[32 * i :][:32], state)]
 
 
 def find_request(node: Node, snapshot: Snapshot) -> GetStateNodes | None:
@@ -150,7 +212,7 @@ def find_request(node: Node, snapshot: Snapshot) -> GetStateNodes | None:
     for each in snapshot.namespaces:
         size_key, limit = f"state_bytes/{each.namespace}", node.settings.max_inline_bytes
         if isinstance(each.state, bytes) and (each.namespace == 0 or int(system.get(size_key, 0)) > limit):
-            missing = read_tree(node.state_sync, b"", each.state, {} if each.namespace else system)
+            missing = read_tree(node.preimages, b"", each.state, {} if each.namespace else system)
             if missing:
                 return GetStateNodes(snapshot.decided[-1][0].height, each.namespace, tuple(missing[:1_024]))
         if size_key in system:
@@ -158,33 +220,96 @@ def find_request(node: Node, snapshot: Snapshot) -> GetStateNodes | None:
     require(system.get("baseline") == snapshot.baseline.root, "wrong baseline")
     for namespace, size, state in snapshot.baseline.states:
         require(isinstance(state, bytes) == (size > node.settings.max_inline_bytes), "the snapshot is not canonical")
-        if isinstance(state, bytes) and (missing := read_tree(node.state_sync, b"", state, {})):
+        if isinstance(state, bytes) and (missing := read_tree(node.preimages, b"", state, {})):
             return GetStateNodes(snapshot.decided[-1][0].height, namespace, tuple(missing[:1_024]))
     return None
 
 
-def install(node: Node, manifest: SnapshotManifest) -> None:
-    """Continue from the downloaded snapshot, or ban all of its providers if it does not match the roots (R2)."""
-    sync, commitment = node.state_sync, manifest.chain.commitments[0]
+def check_download(node: Node, manifest: SnapshotManifest, download: Download) -> None:
+    """Request what the snapshot lacks, or ban all of its providers if it does not match the roots (R2)."""
+    sync = node.state_sync
     try:
-        sync.request = find_request(node, verify_snapshot(b"".join(sync.chunks), commitment))
+        snapshot = verify_snapshot(b"".join(sync.chunks), manifest.chain.commitments[0])
+        request = find_request(node, snapshot)
     except InvalidError:
-        _end_round(node)
-        for peer in _list_providers(sync):
-            node.ban(peer)
+        end_round(node)
+        for peer in sync.providers:
+            _exclude(node, peer)
         return
-    if sync.request is not None:
-        node.send(_list_providers(sync)[0], sync.request)
+    if request is None:
+        sync.download, sync.needed_state = None, find_needed_state(node, snapshot)
+        if sync.needed_state is None:
+            install(node)
+    elif isinstance(download.request, GetStateNodes) and download.request.namespace == request.namespace:
+        download.request = request
+    else:
+        _start_download(node, request)
+
+
+def find_needed_state(node: Node, snapshot: Snapshot) -> tuple[Height, Digest | None] | None:
+    """Return which state an executor must download, or None if it keeps its own (A49)."""
+    state, rollup, height = node.ledger.state, node.client.rollup, node.head.height
+    if node.attester is None or rollup in state.frozen:
+        return None
+    changed, certified = (int(snapshot.states[0].get(f"{name}/{rollup}", 0)) for name in ("changed", "certified"))
+    if state.rollups.vms.get(rollup) == GETH_VM and (height < changed or not node.client.is_at_rest(state)):
+        changed = snapshot.decided[-1][0].height
+    roots = {each.namespace: each.entry.state_root for each in snapshot.namespaces}
+    return None if height >= changed else (changed, roots[rollup] if certified >= changed else None)
+
+
+def install(node: Node) -> None:
+    """Continue from the verified snapshot, unless the node has overtaken it or raised the alarm (R2)."""
+    sync, manifest = node.state_sync, node.state_sync.chosen
+    assert manifest is not None
+    end_round(node)
+    if manifest.header.height <= node.head.height or node.has_alarm:
         return
-    _end_round(node)
-    node.head, node.commitment, node.certificate = manifest.header, commitment, manifest.chain.certificate
-    node.epoch, node.stored, node.waiting, node.decryption = EpochState(commitment.epoch), [], [], None
-    node.block_sync.deadline_ms, node.block_sync.pruned = None, set()
+    for peer, other in sync.offers.items():
+        if other.header == manifest.header and other.chunks != manifest.chunks:
+            _exclude(node, peer)
+    node.backoff = replace(node.backoff, next_ms=node.now_ms, pause_ms=1_000, factor=1)
+    node.head, node.commitment, node.certificate = (
+        manifest.header,
+        manifest.chain.commitments[0],
+        manifest.chain.certificate,
+    )
+    node.stored, node.waiting, node.decryption, node.waiting_since_ms = [], [], None, None
+    node.ledger, before = Ledger(node.genesis), node.epoch
+    for block in node.settings.history[: node.head.height]:
+        node.ledger.finish(node.ledger.begin(block), block.shares)
+    node.enter(node.head.epoch)
+    if before.number == node.head.epoch:
+        node.epoch.confirmations, node.epoch.range_votes = before.confirmations, before.range_votes
+    check_finalized(node, node.head)
+    drop_executed(node)
 
 
-def _list_providers(sync: StateSync) -> list[int]:
-    return sorted(peer for peer, manifest in sync.offers.items() if manifest == sync.chosen)
+def end_round(node: Node) -> None:
+    """Pause before the next round, and double the next pause."""
+    node.state_sync, backoff = StateSync(), node.backoff
+    backoff.next_ms, backoff.pause_ms = node.now_ms + backoff.pause_ms, min(2 * backoff.pause_ms, 4_000)
+    node.deadlines.add(backoff.next_ms)
 
 
-def _end_round(node: Node) -> None:
-    node.state_sync = StateSync(node.now_ms + ROUND_PAUSE_MS)
+def _start_download(node: Node, request: GetSnapshotChunk | GetStateNodes) -> None:
+    sync = node.state_sync
+    timeouts = {peer: 0 for peer in sync.providers if peer in sync.offers}
+    sync.download = Download(timeouts, node.now_ms + DOWNLOAD_MS * node.backoff.factor, request)
+
+
+def _close_request(node: Node, download: Download, peer: int, has_data: bool, is_valid: bool) -> bool:
+    """Return whether a response is of use. Only then does its sender get another turn."""
+    del download.timeouts[peer]
+    download.asked = None
+    if has_data and is_valid:
+        download.timeouts[peer] = 0
+    elif has_data:
+        _exclude(node, peer)
+    return has_data and is_valid
+
+
+def _exclude(node: Node, peer: int) -> None:
+    node.backoff.excluded_until_ms[peer] = node.now_ms + min(PENALTY_MS << node.backoff.offences[peer], 3_600_000)
+    node.backoff.offences[peer] += 1
+    node.ban(peer)

@@ -1,43 +1,60 @@
-"""Run the step vectors for sync, epoch changes, decryption shares and inbox ranges against a real `Replica`."""
+"""Run the step vectors of full nodes, executors and validators outside consensus against a real `Replica`."""
 
 from __future__ import annotations
 
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Iterable
+from dataclasses import replace
+from hashlib import sha256
 
 from sequencer.api.encoding import to_hex
+from sequencer.protocol.chain.batch import Batch, decode_payload
 from sequencer.protocol.chain.block import FinalizedBlock
 from sequencer.protocol.chain.commitment import CommitmentCertificate, CommitmentVote
-from sequencer.protocol.chain.evidence import compute_evidence_id
+from sequencer.protocol.chain.evidence import SignedDigest, compute_evidence_id
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.l1 import L1Vote
-from sequencer.protocol.codec import decode
+from sequencer.protocol.chain.vote import Vote, VoteKind
+from sequencer.protocol.codec import decode, encode
 from sequencer.protocol.crypto.signatures import Ed25519Signer, verify_ed25519
 from sequencer.protocol.host import effects as out
 from sequencer.protocol.host import events
 from sequencer.protocol.host import peer_messages as messages
 from sequencer.protocol.host.stored_data import load_requested
+from sequencer.protocol.items.attestation import (
+    Assertion,
+    ExecutorVote,
+    HeartbeatAttestation,
+    RootAttestation,
+    VerdictAttestation,
+)
+from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.inbox import InboxRange, RangeVote
-from sequencer.protocol.items.item import check_items
+from sequencer.protocol.items.item import SignedBundle, check_items
+from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.light.trust import TrustedEpoch
-from sequencer.protocol.primitives import Instant
+from sequencer.protocol.primitives import Digest, Instant
 from sequencer.protocol.private_keys import PrivateKeys
+from sequencer.protocol.security.uploads import AccountAssertion, Challenge, UploadContent
+from sequencer.protocol.state.state_tree import build_tree
 from sequencer.protocol.state.storage import MAX_INLINE_STATE_BYTES, SplitSnapshot
+from sequencer.replica.attestation.attester import ExecutorIdentity
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.replica import Replica
 from sequencer.testing.conformance.handlers.replica_driver import CLOCK_ORIGIN_MS, ReplicaDriver
+from sequencer.testing.conformance.handlers.scripted_client import ScriptedClient
 from sequencer.testing.conformance.handlers.validator_steps import (
     make_first_hello,
     read_message,
 )
 from sequencer.testing.conformance.vectors import Json, from_hex
-from sequencer.testing.simulation.runtime.store import SimulatedStore
+from sequencer.testing.simulation.runtime.store import DurableIndex, SimulatedStore
 
 _VOTES_STREAM = tuple(kind for _, kind, stream in messages.MESSAGE_TYPES if stream is messages.Stream.VOTES)
 
 
 def _read_config(given: Json) -> ReplicaConfig:
-    keys, trust = [], given.get("trust")
+    keys, trust, seat = [], given.get("trust"), given.get("executor")
     if "validator" in given:
         signer = Ed25519Signer(from_hex(given["secret_key"]))
         keys.append(PrivateKeys(signer, from_hex(given["l1_key"]), from_hex(given["decryption_key"])))
@@ -45,6 +62,7 @@ def _read_config(given: Json) -> ReplicaConfig:
         Genesis.from_bytes(from_hex(given["genesis"])),
         tuple(keys),
         verify_ed25519,
+        executor=seat and ExecutorIdentity(seat["rollup"], seat["seat"], Ed25519Signer(from_hex(seat["secret_key"]))),
         trust=trust and TrustedEpoch(trust["epoch"], from_hex(trust["digest"])),
         last_epoch=given.get("last_epoch"),
     )
@@ -62,19 +80,46 @@ class _Driver(ReplicaDriver):
         self._sent: list[tuple[int, messages.PeerMessage]] = []
         self._banned: set[int] = set()
         self._evidence: list[str] = []
-        self._replica = Replica(config, self._store.load())
-        self._perform(self._replica.start(self._now))
-        for peer in (each for each in range(config.genesis.committee.size) if each != given.get("validator")):
+        self._published: set[str] = set()
+        self._own_batches: set[Digest] = set()
+        self._last_vote = (0, 0)
+        """The epoch and view of the highest vote that the node has sent."""
+        self._admitted: defaultdict[Digest, set[int]] = defaultdict(set)
+        self._alarm: str | None = None
+        self._needed_state: Json = None
+        self._is_installing = False
+        self._client, self._keys, self._requests = ScriptedClient(), config.keys, 0
+        self._boot(replace(config, keys=()) if given.get("late_keys") else config)
+        for peer in sorted(
+            set(range(config.genesis.committee.size)) - {given.get("validator"), *given.get("offline", ())}
+        ):
             self._connect(peer)
-            if config.keys:
+            if self._replica.config.keys:
                 self._handle(events.MessageReceived(peer, make_first_hello(config.genesis)))
+
+    def _boot(self, config: ReplicaConfig) -> None:
+        stored = replace(
+            self._store.load(), alarm=self._alarm, get_admitted_items=lambda header: self._admitted[header.digest]
+        )
+        self._replica = Replica(config, stored)
+        self._membership = self._replica.membership
+        self._perform(self._replica.start(self._now))
+
+    def _restart(self, kind: object) -> None:
+        if kind == "without_blocks":
+            old = self._store.durable
+            self._store.durable = DurableIndex(old.votes, old.headers, old.certificates, epoch=old.epoch)
+        peers, self._peers = sorted(self._peers), set()
+        self._boot(replace(self._replica.config, keys=()) if kind == "without_keys" else self._replica.config)
+        for peer in peers:
+            self._connect(peer)
 
     @property
     def _now(self) -> Instant:
         return Instant(CLOCK_ORIGIN_MS + self._time_ms, self._genesis.time_ms + self._time_ms)
 
     def step(self, step: Json) -> Json:
-        """Perform a step and return its result."""
+        """Perform a step and return its result, if it has one."""
         result = {}
         for peer in step.get("from", ()):
             self._handle(events.MessageReceived(peer, read_message(from_hex(step["message"]))))
@@ -83,16 +128,43 @@ class _Driver(ReplicaDriver):
             self._handle(events.PeerDisconnected(peer))
         if "connect" in step:
             self._connect(peer)
+        if "connect" in step and self._membership.index is not None and not step.get("merge"):
             first = next(each for to, each in self._sent if to == peer and isinstance(each, _VOTES_STREAM))
             result["first"] = _describe(first)[0]
         if "finalize" in step:
             self._finalize([decode(from_hex(block), FinalizedBlock, "finalize") for block in step["finalize"]])
+        self._apply_local_events(step)
+        if self._is_installing and not step.get("merge"):
+            self._is_installing = False
+            self._handle(events.SnapshotInstalled(self._store.load()))
+        self._advance(self._time_ms + step.get("wait", 0))
+        return None if step.get("merge") else result | self._report(step.get("observe", self._observed))
+
+    def _apply_local_events(self, step: Json) -> None:
         for block in step.get("l1", ()):
             entries = tuple(map(from_hex, block["entries"]))
             inbox_range = InboxRange(block["first_index"], from_hex(block["previous_hash"]), entries)
             self._handle(events.L1EntriesFinalized(inbox_range))
-        self._advance(self._time_ms + step.get("wait", 0))
-        return result | self._report()
+        match step:
+            case {"l1_changed": _}:
+                self._handle(events.L1FinalityViolated("the case changes a finalized L1 block"))
+            case {"submit": items}:
+                self._requests += 1
+                self._handle(events.ItemsSubmitted(self._requests, tuple(map(from_hex, items))))
+            case {"votes": votes}:
+                self._handle(
+                    events.ExecutorVotesReceived(tuple(decode(from_hex(each), ExecutorVote, "votes") for each in votes))
+                )
+            case {"add_keys": _}:
+                self._handle(events.KeysAdded(*self._keys))
+            case {"restart": kind}:
+                self._restart(kind)
+            case {"rollup_state": data}:
+                state = data and build_tree(decode(from_hex(data), tuple[tuple[str, int | bytes], ...], "rollup_state"))
+                self._needed_state = None
+                self._handle(events.RollupStateFetched("the case offers no state" if state is None else state))
+            case {"client": status} if response := self._client.set_status(status):
+                self._handle(response)
 
     def _connect(self, peer: int) -> None:
         self._peers.add(peer)
@@ -100,27 +172,51 @@ class _Driver(ReplicaDriver):
 
     def _finalize(self, blocks: list[FinalizedBlock]) -> None:
         for batch in (batch for block in blocks for batch in block.batches):
-            self._handle(events.MessageReceived(batch.header.lane, batch))
+            self._handle(events.MessageReceived(self._replica.committee.validators[batch.header.lane].id, batch))
+        peer = min(self._peers & self._replica.committee.indices.keys())
         assert blocks[-1].finalization is not None
         headers = messages.BlockHeaders(tuple(block.header for block in reversed(blocks)))
-        self._handle(events.MessageReceived(min(self._peers), blocks[-1].finalization))
-        self._handle(events.MessageReceived(min(self._peers), headers))
+        self._handle(events.MessageReceived(peer, blocks[-1].finalization))
+        self._handle(events.MessageReceived(peer, headers))
 
     def _perform(self, effects: Iterable[out.Effect]) -> None:
         pending = deque(effects)
         while pending:
+            self._send(pending[0])
             self._write(pending[0])
             self._store.sync()
             if (response := self._respond(pending.popleft())) is not None:
                 pending.extend(self._replica.handle(response, self._now))
 
-    def _write(self, effect: out.Effect) -> None:
-        """Perform an effect's output to the network or the disk."""
+    def _send(self, effect: out.Effect) -> None:
+        """Perform an effect's output to the network."""
         match effect:
             case out.Send(peer, message) if peer in self._peers:
                 self._sent.append((peer, message))
             case out.Broadcast(message):
                 self._sent += [(peer, message) for peer in self._peers]
+            case out.PublishExecutorVotes(votes):
+                self._published.update(map(_describe_entry, votes))
+            case out.PublishItems(items) if self._replica.config.executor is not None:
+                for checked in check_items(items, self._replica.engine.genesis.item_rules, verify_ed25519):
+                    assert isinstance(checked, SignedBundle)
+                    self._published.add(_describe_entry(checked.bundle))
+            case out.UpdateMembership(membership):
+                self._membership = membership
+            case out.FetchRollupState(needed):
+                self._needed_state = [needed.first_height, needed.certified_root and to_hex(needed.certified_root)]
+
+    def _write(self, effect: out.Effect) -> None:
+        """Perform an effect's output to the disk."""
+        match effect:
+            case out.RaiseAlarm(reason):
+                self._alarm = reason
+            case out.StoreExecution(block):
+                self._admitted[block.header.digest] = {
+                    each.index for each in block.results if each.status is not Status.INADMISSIBLE
+                }
+            case out.SaveSnapshot(header, _, commitment):
+                self._store.append_snapshot(header, commitment, effect.split(self._store.states.max_inline_bytes))
             case out.PersistVote():
                 self._store.append_vote(effect)
             case (
@@ -132,10 +228,12 @@ class _Driver(ReplicaDriver):
             ):
                 self._store.append(record)
             case out.StoreEvidence(evidence):
+                self._store.append(evidence)
                 self._evidence.append(to_hex(compute_evidence_id(evidence)))
             case out.StoreStateNodes():
                 self._store.states.store_nodes(effect)
             case out.InstallSnapshot(manifest, snapshot, states):
+                self._is_installing = True
                 self._store.append(manifest.chain.certificate)
                 self._store.append_snapshot(manifest.header, manifest.commitment, SplitSnapshot(snapshot, states))
 
@@ -147,36 +245,82 @@ class _Driver(ReplicaDriver):
                 self._peers.discard(peer)
                 return events.PeerDisconnected(peer)
             case out.CheckItems(request, items):
-                return events.ItemsChecked(request, check_items(items, self._genesis.item_rules, verify_ed25519))
+                return events.ItemsChecked(
+                    request, check_items(items, self._replica.engine.genesis.item_rules, verify_ed25519)
+                )
             case out.Continue():
                 return events.Continued()
             case out.StoreStateNodes():
                 return events.StateNodesStored()
-            case out.InstallSnapshot():
-                return events.SnapshotInstalled(self._store.load())
+            case out.CallExecutionClient(call):
+                return self._client.respond(call)
             case out.LoadForPeer(peer, request):
                 return events.LoadedForPeer(peer, request, load_requested(self._store, request))
         return None
 
-    def _report(self) -> Json:
-        replica, sent = self._replica, dict[str, set[int]]()
+    def _report(self, observed: list[str]) -> Json:
+        replica, sent, items = self._replica, dict[str, set[int]](), list[bytes]()
         for peer, message in self._sent:
-            if (fields := _describe(message))[0] in self._observed:
+            if (fields := _describe(message))[0] in observed:
+                fields += _list_details(message) * ("details" in observed)
                 sent.setdefault(" ".join(map(str, fields)), set()).add(peer)
+            elif isinstance(message, Vote):
+                self._last_vote = max(self._last_vote, (message.epoch, message.view))
+            elif isinstance(message, Batch) and message.digest not in self._own_batches:
+                self._own_batches.add(message.digest)
+                items += decode_payload(message.payload)
+        head, epoch = replica.engine.header, replica.committee.epoch
+        named = {
+            "lane": sorted(f"{item[1]} {_hash(item)}" for item in items),
+            "voting": self._last_vote > (epoch, head.view if head.epoch == epoch else 0),
+            "connections": [each.id for each in self._membership.validators],
+        }
         optional = {
             "alarm": replica.get_alarm() is not None,
             "banned": sorted(self._banned),
             "evidence": self._evidence,
+            "published": sorted(each for each in self._published if each.split()[0] in observed),
+            "needs_state": self._needed_state,
         }
-        self._sent, self._banned, self._evidence = [], set(), []
+        self._sent, self._banned, self._evidence, self._published = [], set(), [], set()
         return {
             "height": replica.engine.height,
             "commitment": to_hex(replica.engine.commitment.digest),
             "epoch": replica.committee.epoch,
             "changes": len(self._store.durable.epoch_changes),
             **{name: value for name, value in optional.items() if value},
+            **{name: value for name, value in named.items() if name in observed},
             "sent": {name: sorted(peers) for name, peers in sent.items()},
         }
+
+
+def _hash(data: bytes) -> str:
+    return to_hex(sha256(data).digest()[:8])
+
+
+def _describe_entry(entry: ExecutorVote | Bundle) -> str:
+    if isinstance(entry, Bundle):
+        content, text = decode(entry.legs[0].entries[0], UploadContent, "upload"), "announcement"
+        if isinstance(content, Challenge | AccountAssertion):
+            text = f"challenge {content.index}" if isinstance(content, Challenge) else "assertion"
+            text += f" {_hash(encode(content.assertion))}"
+        return f"upload {entry.sequence} {entry.max_price} {text}"
+    if isinstance(signed := entry.attestation, VerdictAttestation):
+        return f"verdict {to_hex(signed.bundle_id[:4])} {signed.verdict.name} {_hash(encode(entry))}"
+    name = {RootAttestation: "roots", HeartbeatAttestation: "heartbeat", Assertion: "assertion"}[type(signed)]
+    return f"{name} {signed.height} {_hash(encode(entry))}"
+
+
+def _list_details(message: messages.PeerMessage) -> tuple[int, ...]:
+    if isinstance(message, messages.Hello):
+        return (
+            message.finalized_height,
+            message.finalized_view,
+            sum(each.kind is VoteKind.FINALIZE for each in message.certificates),
+        )
+    if isinstance(message, messages.SyncResponse):
+        return sum(len(block.batches) for block in message.blocks), int(message.epoch_change is not None)
+    return ()
 
 
 def _describe(message: messages.PeerMessage) -> tuple[object, ...]:
@@ -199,6 +343,12 @@ def _describe(message: messages.PeerMessage) -> tuple[object, ...]:
             return "get_epoch_changes", message.first
         case messages.EpochChanges():
             return "epoch_changes", *(change.epoch for change in message.changes)
+        case messages.Batches():
+            return "batches", *(batch.header.position for batch in message.batches)
+        case messages.EvidenceMessage():
+            return "evidence", to_hex(compute_evidence_id(message.evidence))
+        case SignedDigest():
+            return "signed_digest", message.signer, message.number
         case CommitmentVote():
             return "commitment_vote", message.height, to_hex(message.signature)
         case CommitmentCertificate():
@@ -214,7 +364,7 @@ def _describe(message: messages.PeerMessage) -> tuple[object, ...]:
 
 def _run_steps(given: Json) -> Json:
     driver = _Driver(given)
-    return {"start": driver.step({}), "steps": [driver.step(step) for step in given["steps"]]}
+    return {"start": driver.step({}), "steps": [*filter(None, map(driver.step, given["steps"]))]}
 
 
-HANDLERS = {"sync_steps": _run_steps, "member_steps": _run_steps}
+HANDLERS = {f"{area}_steps": _run_steps for area in ("executor", "member", "relay", "sync")}

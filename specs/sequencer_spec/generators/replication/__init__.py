@@ -1,10 +1,31 @@
-"""The vectors for sync, the change of epochs, decryption shares and inbox ranges."""
+"""The vectors for what full nodes, executors and validators do with finalized blocks."""
+
+from types import ModuleType
 
 from sequencer_spec.generators.case import Handler
-from sequencer_spec.generators.replication import followers, members
-from sequencer_spec.generators.replication.steps import DESCRIPTION, run_steps
+from sequencer_spec.generators.replication import (
+    catch_up,
+    downloads,
+    evidence,
+    executors,
+    followers,
+    geth,
+    members,
+    relays,
+    restarts,
+    watchers,
+)
+from sequencer_spec.generators.replication.scenario import collect_cases
+from sequencer_spec.generators.replication.steps import DESCRIPTION, EXECUTOR_DESCRIPTION, run_steps
+
+
+def _make_handler(name: str, description: str, *modules: ModuleType) -> Handler:
+    return Handler(name, description, run_steps, lambda: collect_cases(each.list_rows() for each in modules))
+
 
 HANDLERS = [
-    Handler("sync_steps", DESCRIPTION, run_steps, followers.list_cases),
-    Handler("member_steps", DESCRIPTION, run_steps, members.list_cases),
+    _make_handler("sync_steps", DESCRIPTION, followers, catch_up, downloads),
+    _make_handler("member_steps", DESCRIPTION, members, evidence, restarts),
+    _make_handler("relay_steps", DESCRIPTION, relays),
+    _make_handler("executor_steps", DESCRIPTION + EXECUTOR_DESCRIPTION, executors, watchers, geth),
 ]

@@ -7,10 +7,17 @@ from hashlib import sha256
 from typing import Any
 
 from sequencer_spec.encoding import encode
-from sequencer_spec.generators.case import Case, to_hex
+from sequencer_spec.generators.case import to_hex
 from sequencer_spec.generators.inbox import certify, deposit
 from sequencer_spec.generators.replication.network import STAKE_UNIT, Network
-from sequencer_spec.generators.replication.scenario import Rows, Scenario, collect_cases, prove_by_last
+from sequencer_spec.generators.replication.scenario import (
+    ALL,
+    NO_OFFER,
+    Rows,
+    Scenario,
+    prove_by_last,
+    start_follower,
+)
 from sequencer_spec.generators.samples import ALICE, BOB, fill, make_leg
 from sequencer_spec.hashing import ZERO_DIGEST
 from sequencer_spec.peer_messages import (
@@ -22,30 +29,30 @@ from sequencer_spec.peer_messages import (
     SnapshotOffer,
     StateNodes,
 )
-from sequencer_spec.replication.node import StateSync
 from sequencer_spec.replication.state_sync import read_tree
 from sequencer_spec.snapshots import Snapshot
 from sequencer_spec.state_tree import list_preimages
 from sequencer_spec.types.block import FinalizedBlock
 from sequencer_spec.types.bundle import Operation
 from sequencer_spec.types.inbox import InboxBody
-from sequencer_spec.types.vote import VoteKind
+from sequencer_spec.types.vote import Certificate, VoteKind
 
-ALL = (0, 1, 2, 3)
 FOLLOW = "p2p#requesting-blocks"
 POSITIONS = ("first", "middle", "last")
-NO_OFFER = SnapshotOffer(0, 0, None)
 
 
-def list_cases() -> list[Case]:
-    """Return the cases of `sync_steps`."""
-    groups = (_verify_blocks, _rotate, _verify_snapshots, _fetch_large_states, _cross_epochs, _fetch_changes, _trust)
-    return collect_cases(group() for group in groups)
-
-
-def _follow(n: Network, observe: str = "sync_request") -> Scenario:
-    """Return a node that has found no snapshot and has asked peer 0 for block 1."""
-    return Scenario(n, observe).receive(ALL, NO_OFFER)
+def list_rows() -> Rows:
+    """Yield the cases."""
+    for group in (
+        _verify_blocks,
+        _rotate,
+        _verify_snapshots,
+        _fetch_large_states,
+        _cross_epochs,
+        _fetch_changes,
+        _trust,
+    ):
+        yield from group()
 
 
 def _offer(s: Scenario, manifest: SnapshotManifest, *providers: int) -> Scenario:
@@ -67,6 +74,7 @@ def _make_run(n: Network, fault: str = "", position: int = 0) -> list[FinalizedB
         second = n.make_batch(parent, [], position=parent.cut[0].position + 2, parent=first.digest)
         changes: dict[str, Any] = {
             "another parent": {"parent_digest": fill(9)},
+            "a lane too many": {"cut": (*parent.cut, parent.cut[1])},
             "a skipped height": {"height": parent.height + 2},
         }
         block = n.make_block(parent, first, second, **changes.get(own, {}))
@@ -86,16 +94,20 @@ def _make_run(n: Network, fault: str = "", position: int = 0) -> list[FinalizedB
 def _verify_blocks() -> Rows:
     n = Network()
     blocks = prove_by_last([n.extend(n.make_item(sequence=number)) for number in range(3)])
-    s = _follow(n).expect("sync_request 1 to 0").respond(0, *blocks, commitment=n.certify_height(3))
+    s = start_follower(n).expect("sync_request 1 to 0").respond(0, *blocks, commitment=n.certify_height(3))
     s.expect(height=3, alarm=None).expect_after(50, "sync_request 4 to 0")
     yield "One finalization proves three blocks, which the node executes", f"R2.2 R2.4 {FOLLOW}.5", s
 
     for height in (1, 3):
-        s = _follow(n).respond(0, *blocks, commitment=n.certify_height(height, exec_root=fill(9))).expect(alarm=True)
+        s = (
+            start_follower(n)
+            .respond(0, *blocks, commitment=n.certify_height(height, exec_root=fill(9)))
+            .expect(alarm=True)
+        )
         yield f"A certificate for another result of block {height} raises the alarm", f"R2.4 {FOLLOW}.5 {FOLLOW}.6", s
 
     def reject(*blocks: FinalizedBlock) -> Scenario:
-        return _follow(n).respond(0, *blocks).expect(banned=[0], height=0).wait(50).expect("sync_request 1 to 1")
+        return start_follower(n).respond(0, *blocks).expect(banned=[0], height=0).wait(50).expect("sync_request 1 to 1")
 
     for fault, rule, positions in (
         ("another parent", "R2.1", (0, 1, 2)),
@@ -105,6 +117,7 @@ def _verify_blocks() -> Rows:
         ("a batch that its successor does not name", "R2.3", (1,)),
         ("a batch that its cut does not name", "R2.3", (0, 1, 2)),
         ("a batch of another position", "R2.3", (1,)),
+        ("a lane too many", "R2.1", (2,)),
         ("a missing batch", "R2.3", (0, 2)),
         ("a batch too many", "R2.3", (2,)),
     ):
@@ -114,41 +127,43 @@ def _verify_blocks() -> Rows:
 
     first, second, last = _make_run(n)
     second = replace(second, finalization=n.finalize(second.header))
+    other_view = VoteKind.FINALIZE, 0, last.header.view + 1, last.header.digest
     for fault, certificate in (
         ("no finalization", None),
         ("only a notarization", n.finalize(last.header, kind=VoteKind.NOTARIZE)),
         ("the finalization of another block", n.finalize(replace(last.header, time_ms=1))),
+        ("a finalization in another view", Certificate(*other_view, *n.sign_quorum(*other_view))),
         ("a finalization by two of four", n.finalize(last.header, (0, 1))),
         ("a finalization with a forged signature", _forge(last.finalization)),
     ):
         s = reject(first, second, replace(last, finalization=certificate))
         yield f"A response whose last block has {fault} bans its sender", f"R2.2 R2.5 {FOLLOW}.4", s
 
-    s = _follow(n).respond(0, second, last).expect(height=0).wait(50).expect("sync_request 1 to 1")
+    s = start_follower(n).respond(0, second, last).expect(height=0).wait(50).expect("sync_request 1 to 1")
     s.respond(1, first, second, last).expect(height=3)
     yield "A response that starts above the requested height is discarded without a ban", "R2", s
 
     n = Network(has_l1=True)
     body = InboxBody(0, 0, ZERO_DIGEST, (deposit(1, BOB, 5),), ())
-    s = _follow(n).respond(0, n.extend(certify(n.genesis.hash, body, ("v0", "v1", "v2")))).expect(height=1)
+    s = start_follower(n).respond(0, n.extend(certify(n.genesis.hash, body, ("v0", "v1", "v2")))).expect(height=1)
     assert n.ledger.inbox[0] == 1
     yield "A block with a deposit is executed without the L1", "B4.11", s
 
 
 def _rotate() -> Rows:
     n = Network()
-    s = _follow(n).expect_after(2_000, "sync_request 1 to 1").respond(1).expect_after(50, "sync_request 1 to 2")
+    s = start_follower(n).expect_after(2_000, "sync_request 1 to 1").respond(1).expect_after(50, "sync_request 1 to 2")
     s.wait(50).step(disconnect=2).expect("sync_request 1 to 3").wait(2_000).expect("sync_request 1 to 0")
     yield "Silence, an empty response and a disconnection each switch to the next validator", f"{FOLLOW}.2", s
 
-    s = _follow(n)
+    s = start_follower(n)
     for block in n.grow(5):
         s.wait(1_999).respond(0, block).expect(f"sync_request {block.header.height + 1} to 0")
     s.wait(100).respond(0, n.extend()).expect("sync_request 7 to 1")
     yield "A validator that has been in use for 10 s is left", f"{FOLLOW}.2", s
 
     data = encode(n.ledger.take_snapshot())
-    s = _follow(n, "sync_request get_snapshot get_snapshot_chunk").wait(1_000)
+    s = start_follower(n, "sync_request get_snapshot get_snapshot_chunk").wait(1_000)
     s.respond(0, oldest=5).expect("sync_request 1 to 1").respond(1, oldest=5).expect("get_snapshot to 0 1 2 3")
     _offer(s, n.make_manifest(data, 6), 1).expect("get_snapshot_chunk 6 0 to 1").wait(50).expect()
     s.receive(1, SnapshotChunk(6, 0, data)).expect("sync_request 7 to 2", height=6)
@@ -230,13 +245,13 @@ def _fetch_large_states() -> Rows:
     n.grow(3)
     roots = tuple(replace(each, state=each.entry.state_root) for each in snapshot.namespaces)
     preimages = {sha256(each).digest(): each for state in snapshot.states.values() for each in list_preimages(state)}
-    received, responses = StateSync(), []
+    received, responses = dict[bytes, bytes](), []
     for each in roots:
         while missing := read_tree(received, b"", each.entry.state_root, {}):
             nodes = {digest: preimages[digest] for _, digest in missing}
             request = GetStateNodes(2, each.namespace, tuple(missing))
             responses.append(StateNodes(sha256(encode(request)).digest(), tuple(nodes.values())))
-            received.preimages |= nodes
+            received |= nodes
 
     def download(offered: Snapshot, *responses: StateNodes, max_inline_bytes: int = 0) -> Scenario:
         s = Scenario(n, "get_state_nodes", max_inline_bytes=max_inline_bytes)
@@ -256,6 +271,19 @@ def _fetch_large_states() -> Rows:
         yield f"A response with {fault} node bans its sender", "R2.11", s
     s = download(large, *others, responses[0]).expect(height=0).receive(1, last).expect(height=2)
     yield "A response to an earlier request for nodes is ignored", "R2.12", s
+    s = download(large).receive(2, responses[0]).receive(1, SnapshotChunk(2, 0, b"x")).expect()
+    s.receive(1, replace(responses[0], preimages=())).expect().receive(1, responses[0])
+    yield "Only the provider that was asked counts, and none that has responded without nodes", "R2.12", s.expect()
+    data = encode(large)
+    for count in (1, len(responses) - 1):
+        s = Scenario(n, "get_state_nodes", max_inline_bytes=0)
+        for part in (responses[:count], responses[count:]):
+            _offer(s.step(restart=True), n.make_manifest(data, 2), 1).receive(1, part[0]).receive(
+                1, SnapshotChunk(2, 0, data), wait=5
+            )
+            for response in part:
+                s.receive(1, response, wait=5)
+        yield f"A download resumes after a restart that follows response {count}", "R2.12", s.wait(5).expect(height=2)
     yield "A snapshot with the entries of a large state bans its providers", "R2", download(snapshot).expect(banned=[1])
     s = download(replace(snapshot, namespaces=(snapshot.namespaces[0], roots[1])), max_inline_bytes=1 << 20)
     yield "A snapshot with only the root of a small state bans its providers", "R2", s.expect(banned=[1])
@@ -266,7 +294,7 @@ def _cross_epochs() -> Rows:
     first, closing, following = n.grow(3)
     unproven = prove_by_last([first, closing, closing])[:2]
 
-    s = _follow(n).respond(0, *unproven, epoch_change=n.end_epoch(0)).expect(height=2, epoch=1).wait(50)
+    s = start_follower(n).respond(0, *unproven, epoch_change=n.end_epoch(0)).expect(height=2, epoch=1).wait(50)
     yield (
         "An epoch change replaces the finalization of the closing block",
         "E6.10 R2.2",
@@ -276,14 +304,14 @@ def _cross_epochs() -> Rows:
         ("by two of four", n.end_epoch(0, (0, 1))),
         ("of another block", n.end_epoch(0, block_digest=fill(9))),
     ):
-        s = _follow(n).respond(0, *unproven, epoch_change=change).expect(banned=[0], height=0)
+        s = start_follower(n).respond(0, *unproven, epoch_change=change).expect(banned=[0], height=0)
         yield f"An epoch change {fault} does not replace a finalization", "E6.10 R2.2", s
 
     for subject, block in (("a suffix block", n.make_block(closing.header)), ("the next epoch", following)):
-        s = _follow(n).respond(0, first, closing, block).expect(banned=[0], height=0)
+        s = start_follower(n).respond(0, first, closing, block).expect(banned=[0], height=0)
         yield f"A response that continues with {subject} bans its sender", "E6.9", s
 
-    s = _follow(n, "get_epoch_changes").respond(0, first, closing).expect("get_epoch_changes 0 to 0", epoch=0)
+    s = start_follower(n, "get_epoch_changes").respond(0, first, closing).expect("get_epoch_changes 0 to 0", epoch=0)
     s.expect_after(500, "get_epoch_changes 0 to 1").receive(1, EpochChanges((n.end_epoch(0),))).expect(epoch=1)
     yield (
         "After the closing block, the node asks for the epoch change until it has it",
@@ -291,11 +319,11 @@ def _cross_epochs() -> Rows:
         s.wait(900).expect(),
     )
 
-    s = _follow(n).receive(0, EpochChanges((n.end_epoch(0),))).expect(changes=1, epoch=0)
+    s = start_follower(n).receive(0, EpochChanges((n.end_epoch(0),))).expect(changes=1, epoch=0)
     s.respond(0, first).expect(epoch=0).wait(50).respond(0, closing).expect(epoch=1)
     yield "An epoch change does not end the epoch before the closing block is executed", "E5.10", s
 
-    s = _follow(n).respond(0, first, closing).receive(0, EpochChanges((n.end_epoch(0, exec_root=fill(9)),)))
+    s = start_follower(n).respond(0, first, closing).receive(0, EpochChanges((n.end_epoch(0, exec_root=fill(9)),)))
     yield "An epoch change with another commitment raises the alarm", "E5.10", s.expect(alarm=True, epoch=0)
 
 

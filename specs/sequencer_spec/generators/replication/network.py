@@ -2,26 +2,34 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
 from sequencer_spec.encoding import encode
 from sequencer_spec.ethereum import get_address
+from sequencer_spec.evidence import Equivocation, SignedDigest
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.encrypted_bundles import encrypt_message, get_recipients, make_outer, release_shares
-from sequencer_spec.generators.samples import ALICE, BOB, get_encryption_key, get_seed
+from sequencer_spec.generators.samples import ALICE, BOB, fill, get_encryption_key, get_seed
 from sequencer_spec.hashing import Tag, hash_tagged
-from sequencer_spec.peer_messages import SnapshotManifest
+from sequencer_spec.peer_messages import SnapshotChunk, SnapshotManifest, SnapshotOffer
 from sequencer_spec.proofs import CertifiedChain
 from sequencer_spec.replication.ledger import Ledger
-from sequencer_spec.signatures import SignatureKind, compute_signing_bytes, encode_signers, sign
+from sequencer_spec.signatures import (
+    EQUIVOCATIONS,
+    SignatureKind,
+    compute_signing_bytes,
+    decode_signers,
+    encode_signers,
+    sign,
+)
 from sequencer_spec.types.batch import Batch, BatchHeader, compute_payload_hash
 from sequencer_spec.types.block import BlockHeader, FinalizedBlock, Tip, compute_flags, make_base_header
-from sequencer_spec.types.commitment import Commitment, CommitmentCertificate
+from sequencer_spec.types.commitment import Commitment, CommitmentCertificate, CommitmentVote
 from sequencer_spec.types.encryption import ValidatorShares, pad
 from sequencer_spec.types.epoch_change import EpochChange
-from sequencer_spec.types.genesis import Rollup
+from sequencer_spec.types.genesis import RegistrationRules, Rollup
 from sequencer_spec.types.l1 import L1Config, L1Vote, compute_l1_checkpoint_digest, sign_l1_digest
 from sequencer_spec.types.parameters import Parameters
 from sequencer_spec.types.vote import Certificate, VoteKind
@@ -29,6 +37,7 @@ from sequencer_spec.types.vote import Certificate, VoteKind
 ME = 3
 """The validator under test. It leads no finalized block and signs no certificate."""
 PEERS = (0, 1, 2)
+SIGNERS = (*PEERS, 4)
 BLOCK_INTERVAL_MS = 1_000
 STAKE_UNIT = Parameters().stake_unit
 
@@ -39,9 +48,16 @@ def get_l1_key(validator: int) -> bytes:
 
 
 class Network:
-    """Four validators with two stake units each. Alice owns v0 and Bob v1. All batches are in the lane of v0."""
+    """Validators with two stake units each. Alice owns v0 and Bob v1. Batches are in lane 0 by default."""
 
-    def __init__(self, has_l1: bool = False, rollups: Sequence[Rollup] = (), **parameters: Any) -> None:
+    def __init__(
+        self,
+        has_l1: bool = False,
+        rollups: Sequence[Rollup] = (),
+        size: int = 4,
+        funds: Mapping[bytes, int] = {},
+        **parameters: Any,
+    ) -> None:
         validators = tuple(
             replace(
                 each,
@@ -49,24 +65,27 @@ class Network:
                 l1_address=get_address(get_l1_key(index)),
                 encryption_key=get_encryption_key(index),
             )
-            for index, each in enumerate(samples.list_validators(2, 2, 2, 2))
+            for index, each in enumerate(samples.list_validators(*[2] * size))
         )
         self.genesis = replace(
             samples.GENESIS,
             time_ms=1_800_000_000_000,
             validators=validators,
             rollups=(replace(samples.GENESIS.rollups[0], state=((f"balance/usd/{ALICE.hex()}", 100),)), *rollups),
-            fee_balances=tuple(sorted([(ALICE, 10**9), (BOB, 10**9)])),
+            fee_balances=tuple(sorted({ALICE: 10**9, BOB: 10**9, **funds}.items())),
             parameters=Parameters(**parameters),
             l1=L1Config(31_337, b"\xcc" * 20) if has_l1 else None,
         )
+        if parameters.get("rollup_rent"):
+            self.genesis = replace(self.genesis, registration=RegistrationRules(None, (1,), 20_000_000, 16 << 30))
+        self.blocks: list[FinalizedBlock] = []
         self.ledger = Ledger(self.genesis)
         self.headers = [self.genesis.header]
         self.shares: dict[int, list[ValidatorShares]] = {}
         """Those of the peers, by height."""
 
     def sign_quorum(
-        self, kind: int, epoch: int, number: int, digest: bytes, signers: Sequence[int] = PEERS
+        self, kind: int, epoch: int, number: int, digest: bytes, signers: Sequence[int] = SIGNERS
     ) -> tuple[bytes, tuple[bytes, ...]]:
         """Return the bitmap and the signatures of the validators with these ids."""
         members = self.ledger.get_committee(epoch).validators
@@ -75,36 +94,44 @@ class Network:
         return encode_signers(indices), tuple(sign(get_seed(members[index].name), message) for index in indices)
 
     def finalize(
-        self, header: BlockHeader, signers: Sequence[int] = PEERS, kind: VoteKind = VoteKind.FINALIZE
+        self, header: BlockHeader, signers: Sequence[int] = SIGNERS, kind: VoteKind = VoteKind.FINALIZE
     ) -> Certificate:
         subject = header.epoch, header.view, header.digest
         return Certificate(kind, *subject, *self.sign_quorum(kind, *subject, signers))
 
     def make_batch(self, parent: BlockHeader, items: Sequence[bytes], /, **changes: Any) -> Batch:
         """Return the batch that follows the parent's tip."""
-        payload, tip = encode(items), parent.cut[0]
+        payload, tip = encode(items), parent.cut[changes.get("lane", 0)]
         content = compute_payload_hash(payload), len(payload), len(items)
         header = replace(BatchHeader(parent.epoch, 0, tip.position + 1, tip.digest, *content), **changes)
-        return Batch(header, sign(get_seed("v0"), header.compute_signing_bytes(self.genesis.hash)), payload)
+        owner = self.ledger.get_committee(parent.epoch).validators[header.lane].name
+        return Batch(header, sign(get_seed(owner), header.compute_signing_bytes(self.genesis.hash)), payload)
 
     def make_block(self, parent: BlockHeader, *batches: Batch, **changes: Any) -> FinalizedBlock:
         """Return a finalized child, which is one second younger."""
         committee, time_ms = self.ledger.get_committee(parent.epoch), parent.time_ms + BLOCK_INTERVAL_MS
-        view = next(view for view in range(parent.view + 1, parent.view + 9) if committee.get_leader(view) != ME)
+        view = next(
+            view
+            for view in range(parent.view + 1, parent.view + 9)
+            if committee.validators[committee.get_leader(view)].id != ME
+        )
         closing_ms = self.genesis.time_ms + (parent.epoch + 1) * self.genesis.parameters.epoch_ms
-        tip = Tip(parent.cut[0].position + len(batches), batches[-1].digest) if batches else parent.cut[0]
-        fields = parent.view, parent.digest, time_ms, compute_flags(parent, time_ms, closing_ms), (tip, *parent.cut[1:])
+        cut = list(parent.cut)
+        for batch in batches:
+            cut[batch.header.lane] = Tip(cut[batch.header.lane].position + 1, batch.digest)
+        fields = parent.view, parent.digest, time_ms, compute_flags(parent, time_ms, closing_ms), tuple(cut)
         header = replace(BlockHeader(parent.epoch, view, parent.height + 1, *fields), **changes)
         return FinalizedBlock(header, self.finalize(header), batches)
 
-    def extend(self, *items: bytes) -> FinalizedBlock:
+    def extend(self, *items: bytes, lane: int = 0) -> FinalizedBlock:
         """Finalize and execute a block."""
         parent = self.headers[-1]
-        parent = make_base_header(parent, len(parent.cut)) if parent.is_closing else parent
-        block = self.make_block(parent, *([self.make_batch(parent, items)] if items else []))
+        parent = make_base_header(parent, self.ledger.state.committee.size) if parent.is_closing else parent
+        block = self.make_block(parent, *([self.make_batch(parent, items, lane=lane)] if items else []))
         decryption = self.ledger.begin(block)
         self.shares[block.header.height] = release_shares(decryption, PEERS)
         self.ledger.finish(decryption, self.shares[block.header.height])
+        self.blocks.append(block)
         self.headers.append(block.header)
         return block
 
@@ -116,14 +143,14 @@ class Network:
         """Return a signed bundle, by default a transfer by Alice."""
         return samples.sign_bundle(samples.make_bundle(*legs, network_id=self.genesis.network_id, **changes)).item_bytes
 
-    def extend_encrypted(self) -> FinalizedBlock:
-        """Add a block with one encrypted transfer, which uses the height as its nonce key."""
+    def extend_encrypted(self, *earlier: bytes) -> FinalizedBlock:
+        """Add a block with one encrypted transfer after other items, which uses the height as its nonce key."""
         nonce_key, recipients = len(self.headers), get_recipients(self.genesis.committee)
         outer = make_outer(self.genesis, nonce_key=nonce_key)
         bundle = encrypt_message(pad(self.make_item(nonce_key=nonce_key)), outer, recipients)
-        return self.extend(samples.sign_bundle(bundle).item_bytes)
+        return self.extend(*earlier, samples.sign_bundle(bundle).item_bytes)
 
-    def certify(self, commitment: Commitment, signers: Sequence[int] = PEERS) -> CommitmentCertificate:
+    def certify(self, commitment: Commitment, signers: Sequence[int] = SIGNERS) -> CommitmentCertificate:
         subject = commitment.epoch, commitment.height, commitment.digest
         return CommitmentCertificate(*subject, *self.sign_quorum(SignatureKind.COMMITMENT, *subject, signers))
 
@@ -131,7 +158,26 @@ class Network:
         """Certify the commitment of a height, to which `changes` apply."""
         return self.certify(replace(self.ledger.commitments[height], **changes))
 
-    def end_epoch(self, epoch: int, signers: Sequence[int] = PEERS, **changes: Any) -> EpochChange:
+    def sign_digest(self, signer: int, kind: int, number: int, digest: bytes, epoch: int = 0) -> SignedDigest:
+        """Return the signature of the validator with this id."""
+        bitmap, (signature,) = self.sign_quorum(kind, epoch, number, digest, [signer])
+        return SignedDigest(kind, epoch, decode_signers(bitmap)[0], number, digest, signature)
+
+    def vote(self, signer: int, height: int, **changes: Any) -> CommitmentVote:
+        """Return a vote on the commitment of a height, to which `changes` apply."""
+        signed = self.certify(replace(self.ledger.commitments[height], **changes), [signer])
+        return CommitmentVote(signed.epoch, height, signed.digest, signed.signatures[0])
+
+    def equivocate(self, signer: int, number: int = 7, rule: int = 1, epoch: int = 0) -> Equivocation:
+        first, second = (self.sign_digest(signer, EQUIVOCATIONS[rule][0], number, fill(i), epoch) for i in (1, 2))
+        return Equivocation(rule, epoch, first.signer, number, (fill(1), first.signature), (fill(2), second.signature))
+
+    def take_snapshot(self) -> tuple[SnapshotOffer, SnapshotChunk]:
+        """Return the offer and the only chunk of the newest block's snapshot."""
+        data, height = encode(self.ledger.take_snapshot()), len(self.blocks)
+        return SnapshotOffer(height, height, self.make_manifest(data, height)), SnapshotChunk(height, 0, data)
+
+    def end_epoch(self, epoch: int, signers: Sequence[int] = SIGNERS, **changes: Any) -> EpochChange:
         """Return an epoch change without an L1 certificate. `changes` apply to its commitment."""
         closing = next(each for each in self.ledger.commitments if each.is_closing and each.epoch == epoch)
         closing = replace(closing, **changes)
@@ -145,7 +191,7 @@ class Network:
         digest = compute_l1_checkpoint_digest(self.genesis.l1, closing, self.ledger.bridge, following)
         return L1Vote(closing.epoch, sign_l1_digest(get_l1_key(validator), digest))
 
-    def make_manifest(self, data: bytes, height: int, signers: Sequence[int] = PEERS) -> SnapshotManifest:
+    def make_manifest(self, data: bytes, height: int, signers: Sequence[int] = SIGNERS) -> SnapshotManifest:
         """Return a manifest whose chain leads to the newest block of the snapshot's epoch."""
         header = self.headers[height]
         commitments = tuple(each for each in self.ledger.commitments[height:] if each.epoch == header.epoch)

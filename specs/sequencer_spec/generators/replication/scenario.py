@@ -5,16 +5,19 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from fnmatch import fnmatchcase
-from typing import Any, TypeAlias
+from typing import Any, Self, TypeAlias
 
 from sequencer_spec.generators.case import Case, Json, to_hex
 from sequencer_spec.generators.consensus.steps import make_first_hello, write_message
 from sequencer_spec.generators.replication.network import ME, Network, get_l1_key
-from sequencer_spec.generators.replication.steps import Run
+from sequencer_spec.generators.replication.steps import Run, describe_item
 from sequencer_spec.generators.samples import get_decryption_key, get_seed, to_wire
-from sequencer_spec.peer_messages import SyncResponse
+from sequencer_spec.peer_messages import Have, SnapshotOffer, SyncResponse
+from sequencer_spec.replication.node import Node
 from sequencer_spec.types.block import FinalizedBlock
 
+ALL = (0, 1, 2, 3)
+NO_OFFER = SnapshotOffer(0, 0, None)
 MEMBER = {
     "validator": ME,
     "secret_key": to_hex(get_seed(f"v{ME}")),
@@ -28,38 +31,71 @@ class Scenario:
     """One case. The options are further fields of its input."""
 
     def __init__(self, network: Network, observe: str, **options: Any) -> None:
-        self.genesis = network.genesis
+        self.network, self.genesis = network, network.genesis
         self.input: Json = {"genesis": to_wire(self.genesis), "start_ms": 0, "observe": observe.split(), **options}
         self.input["steps"] = []
         self._run = Run(self.input)
         self._result, self.is_negative = self._run.start, False
 
-    def step(self, **step: Any) -> Scenario:
+    def step(self, **step: Any) -> Self:
         self.input["steps"].append(step)
-        self._result = self._run.step(step)
+        self._result = self._run.step(step) or {}
         self.is_negative |= "banned" in self._result or "alarm" in self._result
         return self
 
-    def receive(self, peers: int | Sequence[int], message: Any) -> Scenario:
+    def receive(self, peers: int | Sequence[int], message: Any, **options: Any) -> Self:
         senders = [peers] if isinstance(peers, int) else list(peers)
-        return self.step(comment=type(message).__name__, message=write_message(message), **{"from": senders})
+        return self.step(comment=type(message).__name__, message=write_message(message), **{"from": senders}, **options)
 
-    def hello(self, peer: int, **changes: Any) -> Scenario:
+    def hello(self, peer: int | Sequence[int], **changes: Any) -> Self:
         return self.receive(peer, replace(make_first_hello(self.genesis), **changes))
 
-    def respond(self, peer: int, *blocks: FinalizedBlock, **fields: Any) -> Scenario:
+    def greet(self, *peers: int, **options: Any) -> Self:
+        """Deliver HELLOs of the node's own epoch, and leave time for a batch."""
+        committee = self.node.committee
+        have = Have((), (0,) * committee.size, (), committee.epoch)
+        hello = replace(make_first_hello(self.genesis), epoch=committee.epoch, newest_epoch=committee.epoch, have=have)
+        return self.receive(peers, hello, wait=200, **options)
+
+    @property
+    def node(self) -> Node:
+        return self._run.node
+
+    def reveal_history(self) -> Self:
+        """Give the model the network's blocks, so that it can continue after a snapshot."""
+        self.input["history"] = [to_wire(replace(block, finalization=None)) for block in self.network.blocks]
+        self.node.settings = replace(self.node.settings, history=list(self.network.blocks))
+        return self
+
+    def expect_voting(self, is_voting: bool) -> Self:
+        """Check whether the node votes by the time that its view has timed out."""
+        self.is_negative |= not is_voting
+        return self.step(wait=3_000, observe=["voting"]).expect(voting=is_voting)
+
+    def expect_lane(self, *items: bytes) -> Self:
+        return self.expect(lane=sorted(map(describe_item, items)))
+
+    def expect_published(self, *prefixes: str) -> Self:
+        actual = self._result.get("published", [])
+        assert len(actual) == len(prefixes), (prefixes, actual)
+        assert all(fnmatchcase(each, f"{prefix}*") for each, prefix in zip(actual, sorted(prefixes), strict=True)), (
+            actual
+        )
+        return self
+
+    def respond(self, peer: int, *blocks: FinalizedBlock, **fields: Any) -> Self:
         """Deliver a SyncResponse."""
         newest = blocks[-1].header.height if blocks else fields.get("oldest", 0)
         return self.receive(peer, replace(SyncResponse(blocks, None, min(1, newest), newest), **fields))
 
-    def finalize(self, *blocks: FinalizedBlock) -> Scenario:
+    def finalize(self, *blocks: FinalizedBlock) -> Self:
         """Finalize blocks through the finalization of the last one."""
         return self.step(finalize=[*map(to_wire, prove_by_last(blocks))])
 
-    def wait(self, duration_ms: int) -> Scenario:
+    def wait(self, duration_ms: int) -> Self:
         return self.step(wait=duration_ms)
 
-    def expect(self, *sent: str, **fields: Any) -> Scenario:
+    def expect(self, *sent: str, **fields: Any) -> Self:
         """Check the last result. Each of `sent` is a glob pattern such as "sync_request 1 to 0 2"."""
         result = self._result
         actual = [f"{name} to {' '.join(map(str, peers))}" for name, peers in sorted(result["sent"].items())]
@@ -69,9 +105,24 @@ class Scenario:
         assert all(result.get(name) == value for name, value in expected.items()), (expected, result)
         return self
 
-    def expect_after(self, duration_ms: int, *sent: str) -> Scenario:
+    def expect_after(self, duration_ms: int, *sent: str) -> Self:
         """Check that messages are sent after exactly this time."""
         return self.wait(duration_ms - 1).expect().wait(1).expect(*sent)
+
+
+def start_member(network: Network, observe: str = "", **options: Any) -> Scenario:
+    """Return a validator."""
+    return Scenario(network, observe, **MEMBER | options)
+
+
+def start_follower(network: Network, observe: str = "sync_request") -> Scenario:
+    """Return a full node that has found no snapshot and has asked peer 0 for block 1."""
+    return Scenario(network, observe).receive(ALL, NO_OFFER)
+
+
+def strip_batches(blocks: Sequence[FinalizedBlock]) -> list[FinalizedBlock]:
+    """Return the headers, with the last one's finalization."""
+    return [replace(block, batches=()) for block in prove_by_last(blocks)]
 
 
 Rows: TypeAlias = Iterator[tuple[str, str, Scenario]]

@@ -2,26 +2,41 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+from functools import cache
+from hashlib import sha256
 from typing import Any
 
 from sequencer_spec import peer_messages as messages
-from sequencer_spec.encoding import decode
+from sequencer_spec.attestation.attester import Seat
+from sequencer_spec.encoding import decode, encode
+from sequencer_spec.evidence import SignedDigest, compute_evidence_id
 from sequencer_spec.generators.case import Json, from_hex, to_hex
 from sequencer_spec.generators.consensus.steps import make_first_hello, read_message
-from sequencer_spec.generators.samples import read_genesis
-from sequencer_spec.replication import events, inbox
+from sequencer_spec.replication import epochs, events, inbox, state_sync
 from sequencer_spec.replication.node import Node, Settings
 from sequencer_spec.snapshots import MAX_INLINE_STATE_BYTES
+from sequencer_spec.types.attestation import (
+    Assertion,
+    ExecutorVote,
+    HeartbeatAttestation,
+    RootAttestation,
+    VerdictAttestation,
+)
 from sequencer_spec.types.block import FinalizedBlock
+from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.commitment import CommitmentCertificate, CommitmentVote
+from sequencer_spec.types.genesis import Genesis
 from sequencer_spec.types.inbox import RangeVote
 from sequencer_spec.types.l1 import L1Vote
+from sequencer_spec.types.uploads import Announcement, Challenge, UploadContent
 
 DESCRIPTION = """
     Start a node from the encoded `genesis`, `start_ms` after the genesis time, and perform the `steps`. Handling takes
-    no time. The node is a full node, unless `validator` gives its index and `secret_key`, `l1_key` and `decryption_key`
+    no time. The node is a full node, unless `validator` gives its id and `secret_key`, `l1_key` and `decryption_key`
     its keys. It is an observer (D1) if `observer` is true. `trust` (E13) is {epoch, digest}, and `last_epoch` is that
-    of U1. The other genesis validators are connected, and are named by id. A validator has their first HELLOs.
+    of U1. The other genesis validators are connected, and are named by id. A validator has their first HELLOs. The
+    peers in `offline` are not connected. With `late_keys`, a validator starts as a full node. `history` is a comment.
     `max_inline_bytes` replaces the size above which a state is large. The node downloads such states by ascending
     namespace, and requests all nodes that it knows to be missing at once, by ascending path.
     A banned peer is disconnected. Wherever the node takes peers in turn, it starts with the lowest id, and a new epoch
@@ -32,78 +47,194 @@ DESCRIPTION = """
     - {finalize}: consensus finalizes these encoded FinalizedBlocks. Their owners push the batches, and a peer sends the
     last block's finalization and then the headers.
     - {l1}: the node reads these finalized L1 blocks, each {first_index, previous_hash, entries} (B4).
-    Fields named `comment` are comments.
+    - {l1_changed}: the node sees a finalized L1 block change (B7).
+    - {submit}: a client submits these items. {votes}: one gossip message brings these encoded ExecutorVotes.
+    - {add_keys}: the operator provides the keys of a node with `late_keys` (K2).
+    - {restart}: the node restarts, and the same peers connect but send no HELLO. If the value is `without_blocks`, the
+    node has lost everything but its vote log, and does not notice that at startup. With `without_keys`, it starts as
+    with `late_keys`.
+    Any step can also have `wait`, which comes last, and `observe`, which replaces that input for its result. A step
+    with `merge` has no result, and its effects count towards the next one. The installation of a snapshot lasts until
+    the end of a step without `merge`. Fields named `comment` are comments.
     Output: {start, steps}, with one result for the startup and for each step. A result has these fields:
     - `height` and `commitment`: the last executed or installed block, and the digest of its commitment.
     - `epoch`: the epoch that the node is in. `changes`: the number of epoch changes that it has stored.
     - `alarm`: true if it is raised. `banned`: the peers that the step banned, in ascending order. `evidence`: the ids
-    of the evidence that the step stored. `first`: after {connect}, the type of the first message on the votes
-    stream. These four are omitted where they do not apply.
+    of the evidence that the step stored. `first`: after {connect} to a member, the type of its first message on the
+    votes stream. These four are omitted where they do not apply.
     - `sent`: for each message whose type is in `observe`, the ascending list of its distinct recipients. The key is the
     type and these fields, separated by spaces: hello EPOCH; sync_request FROM_HEIGHT; sync_response HEIGHT... shares
     HEIGHT..., which names the blocks and then those whose shares it carries in any field; get_snapshot;
     get_snapshot_chunk HEIGHT INDEX; get_epoch_changes FIRST; epoch_changes EPOCH...; commitment_vote HEIGHT SIGNATURE;
     commitment_certificate HEIGHT; l1_vote EPOCH SIGNATURE; decryption_shares HEIGHT BYTES, which is their length;
-    range_vote EPOCH END_INDEX SIGNATURE; get_state_nodes NAMESPACE COUNT.
+    range_vote EPOCH END_INDEX SIGNATURE; get_state_nodes NAMESPACE COUNT; batches POSITION...; evidence ID;
+    signed_digest SIGNER NUMBER. If `observe` has `details`, hello continues with FINALIZED_HEIGHT FINALIZED_VIEW and
+    the number of its finalizations, and sync_response with the numbers of its batches and of its epoch changes.
+    The following fields appear only if `observe` names them. HASH is the first 8 bytes of SHA-256, in hex.
+    - `lane`: "KIND HASH" for each item in the node's batches that it has sent for the first time, sorted. A certificate
+    has the first votes that reached its threshold, and an accusation the first evidence.
+    - `voting`: whether the node has sent a vote in a view of its epoch above that of its last block.
+    - `connections`: the ascending ids of the validators that it must stay connected to, including its own (E6).
     """
+
+EXECUTOR_DESCRIPTION = """
+    The input `executor` is {rollup, seat, secret_key}, and makes the full node an executor. There are further steps:
+    - {rollup_state}: the download of A49 gives these encoded [[key, value]], or fails if the value is null.
+    - {client}: from now on the execution client is `ready`, is `slow` and holds its response back, or has `failed` with
+    an error and then responds to nothing. It starts ready, and keeps its blocks when the node restarts.
+    The client runs no code. Accounts start with the nonce 0 and have any balance that they need, and the base fee is 1
+    gwei. A transaction reverts if it has data, and an earlier one in the chain had the same. A block's hash is the
+    SHA-256 of its parent's hash, its timestamp as a u64, its extra data and its raw transactions. That of block 0 is
+    the SHA-256 of no bytes.
+    Results have further fields, which are omitted if they are empty:
+    - `published`: the distinct gossiped entries whose first word is in `observe`, sorted. They are "verdict BUNDLE YES
+    HASH" or the same with NO, where BUNDLE is the first 4 bytes of the id; "roots HEIGHT HASH"; "heartbeat HEIGHT
+    HASH"; "assertion HEIGHT HASH"; and "upload SEQUENCE MAX_PRICE CONTENT". A vote's HASH is that of its encoding.
+    CONTENT is "announcement", "assertion HASH" or "challenge INDEX HASH", with the hash of the encoded assertion. An
+    upload has one part, on nonce key 0.
+    - `needs_state`: while the node waits for a download, [the lowest height of an offer that counts, the certified root
+    that it requires or null] (A49).
+    """
+
+
+def _read_settings(given: Json) -> Settings:
+    trust, seat = given.get("trust"), given.get("executor")
+    return Settings(
+        from_hex(given.get("secret_key", "")),
+        from_hex(given.get("l1_key", "")),
+        from_hex(given.get("decryption_key", "")),
+        given.get("observer", False),
+        trust and (trust["epoch"], from_hex(trust["digest"])),
+        given.get("last_epoch"),
+        given.get("max_inline_bytes", MAX_INLINE_STATE_BYTES),
+        seat and Seat(seat["rollup"], seat["seat"], from_hex(seat["secret_key"])),
+        [_decode(block, FinalizedBlock) for block in given.get("history", ())],
+    )
+
+
+@cache
+def _decode(text: str, layout: Any) -> Any:
+    return read_message(text) if layout is None else decode(from_hex(text), layout)
 
 
 class Run:
     """A node that has started."""
 
     def __init__(self, given: Json) -> None:
-        genesis, trust, index = read_genesis(given), given.get("trust"), given.get("validator")
-        keys = (from_hex(given.get(name, "")) for name in ("secret_key", "l1_key", "decryption_key"))
-        secret_key, l1_key, decryption_key = keys
-        trust = trust and (trust["epoch"], from_hex(trust["digest"]))
-        options = given.get("observer", False), trust, given.get("last_epoch")
-        settings = Settings(
-            index, secret_key, l1_key, decryption_key, *options, given.get("max_inline_bytes", MAX_INLINE_STATE_BYTES)
-        )
+        genesis, self._settings = _decode(given["genesis"], Genesis), _read_settings(given)
+        settings = replace(self._settings, secret_key=b"") if given.get("late_keys") else self._settings
         self.node = Node(genesis, settings, genesis.time_ms + given["start_ms"])
-        self._observed = given["observe"]
-        for peer in (each for each in range(genesis.committee.size) if each != index):
+        self._observed, self._reported_items, self._reported_evidence = given["observe"], 0, 0
+        for peer in sorted(set(range(genesis.committee.size)) - {given.get("validator"), *given.get("offline", ())}):
             events.connect(self.node, peer)
-            if index is not None:
+            if settings.secret_key:
                 events.receive(self.node, peer, make_first_hello(genesis))
         self.start = self.step({})
 
     def step(self, step: Json) -> Json:
-        """Perform a step and return its result."""
+        """Perform a step and return its result, if it has one."""
         node, result = self.node, {}
         for peer in step.get("from", ()):
-            events.receive(node, peer, read_message(step["message"]))
+            events.receive(node, peer, _decode(step["message"], None))
             events.advance(node)
-        for _ in range(step.get("wait", 0)):
-            node.now_ms += 1
-            events.send_requests(node)
         if (peer := step.get("disconnect", step.get("connect"))) is not None:
             node.disconnect(peer)
         if "connect" in step:
             events.connect(node, step["connect"])
-            result["first"] = _describe(node.sent[0][1])[0]
-        node.waiting += [decode(from_hex(block), FinalizedBlock) for block in step.get("finalize", ())]
+            if node.index is not None and not step.get("merge"):
+                result["first"] = _describe(node.sent[0][1])[0]
+        events.on_finalized(node, [_decode(block, FinalizedBlock) for block in step.get("finalize", ())])
+        self._apply_local_events(step)
+        if "from" not in step:
+            events.advance(node)
+        events.wait(node, step.get("wait", 0))
+        return None if step.get("merge") else result | self._report(step.get("observe", self._observed))
+
+    def _apply_local_events(self, step: Json) -> None:
+        node = self.node
         for block in step.get("l1", ()):
             entries = [*map(from_hex, block["entries"])]
             inbox.read_entries(node, block["first_index"], from_hex(block["previous_hash"]), entries)
-        events.advance(node)
-        return result | self._report()
+        node.submitted += map(from_hex, step.get("submit", ()))
+        match step:
+            case {"l1_changed": _}:
+                inbox.stop_bridge(node)
+            case {"votes": votes}:
+                node.pool.add_votes(node.ledger.state, [_decode(vote, ExecutorVote) for vote in votes])
+            case {"add_keys": _}:
+                events.add_keys(node, self._settings)
+            case {"restart": kind}:
+                peers = sorted(node.peers)
+                node.settings = replace(node.settings, secret_key=b"") if kind == "without_keys" else node.settings
+                events.restart(node, kind == "without_blocks")
+                for peer in peers:
+                    events.connect(node, peer)
+            case {"rollup_state": None}:
+                state_sync.end_round(node)
+            case {"rollup_state": _}:
+                state_sync.install(node)
+            case {"client": status}:
+                node.client_chain.is_responding, node.client_chain.is_open = status == "ready", status != "failed"
 
-    def _report(self) -> Json:
-        node, sent = self.node, dict[str, set[int]]()
+    def _report(self, observed: list[str]) -> Json:
+        node, sent, needed = self.node, dict[str, set[int]](), self.node.state_sync.needed_state
         for peer, message in node.sent:
-            if (fields := _describe(message))[0] in self._observed:
+            if (fields := _describe(message))[0] in observed:
+                fields += _list_details(message) * ("details" in observed)
                 sent.setdefault(" ".join(map(str, fields)), set()).add(peer)
-        optional = {"alarm": node.has_alarm, "banned": sorted(node.banned), "evidence": [*map(to_hex, node.evidence)]}
-        node.sent, node.banned, node.evidence = [], set(), []
+        optional = {
+            "alarm": node.has_alarm,
+            "banned": sorted(node.banned),
+            "evidence": [to_hex(compute_evidence_id(each)) for each in node.evidence[self._reported_evidence :]],
+            "published": sorted({each for each in map(_describe_entry, node.published) if each.split()[0] in observed}),
+            "needs_state": needed and [needed[0], needed[1] and to_hex(needed[1])],
+        }
+        named = {
+            "lane": sorted(describe_item(item) for _, item in node.lane[self._reported_items :]),
+            "voting": node.may_sign and not node.is_paused,
+            "connections": "connections" in observed and epochs.list_connections(node),
+        }
+        node.sent, node.banned, node.published = [], set(), []
+        self._reported_items, self._reported_evidence = len(node.lane), len(node.evidence)
         return {
             "height": node.head.height,
             "commitment": to_hex(node.commitment.digest),
             "epoch": node.epoch.number,
             "changes": len(node.changes),
             **{name: value for name, value in optional.items() if value},
-            "sent": {name: sorted(peers) for name, peers in sent.items()},
+            **{name: value for name, value in named.items() if name in observed},
+            "sent": {name: sorted(peers) for name, peers in sorted(sent.items())},
         }
+
+
+def _hash(data: bytes) -> str:
+    return to_hex(sha256(data).digest()[:8])
+
+
+def describe_item(item: bytes) -> str:
+    """Return an element of `lane`."""
+    return f"{item[1]} {_hash(item)}"
+
+
+def _describe_entry(entry: ExecutorVote | Bundle) -> str:
+    if isinstance(entry, Bundle):
+        content, text = decode(entry.legs[0].entries[0], UploadContent), "announcement"
+        if not isinstance(content, Announcement):
+            text = f"challenge {content.index}" if isinstance(content, Challenge) else "assertion"
+            text += f" {_hash(encode(content.assertion))}"
+        return f"upload {entry.sequence} {entry.max_price} {text}"
+    if isinstance(signed := entry.attestation, VerdictAttestation):
+        return f"verdict {to_hex(signed.bundle_id[:4])} {signed.verdict.name} {_hash(encode(entry))}"
+    name = {RootAttestation: "roots", HeartbeatAttestation: "heartbeat", Assertion: "assertion"}[type(signed)]
+    return f"{name} {signed.height} {_hash(encode(entry))}"
+
+
+def _list_details(message: Any) -> tuple[int, ...]:
+    if isinstance(message, messages.Hello):
+        return message.finalized_height, message.finalized_view, len(message.certificates)
+    if isinstance(message, messages.SyncResponse):
+        return sum(len(block.batches) for block in message.blocks), int(message.epoch_change is not None)
+    return ()
 
 
 def _describe(message: Any) -> tuple[Any, ...]:
@@ -125,6 +256,12 @@ def _describe(message: Any) -> tuple[Any, ...]:
             return "get_epoch_changes", message.first
         case messages.EpochChanges():
             return "epoch_changes", *(change.commitment.epoch for change in message.changes)
+        case messages.Batches():
+            return "batches", *(batch.header.position for batch in message.batches)
+        case messages.EvidenceMessage():
+            return "evidence", to_hex(compute_evidence_id(message.evidence))
+        case SignedDigest():
+            return "signed_digest", message.signer, message.number
         case CommitmentVote():
             return "commitment_vote", message.height, to_hex(message.signature)
         case CommitmentCertificate():
@@ -140,4 +277,4 @@ def _describe(message: Any) -> tuple[Any, ...]:
 def run_steps(given: Json) -> Json:
     """Return the results of the startup and of each step."""
     run = Run(given)
-    return {"start": run.start, "steps": [run.step(step) for step in given["steps"]]}
+    return {"start": run.start, "steps": [*filter(None, map(run.step, given["steps"]))]}

@@ -1,0 +1,117 @@
+"""What an executor signs, and when (A12-A14, A38, A52, W10)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import NamedTuple
+
+from sequencer_spec.attestation.client import Client
+from sequencer_spec.attestation.pool import Pool, would_take_effect
+from sequencer_spec.attestation.prediction import Walk
+from sequencer_spec.attestation.watcher import Watcher, find_next_assertion
+from sequencer_spec.execution.executor import make_root_attestation
+from sequencer_spec.execution.state import ChainState
+from sequencer_spec.signatures import get_public_key, sign
+from sequencer_spec.types.attestation import (
+    Assertion,
+    Attestation,
+    ExecutorCertificate,
+    ExecutorVote,
+    HeartbeatAttestation,
+    RootAttestation,
+    VerdictAttestation,
+    compute_attestation_signing_bytes,
+)
+from sequencer_spec.types.primitives import Digest, Height, RollupId
+
+RESEND_HEIGHTS = 4
+ASSERTION_HEIGHTS = 4
+MAX_ROOTS_AGE = 64
+
+
+class Seat(NamedTuple):
+    """The rollup that a node executes, and its place and key among the executors."""
+
+    rollup: RollupId
+    position: int
+    secret_key: bytes
+
+    def sign(self, genesis_hash: Digest, attestation: Attestation) -> ExecutorVote:
+        message = compute_attestation_signing_bytes(genesis_hash, attestation)
+        return ExecutorVote(attestation, self.position, sign(self.secret_key, message))
+
+
+class Attester:
+    """What an executor remembers until it restarts."""
+
+    def __init__(self, seat: Seat, client: Client) -> None:
+        self.seat, self.client, self.watcher = seat, client, Watcher(seat.rollup, seat.secret_key)
+        self._verdicts: dict[Digest, tuple[VerdictAttestation, Height]] = {}
+        """The latest verdict on each bundle, and the height at which it was last sent."""
+        self._due: dict[int, Attestation] = {}
+        """The latest unsigned attestation of each other kind."""
+        self._roots: list[tuple[RootAttestation, int]] = []
+        """The unsigned roots, each with the number of blocks that were sealed by its height (A38)."""
+        self._active_height = 0
+        self._first_assertion: Assertion | None = None
+
+    def on_executed(self, state: ChainState, is_signed_height: bool) -> None:
+        """Note the roots, heartbeat, assertion and upload that the latest block calls for."""
+        rollup, height = self.seat.rollup, state.height
+        is_idle = all(
+            isinstance(each, ExecutorCertificate) and isinstance(each.attestation, RootAttestation)
+            for _, each in state.items
+        )
+        if self.client.on_executed(state) or state.decisions or not is_idle:
+            self._active_height = height
+        if rollup not in state.base:
+            return
+        certified = state.roots[rollup].height if rollup in state.roots else 0
+        if is_signed_height and (certified < self._active_height or height - certified >= MAX_ROOTS_AGE):
+            self._roots.append((make_root_attestation(state, rollup), len(self.client.sealed)))
+        if rollup in state.suspended and height % 2 == 0:
+            self._due[HeartbeatAttestation.KIND] = HeartbeatAttestation(rollup, height)
+        if rollup in state.secured and rollup not in state.proven:
+            self.watcher.on_executed(state)
+            if (assertion := find_next_assertion(state, rollup)) and self._is_due(assertion):
+                self._due[Assertion.KIND] = assertion
+
+    def _is_due(self, assertion: Assertion) -> bool:
+        first = self._first_assertion
+        if first is None or first.segment != assertion.segment:
+            self._first_assertion = assertion
+            return True
+        return assertion.height % ASSERTION_HEIGHTS == 0 and assertion.height - first.height >= ASSERTION_HEIGHTS
+
+    def sign_votes(self, state: ChainState, pool: Pool, lag: int) -> list[ExecutorVote]:
+        """Return the votes to publish now. `lag` is the number of final blocks that the node has not executed."""
+        rollup, position, secret_key = self.seat
+        self.client.build_blocks(state)
+        is_frozen = rollup in state.frozen or self.client.is_contradicted
+        if (
+            rollup not in state.base
+            or is_frozen
+            or not self.client.chain.is_open
+            or lag > state.parameters.max_delivery_lag
+        ):
+            return []
+        hashes = self.client.chain.hashes
+        while self._roots and self._roots[0][1] < len(hashes):
+            roots, sealed = self._roots.pop(0)
+            is_geth = state.list_geth_rollups([rollup])
+            self._due[roots.KIND] = replace(roots, receipt_root=hashes[sealed]) if is_geth else roots
+        due, self._due = [*self._due.values(), *self._list_verdicts(state, pool)], {}
+        is_seated = state.genesis.get_rollup(rollup).executors[position].public_key == get_public_key(secret_key)
+        return [self.seat.sign(state.genesis.hash, each) for each in due if is_seated]
+
+    def _list_verdicts(self, state: ChainState, pool: Pool) -> Iterator[VerdictAttestation]:
+        for verdict in Walk(state, self.seat.rollup, pool.list_certified(state), self.client).verdicts:
+            if verdict.bundle_id not in self._verdicts or self._verdicts[verdict.bundle_id][0] != verdict:
+                self._verdicts[verdict.bundle_id] = verdict, state.height
+                yield verdict
+        for verdict, height in self._verdicts.values():
+            if state.height >= height + RESEND_HEIGHTS:
+                self._verdicts[verdict.bundle_id] = verdict, state.height
+                if would_take_effect(state, verdict):
+                    yield verdict

@@ -1,0 +1,308 @@
+"""Cases for an executor: its verdicts, roots and heartbeats, and its recovery after state sync."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from sequencer_spec.encoding import encode
+from sequencer_spec.execution.executor import make_root_attestation
+from sequencer_spec.generators.case import to_hex
+from sequencer_spec.generators.execution.scenario import DIFFER, fail, leg, op, put, ref
+from sequencer_spec.generators.replication.rollups import ALPHA, NEW, OPTIMISTIC, OTHER, OWN, RollupScenario
+from sequencer_spec.generators.replication.scenario import Rows, strip_batches
+from sequencer_spec.generators.samples import ALICE, BOB, CAROL, fill
+from sequencer_spec.peer_messages import Batches, EpochChanges
+from sequencer_spec.types.attestation import HeartbeatAttestation, Verdict, VerdictAttestation, compute_assumption
+from sequencer_spec.types.bundle import Argument, Leg
+from sequencer_spec.types.directory import RollupRequest
+
+
+def list_rows() -> Rows:
+    """Yield the cases."""
+    for group in (_predict, _pass_values, _publish, _recover):
+        yield from group()
+
+
+def _spend(rollup: int, amount: Argument = 60) -> Leg:
+    return leg(rollup, op("transfer", "usd", BOB, amount))
+
+
+def _read(rollup: int, key: str = "kv/n") -> Leg:
+    return leg(rollup, op("read", key))
+
+
+def _predict() -> Rows:
+    for name, own in (("an external", {}), ("a secured", OPTIMISTIC)):
+        s = RollupScenario("verdict", own)
+        first, second, third = s.add(_spend(OWN)), s.add(_spend(OWN, 30), _spend(OWN)), s.add(_spend(OWN, 40))
+        s.add(put(OTHER))
+        s.block().expect_verdicts(first, third, no=[second]).block(s.predict(first)).expect_verdicts()
+        s.step(restart=True).expect_verdicts(third, no=[second])
+        yield (
+            f"Each verdict on {name} rollup sees the writes of the predicted commits alone",
+            "A9.3 A9.4 A14.1 A14.3 A14.4",
+            s,
+        )
+
+    for source in ("votes", "the log"):
+        s = RollupScenario("verdict")
+        s.add(put(OTHER))
+        first, second = s.add(_spend(OWN), put(OTHER), fail(OTHER)), s.add(_spend(OWN))
+        no = s.block().expect_verdicts(first, no=[second]).predict(first, OTHER)
+        learn = s.gossip if source == "votes" else s.block
+        learn(replace(no, assumption=fill(9))).expect_verdicts()
+        yield (
+            f"A NO from {source} changes later verdicts if it has the predicted assumption",
+            "A14.1 A14.5",
+            learn(no).expect_verdicts(second),
+        )
+
+    s = RollupScenario("verdict", key="other-a", executes=OTHER)
+    first, second = s.add(_spend(OTHER), fail(OWN)), s.add(_spend(OTHER))
+    one, two = s.sign(s.block().predict(first))
+    s.gossip(one, one).block().expect_verdicts().gossip(two).expect_verdicts(second)
+    yield "A NO changes no prediction until a threshold has signed it", "A14.1", s
+
+    s = RollupScenario("verdict")
+    first, second = s.add(_spend(ALPHA), put(OTHER), fail(OTHER)), s.add(_spend(ALPHA), _spend(OWN))
+    third = s.add(_spend(OWN))
+    s.block().expect_verdicts(second, third).gossip(s.predict(first, OTHER)).expect_verdicts(no=[third])
+    yield "A predicted NO of an embedded rollup makes a bundle abort", "A14.1 A14.5", s
+
+    s = RollupScenario("verdict")
+    first = s.add(fail(OTHER))
+    second, third = s.add(_spend(OWN), deps=(first,)), s.add(_spend(OWN))
+    s.block().expect_verdicts(second, no=[third]).gossip(s.predict(first, OTHER)).expect_verdicts(third)
+    yield "A bundle is predicted to abort with its dep", "A14.1 A14.5", s
+
+    s = RollupScenario("verdict")
+    first, second, third = s.add(_spend(OWN, 1)), s.add(_spend(OWN), fail(OTHER)), s.add(_spend(OWN))
+    s.block().block(s.predict(second, OTHER)).expect_verdicts(third).step(restart=True).expect_verdicts(first, third)
+    s.deliver(s.extend(s.predict(first)), merge=True).step(restart=True).expect_verdicts(third)
+    yield "An aborted ancestor gets no verdict, and stays in later assumptions", "A9.4 A14.5", s
+
+    s = RollupScenario("verdict")
+    s.add(put(OTHER, "kv/b"), within=6)
+    s.skip(4)
+    first, second = s.add(_spend(OWN), put(OTHER)), s.add(_spend(OWN))
+    s.idle(3).expect_verdicts(second).gossip(s.predict(first, OTHER)).expect_verdicts(no=[second])
+    yield "A bundle is predicted to abort only while it awaits the verdict of a suspended rollup", "A14.1 A14.5", s
+
+    s = RollupScenario("verdict", OPTIMISTIC)
+    first = s.add(_spend(OWN, 1))
+    s.add(_spend(OWN, 100), within=0)
+    s.add(_spend(OWN), within=0)
+    second = s.add(_spend(OWN))
+    yield (
+        "An escape gets no verdict, and is predicted to commit even if it is void",
+        "A14.1",
+        s.block().expect_verdicts(first, no=[second]),
+    )
+
+    s = RollupScenario("verdict")
+    first = s.add(_spend(OWN), _spend(OTHER))
+    s.add(leg(ALPHA, op("send", OWN, "usd", ALICE, 20), op("send", OTHER, "usd", ALICE, 20)), within=0)
+    second = s.block().add(_spend(OWN))
+    yield "A verdict sees a delivery that waits before it", "A14.1", s.block().expect_verdicts(second)
+
+    s = RollupScenario("verdict")
+    chain, last = [s.add(put(OWN), fail(OTHER)) for _ in range(9)], s.add(put(OWN))
+    s.block()
+    for number in reversed(range(9)):
+        s.gossip(s.predict(chain[number], OTHER)).expect_verdicts(*chain[number + 1 :], last).idle(number == 2)
+    yield "An executor votes 8 times on a bundle between two blocks, and again after the next", "A14.5", s
+
+
+def _pass_values() -> Rows:
+    s = RollupScenario("verdict")
+    first = s.add(_read(OTHER), _spend(ALPHA, ref(0, "value")), _spend(OWN, ref(1, "amount")))
+    s.add(leg(ALPHA, op("send", OWN, "usd", ALICE, 1)), within=0)
+    second, third = s.block().add(_spend(OWN, 94)), s.add(put(OWN))
+    s.block().expect_verdicts(third).gossip(s.predict(first, OTHER)).expect_verdicts(first, no=[second])
+    yield "A verdict and its descendants wait for inputs that pass through an embedded rollup", "A14.1 A14.3", s
+
+    s = RollupScenario("verdict")
+    first = s.add(_read(OTHER), _spend(OWN, ref(0, "value")))
+    s.add(leg(ALPHA, op("send", OWN, "usd", ALICE, 1)), within=0)
+    second = s.block().add(_spend(OWN, 94))
+    s.block().expect_verdicts().gossip(s.predict(first, OTHER)).expect_verdicts(first, second)
+    yield "No verdict follows a delivery whose ancestor lacks its inputs", "A14.1", s
+
+    s = RollupScenario("verdict")
+    first, second = s.add(_read(OTHER), fail(OTHER), put(OWN, value=ref(0, "value"))), s.add(put(OWN))
+    s.block().expect_verdicts().gossip(s.predict(first, OTHER)).expect_verdicts(second)
+    yield "An ancestor that is predicted to abort needs no inputs", "A14.1", s
+
+    s = RollupScenario("verdict")
+    first = s.add(_read(OTHER), put(OWN, value=ref(0, "missing")))
+    s.block().gossip(s.predict(first, OTHER)).expect_verdicts(no=[first])
+    yield "A YES that lacks a referenced output gives a NO", "A14.3 A14.5", s
+
+    s = RollupScenario("verdict")
+    first, second = s.add(fail(OWN), _read(OTHER), put(OWN, value=ref(1, "value"))), s.add(put(OWN))
+    s.block().expect_verdicts().gossip(s.predict(first, OTHER)).expect_verdicts(second, no=[first])
+    yield "A NO waits for the inputs that its assumption covers", "A9.3 A14.1", s
+
+    s = RollupScenario("verdict")
+    s.add(_spend(ALPHA), put(OTHER))
+    first, second = (
+        s.add(_spend(ALPHA), _read(OTHER), put(ALPHA, value=ref(1, "value")), _spend(OWN)),
+        s.add(_spend(OWN)),
+    )
+    yield "An embedded rollup's NO does not wait for inputs", "A14.1", s.block().expect_verdicts(first, second)
+
+    s = RollupScenario("verdict")
+    first = s.add(_read(OWN), _spend(OWN), put(OTHER, value=ref(0, "value")), fail(OTHER))
+    second = s.add(_spend(OWN))
+    s.block().expect_verdicts(first, no=[second]).gossip(s.predict(first, OTHER, s.predict(first))).expect_verdicts(
+        second
+    )
+    yield "A YES has the outputs that another rollup's verdict then assumes", "A9.3 A14.1", s
+
+    s = RollupScenario("verdict")
+    first = s.add(put(ALPHA, "kv/n", 200), fail(OTHER))
+    second, third = s.add(_read(ALPHA), put(OWN, value=ref(0, "value")), put(OTHER)), s.add(put(OWN))
+    s.block().expect_verdicts(second, third).gossip(s.predict(second, OTHER)).block().expect_verdicts()
+    s.gossip(s.predict(first, OTHER)).expect_verdicts(second, third)
+    yield "Another input changes the assumptions of a bundle and of its descendants", "A14.5", s
+
+    s = RollupScenario("verdict")
+    s.add(_read(OTHER), put(ALPHA, "kv/n", ref(0, "value")))
+    first, second = s.add(_read(ALPHA), put(OTHER, value=ref(0, "value")), put(OWN)), s.add(put(OTHER), put(OWN))
+    s.gossip(VerdictAttestation(OTHER, first, Verdict.NO, DIFFER, (), compute_assumption((), ())))
+    yield (
+        "A verdict does not wait for the inputs of other rollups",
+        "A14.1 A14.3",
+        s.block().expect_verdicts(first, second),
+    )
+
+    s = RollupScenario("verdict")
+    first = s.add(put(ALPHA, "kv/n", 200), fail(OTHER))
+    second, third = s.add(_read(ALPHA), _spend(OWN), put(OTHER, value=ref(0, "value")), fail(OTHER)), s.add(_spend(OWN))
+    no = s.block().predict(first, OTHER)
+    s.gossip(no).expect_verdicts().gossip(s.predict(second, OTHER, no)).expect_verdicts(third)
+    yield "Another rollup's NO counts under the input that is predicted last", "A14.1 A14.5", s
+
+
+def _publish() -> Rows:
+    s = RollupScenario("verdict")
+    first, second, third = s.add(put(OWN, "kv/a")), s.add(put(OWN, "kv/b"), put(OTHER)), s.add(put(OWN, "kv/c"))
+    s.block().block(s.predict(second), s.predict(third)).idle(3).expect_verdicts(first).idle(4).expect_verdicts(first)
+    yield "A verdict is sent again every 4 heights unless the log has it", "A14.6", s
+
+    s = RollupScenario("verdict roots", max_delivery_lag=2)
+    s.add(put(OWN))
+    blocks = [s.extend() for _ in range(4)]
+    s.deliver(blocks[0], certified=4).expect_published().deliver(blocks[1]).expect_published("roots 2", "verdict")
+    yield "An executor does not attest while a certificate is more than max_delivery_lag ahead", "A13.6 A14.7", s
+
+    s = RollupScenario("roots", max_delivery_lag=2)
+    s.deliver(*strip_batches([s.extend(b"item") for _ in range(4)]))
+    for block in s.network.blocks[:2]:
+        s.expect_published().receive(0, Batches(0, block.batches))
+    yield (
+        "An executor does not attest while more than max_delivery_lag blocks wait",
+        "A13.6",
+        s.expect_published("roots 2"),
+    )
+
+    s = RollupScenario("roots").block().expect_published().block(b"item").expect_published("roots 2")
+    roots = make_root_attestation(s.block().expect_published("roots 3").state, OWN)
+    s.block(roots).expect_published().block(HeartbeatAttestation(OTHER, 1)).expect_published("roots 5")
+    s.add(put(OTHER), within=6)
+    s.block().block(make_root_attestation(s.state, OWN)).idle(4).expect_published().block().expect_published("roots 12")
+    s.block(make_root_attestation(s.state, OWN)).gossip(HeartbeatAttestation(OTHER, 9))
+    s.skip(31).skip(30).block().expect_published().block().expect_published("roots 76").block().expect_published(
+        "roots 77"
+    )
+    yield (
+        "Roots are signed after any item but roots, after a decision, and when they are 64 heights old",
+        "A13.7 A13.8",
+        s,
+    )
+
+    s = RollupScenario("roots", commitment_interval_ms=3_000).block(b"item").block().expect_published()
+    yield "Roots are signed only at signed heights", "A13.8", s.block().expect_published("roots 3")
+
+    s = RollupScenario("heartbeat")
+    s.add(put(OWN), within=6)
+    s.skip(5).idle(3).expect_published("heartbeat 8").idle(2).expect_published("heartbeat 10")
+    yield (
+        "A heartbeat is signed at each even height of a suspension",
+        "A13.5",
+        s.block(HeartbeatAttestation(OWN, 8)).block().expect_published(),
+    )
+
+    s = RollupScenario("verdict roots")
+    first = s.add(fail(OWN))
+    s.block().add(put(OWN))
+    s.block(replace(s.predict(first), verdict=Verdict.YES, reason="")).expect_published().step(
+        restart=True
+    ).is_negative = True
+    yield "An executor signs nothing after a false YES has committed", "A12.2", s.block().expect_published()
+
+    for key, name in (("own-a", "An old key publishes until"), ("new key", "A new key publishes only after")):
+        s = RollupScenario("verdict", key=key, epoch_ms=3_000)
+        s.set_key(OWN, "new key")
+        first = s.add(put(OWN))
+        s.block().expect_verdicts(*[first] * (key == "own-a")).idle(4).expect_verdicts(*[first] * (key != "own-a"))
+        yield f"{name} the end of the epoch", "A52.3", s
+
+    s = RollupScenario("verdict", epoch_ms=2_000)
+    first, second = s.add(_spend(OWN), fail(OTHER)), s.add(_spend(OWN))
+    s.set_key(OTHER, "new key")
+    s.block().gossip(s.predict(first, OTHER)).block().expect_verdicts(no=[second])
+    yield "A prediction forgets the votes of a replaced key", "A52.3 A14.5", s
+
+    first = (s := _register()).idle(2).add(put(NEW))
+    yield "The executor of a registered rollup votes once that has started", "A14.3", s.block().expect_verdicts(first)
+
+    s = _register().idle(2)
+    for height in (3, 4):
+        s.deliver(s.extend(), observe=["roots"]).expect_published(f"roots {height}")
+    yield "The roots of a registered rollup are signed at each height after its start", "A13.8", s
+
+
+def _register() -> RollupScenario:
+    s = RollupScenario("verdict", key="new-a", executes=NEW, epoch_ms=2_000, rollup_rent=1_000)
+    s.add(leg(0, op("register", encode(RollupRequest("new", "transfer", seats=(CAROL,))))), within=0)
+    s.set_key(NEW, "new-a")
+    return s
+
+
+def _recover() -> Rows:
+    for name, is_seen, is_certified in (
+        ("keeps its state if it has executed the last change", True, False),
+        ("needs the root that was certified at the last change", False, True),
+        ("needs offers from the last change on if the certified root is older", False, False),
+    ):
+        s = RollupScenario("verdict")
+        first = s.add(_spend(OWN))
+        change = s.block().extend(s.predict(first))
+        if is_seen:
+            s.deliver(change)
+        roots = make_root_attestation(s.state, OWN)
+        s.extend(*[roots] * is_certified)
+        if not is_seen:
+            s.install_snapshot().expect(height=1, needs_state=[2, to_hex(roots.state_root) if is_certified else None])
+        (s.install_snapshot() if is_seen else s.wait(100).send_state()).expect(height=3)
+        second, third = s.add(_spend(OWN, 30), fail(OTHER)), s.add(_spend(OWN, 30))
+        s.block().expect_verdicts(second, no=[third]).gossip(s.predict(second, OTHER)).expect_verdicts(third)
+        yield f"After a snapshot, an executor {name}", "A49.2", s
+
+    s = RollupScenario("get_snapshot")
+    s.add(leg(ALPHA, op("send", OWN, "usd", BOB, 1)), within=0)
+    s.extend()
+    s.install_snapshot().step(rollup_state=None).expect(height=0).expect_after(1_000, "get_snapshot to 0 1 2 3")
+    yield "An executor that cannot get its rollup's state installs nothing and tries again", "A49.2", s
+
+    s = _register()
+    for _ in range(3):
+        s.extend()
+    s.receive(0, EpochChanges((s.network.end_epoch(0),))).install_snapshot().expect(height=3)
+    first = s.add(put(NEW))
+    yield (
+        "An executor whose rollup has started in the skipped blocks uses its initial state",
+        "A49",
+        s.block().expect_verdicts(first),
+    )

@@ -1,0 +1,304 @@
+"""Cases for the items that validators add by rank: executor certificates, inbox ranges and accusations."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Any
+
+from sequencer_spec.attestation.pool import compute_subject
+from sequencer_spec.consensus.inclusion import Includer, compute_rank
+from sequencer_spec.encoding import encode
+from sequencer_spec.ethereum import EvmTerms
+from sequencer_spec.evidence import Equivocation
+from sequencer_spec.generators.case import to_hex
+from sequencer_spec.generators.execution.scenario import DIFFER, leg, op, put
+from sequencer_spec.generators.inbox import certify, checkpoint, deposit
+from sequencer_spec.generators.replication.members import read_l1
+from sequencer_spec.generators.replication.network import ME
+from sequencer_spec.generators.replication.rollups import ALPHA, OPTIMISTIC, OTHER, OWN, STEP_MS, RollupScenario
+from sequencer_spec.generators.replication.scenario import ALL, Rows, Scenario
+from sequencer_spec.generators.samples import CAROL, fill, get_key, make_transaction, sign_as_sender
+from sequencer_spec.hashing import ZERO_DIGEST
+from sequencer_spec.peer_messages import EvidenceMessage
+from sequencer_spec.signatures import SignatureKind
+from sequencer_spec.types.attestation import RootAttestation, Verdict, VerdictAttestation
+from sequencer_spec.types.bundle import Leg
+from sequencer_spec.types.genesis import RollupKind
+from sequencer_spec.types.inbox import InboxBody, RangeVote, extend_hash
+from sequencer_spec.types.primitives import Digest
+from sequencer_spec.types.staking import Accusation, ConsensusOffence
+
+
+def list_rows() -> Rows:
+    """Yield the cases."""
+    for group in (_count_votes, _take_turns, _relay_inbox, _accuse):
+        yield from group()
+
+
+def _get_rank(subject: bytes, epoch: int = 0) -> int:
+    return compute_rank(Includer(4, ME, epoch, 0), subject)
+
+
+def _add_ranked(s: RollupScenario, rank: int, *legs: Leg, **options: Any) -> Digest:
+    """Add a bundle on whose verdicts the node has this rank in epoch 0."""
+
+    def has_rank(bundle: Digest) -> bool:
+        return _get_rank(compute_subject(VerdictAttestation(OWN, bundle, Verdict.YES, "", (), ZERO_DIGEST))) == rank
+
+    return s.add(*legs or [put(OWN)], accepts=has_rank, **options)
+
+
+def _start(rank: int = 0, is_final: bool = True, **options: Any) -> tuple[RollupScenario, VerdictAttestation]:
+    """Return a validator at height 1, and the verdict on a bundle whose assumption is or is not final."""
+    s = RollupScenario("lane", **options)
+    if not is_final:
+        s.add(put(OWN))
+    bundle = _add_ranked(s, rank)
+    return s, s.block().predict(bundle)
+
+
+def _count_votes() -> Rows:
+    s, yes = _start()
+    one, two = s.sign(yes)
+    s.gossip(one, one, *s.sign(replace(yes, verdict=Verdict.NO, reason=DIFFER), 0)).block().expect_lane()
+    s.gossip(two).expect_lane(s.certify(yes)).gossip(*s.sign(yes, 0)).block().expect_lane().block(yes).gossip(
+        yes
+    ).expect_lane()
+    yield "A threshold of equal votes gives one certificate", "A14.8 A14.9", s
+    for name, invalid in (
+        ("a forged signature", replace(one, executor=0)),
+        ("a forged copy of a known vote", replace(one, signature=two.signature)),
+        ("an unknown seat", replace(one, executor=3)),
+        ("a rollup without executors", replace(one, attestation=replace(yes, rollup=ALPHA))),
+    ):
+        s = _start()[0].gossip(one, invalid, two).expect_lane().gossip(two).expect_lane(s.certify(yes))
+        s.is_negative = True
+        yield f"A vote with {name} ends its message", "A14.15", s
+
+    s = RollupScenario("lane")
+    _add_ranked(s, 0)
+    yield (
+        "Votes that arrive before their bundle count",
+        "A14.9",
+        s.gossip(one, one, two).expect_lane().block().expect_lane(s.certify(yes)),
+    )
+
+    s, yes = _start(own=OPTIMISTIC)
+    s.add(leg(0, op("unbond", 10**8), signer=CAROL), within=0)
+    s.block().gossip(*s.sign(yes, 0, 1)).expect_lane().gossip(*s.sign(yes, 2)).expect_lane(s.certify(yes))
+    yield "The vote of an unbonded seat does not count", "A14.13 W5.3", s
+
+    for name in ("its executor repeats it", "its assumption is final"):
+        s, yes = _start(is_final=False)
+        one, two = s.sign(yes)
+        s.gossip(one, *s.sign(replace(yes, assumption=fill(9)), 1), two).block().expect_lane()
+        s.gossip(one) if "repeats" in name else s.block(s.predict(s.state.entries[0].item_id))
+        yield f"A superseded vote counts again once {name}", "A14.8", s.expect_lane(s.certify(yes))
+
+    s, yes = _start(is_final=False)
+    flood = [vote for byte in range(12) for vote in s.sign(replace(yes, assumption=fill(byte)), 0)]
+    s.gossip(*s.sign(yes, 1, 0)[:1], *flood, *flood[:2], *s.sign(yes, 2)).expect_lane(s.certify(yes))
+    yield "One executor's many votes displace no other's", "A14.8", s.block(s.predict(s.state.entries[0].item_id), yes)
+
+    s, yes = _start(is_final=False)
+    s.block(*(replace(yes, assumption=fill(byte)) for byte in range(8))).gossip(yes).expect_lane()
+    s.block(s.predict(s.state.entries[0].item_id)).expect_lane(s.certify(yes))
+    yield "A certificate waits while the log has 8 others and the assumption is not final", "A14.13", s
+
+    s, yes = _start(1)
+    yield "A certificate that the log has is not added", "A14.13", s.gossip(yes).block(yes).block().expect_lane()
+
+
+def _take_turns() -> Rows:
+    for rank in (1, 3):
+        s, yes = _start(rank)
+        yield (
+            f"Rank {rank} adds a certificate after {2 * rank} heights",
+            "A14.9",
+            s.gossip(yes).idle(2 * rank).expect_lane(s.certify(yes)),
+        )
+
+    s = RollupScenario("lane")
+    bundle = _add_ranked(s, 3, within=7)
+    yes = s.block().predict(bundle)
+    yield (
+        "The last rank adds a certificate 5 heights before the deadline",
+        "A14.11",
+        s.gossip(yes).idle(2).expect_lane(s.certify(yes)),
+    )
+
+    s, yes = _start(1, epoch_ms=10_000)
+    batch = s.network.make_batch(s.genesis.header, [s.certify(replace(yes, assumption=fill(9)))], lane=1)
+    s.receive(1, batch).gossip(yes).idle(8).expect_lane(s.certify(yes))
+    yield "A certificate on the same bundle in another lane delays a validator by 8 heights", "A14.10", s
+
+    s, yes = _start(2, epoch_ms=3_000)
+    s.receive(1, s.network.make_batch(s.genesis.header, [s.certify(yes)], lane=1)).gossip(yes).idle(4).expect_lane(
+        s.certify(yes)
+    )
+    yield "Each epoch lowers the rank and forgets the old lanes", "A14.9 A14.10", s.idle(2).expect_lane(s.certify(yes))
+
+    for rank in (0, 1):
+        s, yes = _start(rank, is_final=False)
+        other = replace(yes, assumption=fill(9))
+        s.gossip(other).idle(2 * rank).expect_lane(s.certify(other)).gossip(yes).expect_lane().idle(1 + rank)
+        yield (
+            f"Rank {rank} adds a second certificate on a bundle in its next turn",
+            "A14.9 A14.12",
+            s.expect_lane(s.certify(yes)),
+        )
+
+    s = RollupScenario("lane").skip(3)
+    candidates = [RootAttestation(OWN, height, 1, fill(byte), fill(1)) for height in range(1, 6) for byte in range(30)]
+    roots = {each.height: each for each in candidates if _get_rank(each.digest) == 1}
+    s.gossip(roots[1], roots[3], roots[2]).idle(2).expect_lane(s.certify(roots[3]))
+    yield "Only the latest roots are added", "A13.9", s
+    s = RollupScenario("lane").skip(3).gossip(roots[4]).idle(3).expect_lane(s.certify(roots[4]))
+    yield "Roots wait until their height is executed", "A14.13", s
+
+    for rollup, name in ((OWN, "its rollup"), (OTHER, "no other rollup")):
+        s, yes = _start(1, epoch_ms=3_000)
+        s.set_key(rollup, "new key")
+        s.block().gossip(*s.sign(replace(yes, verdict=Verdict.NO, reason=DIFFER), 1), yes).idle(2).expect_lane(
+            *[s.certify(yes)] * (rollup != OWN)
+        ).gossip(*s.sign(yes, 0, 1)).expect_lane()
+        s.gossip(yes).expect_lane(*[s.certify(yes)] * (rollup == OWN))
+        yield f"A new key voids the votes of {name}", "A52.3 A14.13", s.block(yes)
+
+        s = RollupScenario("lane", epoch_ms=2_000)
+        s.set_key(rollup, "new key")
+        s.block().gossip(roots[1], roots[5]).idle(2).gossip(roots[1]).expect_lane(
+            *[s.certify(roots[1])] * (rollup == OWN)
+        )
+        yield f"A new key voids the latest roots of {name}", "A52.3 A13.9", s
+
+    s, yes = _start(3)
+    s.gossip(yes).extend(yes)
+    bundle = _add_ranked(s.install_snapshot().expect(height=2), 0)
+    yes = s.block().predict(bundle)
+    yield (
+        "After a snapshot, a validator adds the certificates of new bundles",
+        "A14.9",
+        s.gossip(yes).expect_lane(s.certify(yes)),
+    )
+
+    s = RollupScenario("lane", epoch_ms=35_000)
+    s.set_key(OWN, "new key")
+    s.gossip(yes, *s.sign(roots[1], 1)).skip(35).skip(30)
+    bundle = _add_ranked(s, 1)
+    yes = s.block().predict(bundle)
+    yield (
+        "Votes that have been of no use for 64 heights do not hinder later ones",
+        "A14.9",
+        s.gossip(yes).expect_lane(s.certify(yes)),
+    )
+
+
+def _vote_on_range(s: Scenario, entries: Sequence[bytes], *peers: int) -> Scenario:
+    subject = len(entries), extend_hash(ZERO_DIGEST, entries)
+    for peer in peers:
+        s.receive(
+            peer,
+            RangeVote(0, *subject, s.network.sign_digest(peer, SignatureKind.INBOX_RANGE, *subject).signature),
+            wait=STEP_MS,
+        )
+    return s
+
+
+def _make_inbox_item(s: Scenario, entries: Sequence[bytes], start: int = 0) -> bytes:
+    return certify(
+        s.genesis.hash,
+        InboxBody(0, start, extend_hash(ZERO_DIGEST, entries[:start]), tuple(entries[start:]), ()),
+        ("v0", "v1", "v3"),
+    )
+
+
+def _start_inbox(rank: int) -> tuple[RollupScenario, list[bytes]]:
+    """Return a validator that has executed the first of some entries, a deposit, and has this rank for the next."""
+    evm = {"vm": "evm", "kind": RollupKind.EMBEDDED, "state": (), "executors": (), "chain_id": 901}
+    deposits = (deposit(OWN, make_transaction().sender, 10**9 + number) for number in range(99))
+    first = next(each for each in deposits if _get_rank(extend_hash(ZERO_DIGEST, [each])) == rank)
+    s = RollupScenario("lane", evm, has_l1=True)
+    return s.block(_make_inbox_item(s, [first])), [first, *(checkpoint(epoch, 1) for epoch in range(65))]
+
+
+def _relay_inbox() -> Rows:
+    s, entries = _start_inbox(0)
+    _vote_on_range(read_l1(read_l1(s, entries[:4], 3), entries[:4]), entries[:3], 0).expect_lane()
+    _vote_on_range(s, entries[:3], 1).expect_lane(item := _make_inbox_item(s, entries[:3], 1))
+    _vote_on_range(s.block(item), entries[:4], 0, 1)
+    s.idle(4 * _get_rank(extend_hash(ZERO_DIGEST, entries[:3]))).expect_lane(_make_inbox_item(s, entries[:4], 3))
+    yield "An item joins the unexecuted ranges up to the last one with a quorum", "B4.1 B4.3", s
+
+    for name in ("nothing happens", "the log has it", "an L1 block changes"):
+        s, entries = _start_inbox(1)
+        _vote_on_range(read_l1(s, entries[:3]), entries[:2], 0, 1)
+        item = _make_inbox_item(s, entries[:2], 1)
+        if "L1" in name:
+            s.step(l1_changed=True)
+            read_l1(s, entries[:3]).step(connect=2, observe=["range_vote"]).expect()
+        s.block(*[item] * ("log" in name)).idle(3).expect_lane(*[item] * ("nothing" in name))
+        yield (
+            f"Rank 1 {'adds' if 'nothing' in name else 'does not add'} a range after 4 heights if {name}",
+            "B4 B7.2",
+            s,
+        )
+
+    payment = encode((7, EvmTerms(0), [sign_as_sender(make_transaction()).raw]))
+    for name, count, voters, lags in (
+        ("31 ranges", 31, 2, False),
+        ("32 ranges without a quorum", 32, 1, False),
+        ("32 ranges", 32, 2, True),
+        ("65 entries", 1, 2, True),
+    ):
+        s, entries = _start_inbox(3)
+        read_l1(s, entries[: count + 1])
+        if count == 1:
+            s.step(
+                l1=[
+                    {
+                        "first_index": 2,
+                        "previous_hash": to_hex(extend_hash(ZERO_DIGEST, entries[:2])),
+                        "entries": [*map(to_hex, entries[2:])],
+                    }
+                ]
+            )
+        _vote_on_range(s, entries[:2], *range(voters)).step(submit=[to_hex(payment)], wait=500).expect_lane(
+            *[payment] * (not lags)
+        )
+        if lags:
+            s.step(l1_changed=True, merge=True) if count == 1 else s.deliver(
+                s.extend(_make_inbox_item(s, entries[:33], 1)), merge=True
+            )
+            s.deliver(s.extend(), merge=True).wait(500).expect_lane(payment)
+        yield (
+            f"With {name}, an Ethereum transaction {'waits until the lag ends' if lags else 'does not wait'}",
+            "B4.12",
+            s,
+        )
+
+
+def _accuse() -> Rows:
+    def accuse(s: Scenario, evidence: Equivocation) -> bytes:
+        offence = ConsensusOffence(get_key(f"v{evidence.signer}"), 1, 0, 7, evidence.first, evidence.second)
+        return Accusation(s.genesis.committee.validators[ME].account, offence).item_bytes
+
+    for signer in ALL:
+        s = RollupScenario("lane", epoch_ms=5_000)
+        evidence, account = s.network.equivocate(signer), s.genesis.committee.validators[signer].account
+        items = [accuse(s, evidence)] * (signer != ME)
+        s.receive(0, EvidenceMessage(s.network.equivocate(ME, 8))).receive(0, EvidenceMessage(evidence), wait=STEP_MS)
+        s.idle(_get_rank(account)).expect_lane(*items).idle(
+            5 - _get_rank(account) + max(1, _get_rank(account, 1))
+        ).expect_lane(*items)
+        name = f"Validator {signer} is accused by rank in each epoch" if items else "A validator does not accuse itself"
+        yield name, "K3.6", s
+
+    s = RollupScenario("lane")
+    evidence = s.network.equivocate(2)
+    yield (
+        "A slashed validator is not accused",
+        "K3.6",
+        s.block(accuse(s, evidence)).receive(0, EvidenceMessage(evidence)).idle(3),
+    )

@@ -1,0 +1,183 @@
+"""A network with external rollups, whose blocks a case finalizes one at a time."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
+from typing import Any, Self
+
+from sequencer_spec.attestation.attester import Seat
+from sequencer_spec.attestation.prediction import Walk
+from sequencer_spec.encoding import encode
+from sequencer_spec.execution.access import read_access
+from sequencer_spec.generators.case import to_hex
+from sequencer_spec.generators.execution.scenario import READ, WRITE, leg, op
+from sequencer_spec.generators.replication.network import Network
+from sequencer_spec.generators.replication.scenario import MEMBER, Scenario, prove_by_last
+from sequencer_spec.generators.samples import (
+    ALICE,
+    CAROL,
+    get_key,
+    get_seed,
+    list_executors,
+    make_bundle,
+    sign_bundle,
+    to_wire,
+)
+from sequencer_spec.peer_messages import EpochChanges, SyncResponse
+from sequencer_spec.signatures import sign
+from sequencer_spec.types.attestation import Attestation, ExecutorCertificate, ExecutorVote, VerdictAttestation
+from sequencer_spec.types.block import FinalizedBlock
+from sequencer_spec.types.bundle import Bundle, Leg
+from sequencer_spec.types.directory import ExecutorKey, compute_possession_bytes
+from sequencer_spec.types.genesis import Rollup, RollupKind, Security
+from sequencer_spec.types.primitives import Digest
+
+ALPHA, OWN, OTHER, NEW = 1, 2, 3, 4
+OPTIMISTIC = {"gas_per_second": 4_000_000, "security": Security.OPTIMISTIC}
+STEP_MS = 50
+"""The time after each step, in which a node sends its next request or batch."""
+
+
+def make_external(number: int, name: str, seats: int, **changes: Any) -> Rollup:
+    """Return a rollup on which Alice has 100 usd. Carol owns its first seat."""
+    first, *others = list_executors(f"{name}-", seats)
+    state = (f"balance/usd/{ALICE.hex()}", 100), ("kv/n", 7)
+    return replace(
+        Rollup(number, name, "transfer", RollupKind.EXTERNAL, state, (replace(first, account=CAROL), *others)),
+        **changes,
+    )
+
+
+class RollupScenario(Scenario):
+    """A validator if it observes `lane`, and otherwise the executor in seat 0 of `executes`.
+
+    The rollup `own` has three seats and takes the changes in `own`. The rollup `other` has one.
+    """
+
+    def __init__(
+        self,
+        observe: str,
+        own: Mapping[str, Any] = {},
+        key: str = "own-a",
+        executes: int = OWN,
+        funds: Mapping[bytes, int] = {},
+        **parameters: Any,
+    ) -> None:
+        rollups = make_external(OWN, "own", 3, **own), make_external(OTHER, "other", 1)
+        seat = {"executor": {"rollup": executes, "seat": 0, "secret_key": to_hex(get_seed(key))}}
+        self._is_member = "lane" in observe
+        super().__init__(
+            Network(rollups=rollups, funds={CAROL: 10**9, **funds}, batch_interval_ms=1, **parameters),
+            observe,
+            **(MEMBER if self._is_member else seat),
+        )
+        self.state, self._items, self._sequences = self.network.ledger.state, list[bytes](), Counter[bytes]()
+
+    def add(self, *legs: Leg, within: int = 40, accepts: Callable[[Digest], bool] = bool, **changes: Any) -> Digest:
+        """Put a bundle in the next block. Its first signer pays, and its legs declare their implied access sets."""
+        payer = legs[0].signer
+        bundle = make_bundle(
+            *legs,
+            network_id=self.genesis.network_id,
+            payer=payer,
+            sequence=self._sequences[payer],
+            decide_within=within,
+            **changes,
+        )
+        self._sequences[payer] += 1
+        if within:
+            bundle = replace(bundle, legs=tuple(each if each.gas else self._declare(bundle, each) for each in legs))
+        while not accepts(bundle.id):
+            bundle = replace(bundle, valid_until=bundle.valid_until - 1)
+        self._items.append(sign_bundle(bundle).item_bytes)
+        return bundle.id
+
+    def _declare(self, bundle: Bundle, each: Leg) -> Leg:
+        keys = (
+            read_access(replace(bundle, legs=(each,)), replace(self.state.rollups, external=frozenset()))[each.rollup]
+            or {}
+        )
+        return replace(each, access=tuple((key, WRITE if keys[key] else READ) for key in sorted(keys)))
+
+    def set_key(self, rollup: int, key: str) -> None:
+        """Put an item in the next block that gives seat 0 a new key."""
+        proof = sign(get_seed(key), compute_possession_bytes(self.genesis.network_id, CAROL, get_key(key)))
+        self.add(
+            leg(0, op("set_executor", encode(ExecutorKey(rollup, 0, get_key(key), proof))), signer=CAROL), within=0
+        )
+
+    def extend(self, *items: bytes | Attestation) -> FinalizedBlock:
+        """Return the next block, which has the added bundles and then these items or certificates."""
+        added, self._items = self._items, []
+        return self.network.extend(*added, *(each if isinstance(each, bytes) else self.certify(each) for each in items))
+
+    def deliver(self, *blocks: FinalizedBlock, certified: int = 0, **options: Any) -> Self:
+        """Pass blocks to the node, with the end of their epoch and perhaps the certificate of a height."""
+        n, last = self.network, blocks[-1].header
+        change = n.end_epoch(last.epoch) if last.is_closing else None
+        if not self._is_member:
+            response = SyncResponse(
+                (*prove_by_last(blocks),), n.certify_height(certified) if certified else None, 1, last.height, change
+            )
+            return self.receive(self.node.block_sync.last, response, wait=STEP_MS, **options)
+        self.step(finalize=[*map(to_wire, prove_by_last(blocks))], wait=STEP_MS, **options)
+        # An item that is due before the lane is confirmed (D3) may wait for the next block.
+        return self.receive(0, EpochChanges((change,))).greet(0, 1, merge=True) if change else self
+
+    def block(self, *items: bytes | Attestation) -> Self:
+        return self.deliver(self.extend(*items))
+
+    def idle(self, count: int) -> Self:
+        """Deliver blocks one at a time."""
+        for _ in range(count):
+            self.block()
+        return self
+
+    def skip(self, count: int) -> Self:
+        """Deliver blocks at once. A node may act after each or only after the last, so nothing is observed."""
+        return self.deliver(*(self.extend() for _ in range(count)), observe=[])
+
+    def install_snapshot(self) -> Self:
+        """Make the node download the snapshot of the network's newest block, because its next one is pruned."""
+        offer, chunk = self.network.take_snapshot()
+        self.reveal_history().wait(1_000)
+        if self._is_member:
+            self.hello((0, 1), finalized_height=99)
+        for _ in range(2):
+            self.receive(self.node.block_sync.last, SyncResponse((), None, chunk.height + 1, 99), wait=STEP_MS)
+        return self.receive(sorted(self.node.peers), offer).receive(0, chunk, wait=STEP_MS)
+
+    def send_state(self, rollup: int = OWN) -> Self:
+        return self.step(rollup_state=to_wire(sorted(self.state.states[rollup].items())), wait=STEP_MS)
+
+    def predict(self, bundle: Digest, rollup: int = OWN, *known: Attestation) -> VerdictAttestation:
+        """Return the verdict of an executor that knows these certified verdicts."""
+        verdicts = Walk(self.state, rollup, known, self.node.client).verdicts
+        return next(each for each in verdicts if each.bundle_id == bundle)
+
+    def sign(self, attestation: Attestation, *seats: int) -> list[ExecutorVote]:
+        """Return the votes of some seats, by default those of the last ones that form a threshold."""
+        rollup = self.state.genesis.get_rollup(attestation.rollup)
+        chosen = seats or range(len(rollup.executors))[-rollup.executor_threshold :]
+        return [
+            Seat(rollup.id, seat, get_seed(f"{rollup.name}-{'abc'[seat]}")).sign(self.genesis.hash, attestation)
+            for seat in chosen
+        ]
+
+    def certify(self, attestation: Attestation) -> bytes:
+        votes = self.sign(attestation)
+        return ExecutorCertificate(
+            attestation, tuple(each.executor for each in votes), tuple(each.signature for each in votes)
+        ).item_bytes
+
+    def gossip(self, *entries: ExecutorVote | Attestation) -> Self:
+        """Deliver one message. An attestation stands for the votes of its certificate."""
+        votes = [vote for each in entries for vote in ([each] if isinstance(each, ExecutorVote) else self.sign(each))]
+        return self.step(votes=[*map(to_wire, votes)], wait=STEP_MS)
+
+    def expect_verdicts(self, *yes: Digest, no: Sequence[Digest] = ()) -> Self:
+        return self.expect_published(
+            *(f"verdict {to_hex(each[:4])} {'YES' if each in yes else 'NO'}" for each in (*yes, *no))
+        )

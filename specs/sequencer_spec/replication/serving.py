@@ -1,0 +1,46 @@
+"""Serve stored blocks and batches that fit a message (R2, E6, H10, L6)."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from sequencer_spec.peer_messages import Batches, BlockShares, GetBatches, SyncRequest, SyncResponse
+from sequencer_spec.replication.node import Node
+from sequencer_spec.types.batch import Batch
+from sequencer_spec.types.block import FinalizedBlock
+from sequencer_spec.types.epoch_change import EpochChange
+
+
+def serve_blocks(node: Node, peer: int, request: SyncRequest) -> None:
+    """Respond with the requested blocks up to the last proven one, or else with the headers that lead to a proof."""
+    stored = [
+        block for block in node.stored if node.stored[0].header.height <= request.from_height <= block.header.height
+    ]
+    stored = [block for block in stored if block.header.epoch == stored[0].header.epoch]
+    blocks, shares = stored[: max(_list_proven(node, stored[: request.count]), default=0)], None
+    if request.count and not blocks and (stored or request.from_height == node.head.height + 1):
+        run = [*stored, *(node.waiting if node.decryption else ())]
+        blocks = [replace(block, batches=(), shares=()) for block in run[: min(_list_proven(node, run), default=0)]]
+        shares = BlockShares(request.from_height, stored[0].shares) if stored and stored[0].shares else None
+    change = _find_change(node, blocks[-1]) if blocks else None
+    node.send(peer, SyncResponse(tuple(blocks), None, 0, 0, change, shares))
+
+
+def serve_batches(node: Node, peer: int, request: GetBatches) -> None:
+    """Respond with the requested batches from the tip downwards, unless the node has none of them."""
+    batches, digest = list[Batch](), request.tip_digest
+    while digest in node.batches and len(batches) <= request.high - request.low:
+        batches.append(node.batches[digest])
+        digest = batches[-1].header.parent
+    if batches:
+        node.send(peer, Batches(request.lane, tuple(batches)))
+
+
+def _find_change(node: Node, block: FinalizedBlock) -> EpochChange | None:
+    return next((each for each in node.changes if each.commitment.block_digest == block.header.digest), None)
+
+
+def _list_proven(node: Node, blocks: Sequence[FinalizedBlock]) -> list[int]:
+    """Return the lengths of the prefixes that end with a finalization or an epoch change."""
+    return [length for length, block in enumerate(blocks, 1) if block.finalization or _find_change(node, block)]
