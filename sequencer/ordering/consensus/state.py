@@ -95,6 +95,8 @@ class ConsensusState:
         self.backoff = TimeoutBackoff()
         self.records: dict[View, ViewRecord] = {}
         self.effects: OutputQueue[Effect] = OutputQueue()
+        if anchor.finalization is not None:  # A certificate that conflicts with it must still raise the alarm (C2).
+            self.get_record(self.finality.view).certificates[VoteKind.FINALIZE] = anchor.finalization
         for logged in signer.logged:
             if logged.number > self.finality.view:
                 # Votes from before a restart still bind (R1).
