@@ -82,8 +82,7 @@ class LanesState:
 
     def extend(self, index: ValidatorIndex, now_ms: int) -> None:
         """Extend a lane's chain as far as the stored batches allow, and schedule a HAVE if it grew (L4)."""
-        self._store_buffered(self.lanes[index])
-        added = self.lanes[index].extend(now_ms)
+        added = self.lanes[index].extend(now_ms) + self._store_buffered(self.lanes[index], now_ms)
         if added:
             self._log_choices(index, added)
             self.dirty[index] = None
@@ -128,12 +127,13 @@ class LanesState:
         """Return the finalized position of every lane."""
         return tuple(lane.floor.position for lane in self.lanes)
 
-    def _store_buffered(self, lane: Lane) -> None:
-        """Store the batches in the reorder buffer whose parent has arrived or been finalized (L3)."""
+    def _store_buffered(self, lane: Lane, now_ms: int) -> list[Batch]:
+        """Store the buffered batches whose parent is complete or finalized, and return the chain's new batches (L3)."""
+        added: list[Batch] = []
         for batch in sorted(lane.reorder_buffer.values(), key=lambda buffered: buffered.header.position):
-            is_held = lane.get_batch(batch.digest) is not None
-            is_first = batch.header.position == lane.floor.position + 1
-            if is_held or is_first or lane.get_batch(batch.header.parent) is not None:
+            if lane.may_extend(batch):
+                self.store(batch)
+                added += lane.extend(now_ms)
+            if lane.get_batch(batch.digest) is not None:
                 del lane.reorder_buffer[batch.digest]
-                if not is_held:
-                    self.store(batch)
+        return added
