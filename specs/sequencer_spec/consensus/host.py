@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from sequencer_spec import signatures
+from sequencer_spec.evidence import Evidence
 from sequencer_spec.types.batch import Batch
 from sequencer_spec.types.block import BlockHeader, FinalizedBlock
 from sequencer_spec.types.commitment import CommitmentCertificate
@@ -39,6 +40,7 @@ class Disk:
     blocks: list[FinalizedBlock] = field(default_factory=list)
     """The delivered blocks from height 1 on."""
     commitment_certificate: CommitmentCertificate | None = None
+    evidence: list[Evidence] = field(default_factory=list)
     has_alarm: bool = False
     is_observer: bool = False
 

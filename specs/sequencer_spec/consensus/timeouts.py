@@ -14,6 +14,8 @@ CERTIFICATE_TIMEOUTS = 5
 RETRY_TIMEOUTS = 5
 """The retry interval in view timeouts (T4)."""
 MAX_STEP = 4
+MAX_EXPONENT = 40
+"""The limit of the backoff. It takes any base timeout beyond any maximum."""
 DECAY_FINALIZATIONS = 32
 
 
@@ -53,7 +55,7 @@ class ViewTimeout:
         before, window = self.backoff, self.committee.max_faulty_leader_run + 1
         if latency_ms:
             for _ in range(nullified_views // self.step):
-                self.backoff += not self._covers(self.backoff, latency_ms)
+                self.backoff += self.backoff < MAX_EXPONENT and not self._covers(self.backoff, latency_ms)
             self.latencies = [*self.latencies, latency_ms][-window:]
         if len(self.latencies) == window:
             while self.backoff > 0 and self._covers(self.backoff - 1, median_high(self.latencies)):
@@ -63,6 +65,7 @@ class ViewTimeout:
             self.backoff, self.finalizations_without_rise = max(0, self.backoff - 1), 0
 
     def _grow(self, exponent: int) -> int:
+        exponent = min(exponent, MAX_EXPONENT)
         return min(int(self.base_ms * 3**exponent // 2**exponent), self.max_ms)
 
     def _covers(self, exponent: int, latency_ms: int) -> bool:

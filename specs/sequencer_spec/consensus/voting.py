@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container
+from collections.abc import Callable, Collection, Container
 
 from sequencer_spec.consensus.headers import Header, list_advances
 from sequencer_spec.signatures import SignatureKind
@@ -27,6 +27,20 @@ FORBIDDEN_AFTER: dict[int, dict[int, str]] = {
 def find_conflict(kind: int, view: int, signed: Container[tuple[int, int]]) -> tuple[int, str] | None:
     """Return the kind of an earlier signature that forbids a new one, and the rule. `signed` holds (kind, view)."""
     return next(((before, rule) for before, rule in FORBIDDEN_AFTER[kind].items() if (before, view) in signed), None)
+
+
+def may_sign(
+    kind: int,
+    view: int,
+    current_view: int,
+    finalized_view: int,
+    signed: Collection[tuple[int, int]],
+    is_nullified: bool,
+) -> bool:
+    """Return whether a new proposal or vote is safe (P1, V1, V11, V12, C4, R1). `signed` holds (kind, view)."""
+    is_timely = (current_view <= view and not is_nullified) if kind == FINALIZE else current_view == view
+    is_open = finalized_view < view and all(logged <= view for _, logged in signed)
+    return is_timely and is_open and find_conflict(kind, view, signed) is None
 
 
 def is_stable(view: int, finalized_view: int) -> bool:

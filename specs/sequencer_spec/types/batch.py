@@ -1,6 +1,7 @@
 """Batches, of which each validator's lane is a chain (objects.md, "BatchHeader" and "Batch")."""
 
 from dataclasses import dataclass
+from functools import cached_property
 from typing import Annotated, TypeAlias
 
 from sequencer_spec.encoding import U32, U64_MAX, DecodeError, Range, decode, encode
@@ -27,7 +28,7 @@ class BatchHeader:
     payload_bytes: U32
     item_count: Annotated[int, Range(0, MAX_BATCH_ITEMS)]
 
-    @property
+    @cached_property
     def digest(self) -> Digest:
         return hash_tagged(Tag.BATCH_HEADER, encode(self))
 

@@ -68,12 +68,16 @@ def _run_signed_height(given: Json) -> Json:
 
 def _run_throttling(given: Json) -> Json:
     start = given.get("epoch_start", 0)
-    window = SpamWindow(start, given["max_delivery_lag"], MAX_LANE_ADVANCE, given["lanes"], start)
-    for height in range(start + 1, given["parent_height"] + 1):
+    base = given.get("snapshot_height", start)
+    window = SpamWindow(base, given["max_delivery_lag"], MAX_LANE_ADVANCE, given["lanes"], start)
+    for height in range(base + 1, given["parent_height"] + 1):
         items = [each for each in given["items"] if each["height"] == height for _ in range(each["count"])]
         window.on_executed(classify_items([(each["lane"], 1) for each in items], _make_executed(height, items)))
-    limits = window.get_limits(given["parent_height"]).proposing
-    return {"throttled": [lane for lane, limit in enumerate(limits) if limit == THROTTLED_ADVANCE]}
+    limits = window.get_limits(given["parent_height"])
+    return {
+        name: [lane for lane, limit in enumerate(each or ()) if limit == THROTTLED_ADVANCE]
+        for name, each in (("throttled", limits.voting), ("throttled_by_leader", limits.proposing))
+    }
 
 
 def _make_executed(height: int, items: Json) -> ExecutedBlock:

@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Iterable
 from dataclasses import replace
 
 from sequencer.api.encoding import to_hex
 from sequencer.protocol.chain.batch import Batch
-from sequencer.protocol.chain.block import Proposal
+from sequencer.protocol.chain.block import BlockHeader, FinalizedBlock, Proposal
 from sequencer.protocol.chain.commitment import CommitmentVote
+from sequencer.protocol.chain.evidence import SignedDigest, compute_evidence_id
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.vote import Certificate, Vote, VoteKind
 from sequencer.protocol.codec import decode
@@ -19,7 +20,7 @@ from sequencer.protocol.host import events
 from sequencer.protocol.host import peer_messages as messages
 from sequencer.protocol.host.recovery import RecordKind, VoteRecord
 from sequencer.protocol.items.item import check_items
-from sequencer.protocol.primitives import Digest, Instant
+from sequencer.protocol.primitives import Digest, Instant, TableBounds
 from sequencer.protocol.private_keys import PrivateKeys
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.replica import Replica
@@ -48,8 +49,13 @@ class _Driver(ReplicaDriver):
             self._store.append_vote(out.PersistVote(record))
         for each in given.get("batches", ()):
             self._store.append(decode(from_hex(each), Batch, "batches"))
+        for each in given.get("blocks", ()):
+            self._store.append(decode(from_hex(each), FinalizedBlock, "blocks"))
         self._store.sync()
         self._report = _Report(self._store, given["observe"], self._genesis.committee.size)
+        self._checks_bounds = "bounds" in given["observe"]
+        self._step: Json = {}
+        self._fetches: Counter[Digest] = Counter()
         self._alarm: str | None = None
         self._time_ms = self._wall_offset_ms = self._requests = 0
 
@@ -59,10 +65,14 @@ class _Driver(ReplicaDriver):
 
     def step(self, step: Json) -> Json:
         """Perform a step and return its result."""
+        self._step, self._fetches, started_ms = step, Counter(), self._time_ms
         if "wall_offset" in step:
             self._wall_offset_ms = step["wall_offset"]
         elif "message" in step:
-            self._handle(events.MessageReceived(step["from"], read_message(from_hex(step["message"]))))
+            data = from_hex(step["message"]) + bytes(step.get("zeros", 0))
+            self._handle(events.MessageReceived(step["from"], read_message(data)))
+        elif "disconnect" in step:
+            self._handle(events.PeerDisconnected(step["disconnect"]))
         elif "connect" in step:
             self._handle(events.PeerDisconnected(step["connect"]))
             self._handle(events.PeerConnected(step["connect"]))
@@ -72,7 +82,27 @@ class _Driver(ReplicaDriver):
         elif "restart" in step:
             self._boot()
         self._advance(step.get("time", self._time_ms))
-        return self._report.collect(self._replica)
+        exceeded = self._list_exceeded(self._time_ms - started_ms) if self._checks_bounds else []
+        return self._report.collect(self._replica) | ({"exceeded": exceeded} if exceeded else {})
+
+    def _list_exceeded(self, duration_ms: int) -> list[str]:
+        bounds = dict(self._replica.get_bounds(self._now))
+        if duration_ms:
+            attempts = 1 + duration_ms // self._genesis.parameters.fetch_retry_ms
+            bounds["requests"] = max(self._fetches.values(), default=0), 2 * attempts
+        return list_exceeded(bounds)
+
+    def _respond(self, peer: int, message: messages.PeerMessage) -> events.Event | None:
+        """Count a request, and return the peer's response if the step gives it one."""
+        if isinstance(message, messages.GetBatches):
+            self._fetches[message.tip_digest] += 1
+        elif isinstance(message, messages.GetBlockHeaders):
+            self._fetches[message.digest] += 1
+            if peer in self._step.get("holders", ()):
+                header = decode(from_hex(self._step["header"]), BlockHeader, "header")
+                if header.digest == message.digest:
+                    return events.MessageReceived(peer, messages.BlockHeaders((header,)))
+        return None
 
     def _boot(self) -> None:
         self._replica = Replica(self._config, replace(self._store.load(), alarm=self._alarm))
@@ -94,6 +124,7 @@ class _Driver(ReplicaDriver):
         match effect:
             case out.Send(peer, message):
                 self._report.on_sent(peer, message)
+                return self._respond(peer, message)
             case out.Broadcast(message):
                 self._report.on_sent("all", message)
             case out.BanPeer(peer):
@@ -102,7 +133,7 @@ class _Driver(ReplicaDriver):
                 self._alarm = reason
             case out.PersistVote():
                 self._store.append_vote(effect)
-            case out.PersistBatch(record) | out.PersistBlock(record):
+            case out.PersistBatch(record) | out.PersistBlock(record) | out.StoreEvidence(record):
                 self._store.append(record)
             case out.CheckItems(request, items):
                 return events.ItemsChecked(request, check_items(items, self._genesis.item_rules, verify_ed25519))
@@ -120,7 +151,7 @@ class _Report:
         self.banned: set[int] = set()
         self._seen: set[object] = set()
         self._positions = (0,) * lanes
-        self._blocks, self._batches = 0, len(store.durable.batches)
+        self._blocks, self._batches = len(store.durable.blocks), len(store.durable.batches)
 
     def collect(self, replica: Replica) -> Json:
         """Return what has happened since the previous call."""
@@ -158,8 +189,11 @@ class _Report:
             "consensus": self._describe_consensus,
             "lanes": self._describe_lanes,
             "commitments": self._describe_commitment,
+            "fetches": _describe_fetch,
+            "sync": self._describe_sync,
+            "evidence": _describe_evidence,
         }
-        self.sent += filter(None, (areas[area](to, message) for area in self._observed))
+        self.sent += filter(None, (areas[area](to, message) for area in self._observed if area != "bounds"))
 
     def _describe_consensus(self, to: int | str, message: messages.PeerMessage) -> Json:
         match message:
@@ -192,7 +226,7 @@ class _Report:
             case messages.BlockHeaders():
                 return {"type": "block_headers", "to": to, "digests": [to_hex(each.digest) for each in message.headers]}
             case messages.GetCertificates():
-                return {"type": "get_certificates", "to": to}
+                return {"type": "get_certificates", "to": to, "low": message.low, "high": message.high}
             case messages.Hello():
                 return {
                     "type": "hello",
@@ -246,6 +280,11 @@ class _Report:
         durable += ["block"] * (message.height in self._durable.blocks)
         return {"type": "commitment_vote", "to": to, "height": message.height, "durable": durable}
 
+    def _describe_sync(self, to: int | str, message: messages.PeerMessage) -> Json:
+        if not isinstance(message, messages.SyncRequest) or not self._is_first("sync_request", message.from_height):
+            return None
+        return {"type": "sync_request", "height": message.from_height}
+
     def _is_first(self, *subject: object) -> bool:
         is_new = subject not in self._seen
         self._seen.add(subject)
@@ -259,6 +298,31 @@ class _Report:
         certificates = sorted(self._durable.certificates.values(), key=lambda each: (each.view, each.kind))
         below = [_name_certificate(each) for each in certificates if each.view < view + (kind is RecordKind.FINALIZE)]
         return self._list_record(kind, view, digest) + ["header"] * has_header + below
+
+
+def _describe_fetch(to: int | str, message: messages.PeerMessage) -> Json:
+    if not isinstance(message, messages.GetBatches):
+        return None
+    return {"type": "fetch", "to": to, "lane": message.lane, "low": message.low, "high": message.high}
+
+
+def _describe_evidence(to: int | str, message: messages.PeerMessage) -> Json:
+    match message:
+        case messages.EvidenceMessage(evidence) if to == "all":
+            return {
+                "type": "evidence",
+                "kind": f"X{evidence.kind.value} {evidence.signer}",
+                "id": to_hex(compute_evidence_id(evidence)),
+            }
+        case SignedDigest(number=number, digest=digest):
+            kind = f"{message.kind.name} {message.signer}"
+            return {"type": "signed_digest", "kind": kind, "number": number, "digest": to_hex(digest)}
+    return None
+
+
+def list_exceeded(bounds: TableBounds) -> list[str]:
+    """Return the names of the tables that are larger than their bounds (I11)."""
+    return sorted(name for name, (size, bound) in bounds.items() if size > bound)
 
 
 def make_first_hello(genesis: Genesis) -> messages.Hello:
@@ -291,4 +355,7 @@ def run_steps(given: Json) -> Json:
     return {"start": driver.step({"restart": True}), "steps": [driver.step(step) for step in given["steps"]]}
 
 
-HANDLERS = {f"{area}_steps": run_steps for area in ("certificate", "epoch", "lane", "proposal", "timer", "vote")}
+HANDLERS = {
+    f"{area}_steps": run_steps
+    for area in ("bound", "certificate", "detection", "epoch", "fetch", "lane", "proposal", "timer", "vote")
+}

@@ -2,5 +2,5 @@
 
 The modules follow the sections of that document: `proposals` (P), `votes` (V), `certificates` (C), `forwarding` (F),
 `timers` (T), `delivery` (O) and `rollback` (D3). They work on `state`, and `events` calls them. The model omits
-evidence and pruning, and it stays in epoch 0. The package `replication` models sync and the change of epochs.
+pruning, and it stays in epoch 0. The package `replication` models sync and the change of epochs.
 """

@@ -13,11 +13,13 @@ from sequencer_spec.consensus.validator.forwarding import request_certificates, 
 from sequencer_spec.consensus.validator.rollback import detect_unlogged_block, detect_unlogged_vote
 from sequencer_spec.consensus.validator.state import CurrentView, ValidatorState
 from sequencer_spec.consensus.validator.timers import adapt_timeout, is_leader_inactive, shorten_timers
-from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE, NULLIFY
+from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE, NULLIFY, PROPOSAL
 from sequencer_spec.encoding import require
+from sequencer_spec.evidence import SignedDigest
 from sequencer_spec.types.vote import Certificate, Vote, VoteKind
 
 SUSPENSION_VIEWS_PER_VALIDATOR = 64
+MAX_DIGESTS_PER_SIGNER = 2
 
 
 def cast_vote(state: ValidatorState, kind: VoteKind, view: int, digest: bytes) -> None:
@@ -40,7 +42,7 @@ def persist_certificates(state: ValidatorState, last_view: int) -> None:
 def vote_to_finalize(state: ValidatorState, notarization: Certificate) -> None:
     """Vote to finalize a notarized block, unless its view may be skipped (V12)."""
     state.block_seen_ms.setdefault(notarization.view, state.host.now_ms)
-    if state.may_sign(FINALIZE, notarization.view) and (NULLIFY, notarization.view) not in state.certificates:
+    if state.may_sign(FINALIZE, notarization.view):
         cast_vote(state, FINALIZE, notarization.view, notarization.digest)
 
 
@@ -54,20 +56,37 @@ def on_vote(state: ValidatorState, peer: int, vote: Vote) -> None:
         on_certificate(state, vote.entry_certificate)
     respond_if_stale(state, peer, vote)
     if is_in_window(state, peer, vote.view):
+        inspect_vote(state, peer, vote)
         count_vote(state, peer, vote)
+    elif vote.view == state.finalized_view:
+        inspect_vote(state, peer, vote)
+
+
+def inspect_vote(state: ValidatorState, signer: int, vote: Vote) -> None:
+    """Compare a vote with its signer's other votes, and then with the proposal (X1-X4)."""
+    signed = SignedDigest(vote.kind, EPOCH, signer, vote.view, vote.digest, vote.signature)
+    if not state.detector.record(signed) and share_disputed_proposal(state, vote.kind, vote.view, vote.digest):
+        state.detector.share(signed)
+
+
+def share_disputed_proposal(state: ValidatorState, kind: VoteKind, view: int, digest: bytes) -> bool:
+    """Share the signature of the view's proposal if a vote names another block, and return whether it does (X4)."""
+    leader = state.committee.get_leader(view)
+    return kind != NULLIFY and state.detector.share_if_disputed(PROPOSAL, leader, view, digest)
 
 
 def is_in_window(state: ValidatorState, peer: int, view: int) -> bool:
     """Return whether messages of a view are stored. Request certificates from a peer that is further ahead (C1)."""
     if view > state.view.number + voting.MAX_FUTURE_VIEWS:
-        request_certificates(state, peer, state.finalized_view + 1, view)
+        request_certificates(state, peer, state.list_uncertified()[0], view)
         return False
     return view > state.finalized_view
 
 
 def count_vote(state: ValidatorState, signer: int, vote: Vote) -> None:
     """Store a vote, and form a certificate if it completes a quorum (C1, F6)."""
-    if (vote.kind, vote.view) in state.certificates:
+    digests = sum(key[:2] == (vote.kind, vote.view) and signer in votes for key, votes in state.votes.items())
+    if (vote.kind, vote.view) in state.certificates or digests == MAX_DIGESTS_PER_SIGNER:
         return
     votes = state.votes.setdefault((vote.kind, vote.view, vote.digest), {})
     votes.setdefault(signer, vote.signature)
@@ -90,6 +109,9 @@ def on_certificate(state: ValidatorState, certificate: Certificate) -> None:
 def apply_certificate(state: ValidatorState, certificate: Certificate) -> None:
     """Act on a new valid certificate, or raise the alarm if it conflicts with a held one (C2)."""
     kind, view = certificate.kind, certificate.view
+    for signer, signature in zip(certificate.signers, certificate.signatures, strict=True):
+        state.detector.record(SignedDigest(kind, EPOCH, signer, view, certificate.digest, signature))
+    share_disputed_proposal(state, kind, view, certificate.digest)
     if any(voting.is_conflicting(certificate, held) for held in state.certificates.values()):
         state.host.disk.has_alarm = True
         return

@@ -24,6 +24,7 @@ from sequencer_spec.consensus.validator.timers import start_timers
 from sequencer_spec.consensus.validator.votes import notarize, nullify, on_proposal
 from sequencer_spec.consensus.voting import NULLIFY
 from sequencer_spec.encoding import InvalidError, require
+from sequencer_spec.evidence import SignedDigest
 from sequencer_spec.peer_messages import PROTOCOL_VERSION
 from sequencer_spec.types.batch import Batch
 from sequencer_spec.types.block import FinalizedBlock, Proposal
@@ -75,6 +76,10 @@ def on_message(state: ValidatorState, peer: int, message: object) -> None:
                 state.lanes.on_get_batches(peer, message)
             case messages.Batches():
                 state.lanes.on_batches(message)
+            case SignedDigest():
+                state.detector.compare(message)
+            case messages.EvidenceMessage():
+                state.detector.publish(message.evidence)
             case CommitmentVote():
                 state.certifier.on_vote(peer, message)
             case CommitmentCertificate():

@@ -75,6 +75,15 @@ def on_get_certificates(state: ValidatorState, peer: int, request: messages.GetC
             state.host.send(peer, certificate)
 
 
+def list_missing_headers(state: ValidatorState) -> set[bytes]:
+    """Return the digests that the validator is fetching: those of notarized blocks and of a final one (C2, C4)."""
+    digest = state.get_digest(state.finalized_view) or ZERO_DIGEST
+    while digest in state.headers and state.headers[digest].height > state.chain[-1].height:
+        digest = state.headers[digest].parent_digest
+    notarized = (each.digest for each in state.list_certificates(0, state.view.number) if each.kind == NOTARIZE)
+    return {digest, *notarized} - state.headers.keys()
+
+
 def on_get_headers(state: ValidatorState, peer: int, request: messages.GetBlockHeaders) -> None:
     """Send a header and its ancestors, as far as the validator holds them (C4, E4)."""
     digest, headers = request.digest, list[BlockHeader]()

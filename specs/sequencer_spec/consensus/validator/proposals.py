@@ -63,7 +63,7 @@ def justify(state: ValidatorState, header: BlockHeader) -> tuple[Certificate, ..
 
 def compute_proposal_time(state: ValidatorState, parent: BlockHeader, cut: Cut) -> int:
     """Return when the leader proposes this cut (P4)."""
-    times = [state.view.entered_ms + state.parameters.idle_ms]
+    times = [state.view.entered_ms + state.parameters.idle_ms] if cut == parent.cut else []
     genesis, grandparent = state.host.genesis, state.headers.get(parent.parent_digest)
     is_interactive = genesis.is_development
     if is_interactive and parent.height == 0:
@@ -90,9 +90,9 @@ def send_proposal(state: ValidatorState, header: BlockHeader) -> None:
 
 def wait_for_parent(state: ValidatorState, parent_view: int | None) -> None:
     """Request missing certificates, and give up the view if the parent stays unknown (P1, P6)."""
-    view = state.view.number
+    gaps = state.list_uncertified()[:-1]
     for peer in range(state.committee.size):
         if parent_view is None and peer != state.host.index:
-            request_certificates(state, peer, max(state.finalized_view + 1, view - 32), view - 1)
+            request_certificates(state, peer, min(view for view in gaps if view > gaps[-1] - 32), gaps[-1])
     if state.host.has_passed(state.view.entered_ms + state.view.timeout_ms):
         abandon_view(state)

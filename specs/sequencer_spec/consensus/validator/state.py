@@ -80,6 +80,9 @@ class ValidatorState:
             self.committee, self.parameters.view_timeout_base_ms, self.parameters.max_view_timeout_ms
         )
         self.lanes = Lanes(host, self.chain[-1].cut, self.chain[-1].height)
+        self.detector = self.lanes.detector
+        self.blocked_ms: dict[int, int] = {}
+        """When delivery first found that the block at each height lacks batches (R2)."""
         self.certifier = Certifier(host)
         self.execute_block = execute_block
         self.executed_items: dict[int, list[spam.ExecutedItem]] = {}
@@ -128,9 +131,15 @@ class ValidatorState:
         ]
 
     def may_sign(self, kind: int, view: int) -> bool:
-        """Return whether a new proposal or vote is safe (P1, V1, V11, V12, C4). Restarts never lower the view (R1)."""
-        is_open = self.finalized_view < view and self.view.number <= view
-        return self.is_voting and is_open and voting.find_conflict(kind, view, self.signed) is None
+        """Return whether a new proposal or vote is safe (P1, V1, V11, V12, C4)."""
+        return self.is_voting and voting.may_sign(
+            kind, view, self.view.number, self.finalized_view, self.signed, (NULLIFY, view) in self.certificates
+        )
+
+    def list_uncertified(self) -> list[int]:
+        """Return the unfinalized views without a certificate, of which the current one is the last."""
+        certified = {view for _, view in self.certificates}
+        return [view for view in range(self.finalized_view + 1, self.view.number + 1) if view not in certified]
 
     def get_lane_limits(self, parent: BlockHeader) -> list[int] | None:
         """Return how far a block may advance each lane, or None if the spam window is not executed yet (L9)."""

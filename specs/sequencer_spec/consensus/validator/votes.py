@@ -9,12 +9,19 @@ import enum
 
 from sequencer_spec.consensus import timeouts, voting
 from sequencer_spec.consensus.headers import list_advances
-from sequencer_spec.consensus.validator.certificates import cast_vote, is_in_window, on_certificate
+from sequencer_spec.consensus.host import EPOCH
+from sequencer_spec.consensus.validator.certificates import (
+    cast_vote,
+    is_in_window,
+    on_certificate,
+    share_disputed_proposal,
+)
 from sequencer_spec.consensus.validator.forwarding import request_certificates
 from sequencer_spec.consensus.validator.state import ValidatorState
 from sequencer_spec.consensus.validator.timers import compute_deadline
 from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE, NULLIFY, PROPOSAL
 from sequencer_spec.encoding import require
+from sequencer_spec.evidence import InvalidProposal, SignedDigest
 from sequencer_spec.hashing import ZERO_DIGEST
 from sequencer_spec.types.block import FLAG_LAGGING, FLAG_RESERVED, BlockHeader, Proposal, compute_flags
 
@@ -55,14 +62,23 @@ def on_proposal(state: ValidatorState, peer: int, proposal: Proposal) -> None:
     for certificate in proposal.justification:
         on_certificate(state, certificate)
     is_full = len(proposal.justification) >= state.parameters.max_justification_certificates
-    if is_full and not is_justified(state, header):
-        request_certificates(state, peer, max(header.parent_view, 1), view - 1)
+    needed = [(NULLIFY, each) for each in voting.list_skipped_views(view, header.parent_view)]
+    missing = [key[1] for key in (*needed, (NOTARIZE, header.parent_view)) if key not in state.certificates]
+    if is_full and (unfinalized := [each for each in missing if state.finalized_view < each < view]):
+        request_certificates(state, peer, min(unfinalized), view - 1)
     store_proposal(state, proposal)
 
 
 def store_proposal(state: ValidatorState, proposal: Proposal) -> None:
-    """Keep the first valid proposal of each view (V2)."""
-    view = proposal.header.view
+    """Keep the first valid proposal of each view, and compare it with other proposals and votes (V2, X4)."""
+    view, leader = proposal.header.view, state.committee.get_leader(proposal.header.view)
+    if not state.detector.record(
+        SignedDigest(PROPOSAL, EPOCH, leader, view, proposal.header.digest, proposal.signature)
+    ):
+        certified = [(each.kind, each.view, each.digest) for each in state.certificates.values()]
+        for key in (*state.votes, *certified):
+            if key[:2] == (NOTARIZE, view):
+                share_disputed_proposal(state, *key)
     if view not in state.proposals:
         state.proposals[view], state.proposal_ms[view] = proposal, state.host.now_ms
         state.block_seen_ms.setdefault(view, state.host.now_ms)
@@ -90,6 +106,8 @@ def check_cut(state: ValidatorState, header: BlockHeader, parent: BlockHeader) -
     if not voting.is_height_valid(header, parent):
         return Validity.INVALID
     if voting.list_invalid_lanes(header, parent, state.parameters.max_lane_advance):
+        signature = state.proposals[header.view].signature
+        state.detector.publish(InvalidProposal(7, PROPOSAL, state.view.leader, header, signature, parent))  # X7
         return Validity.INVALID
     advances, limits = list_advances(header, parent), state.get_lane_limits(parent)
     if limits is None:
@@ -102,8 +120,8 @@ def check_availability(state: ValidatorState, header: BlockHeader, parent: Block
     ranges = [(lane, tip, parent.cut[lane].position) for lane, tip in enumerate(header.cut)]
     missing = [each for each in ranges if not state.lanes.is_available(*each)]
     for lane, tip, above in missing:
-        if not state.lanes.lanes[lane].is_forked:
-            state.lanes.fetch(lane, tip, above)
+        if not state.detector.has_forked(lane):
+            state.lanes.fetch(lane, tip, above, (lane, state.view.leader))
         if state.view.missing_since_ms is None:
             state.view.missing_since_ms = state.host.now_ms
         if state.host.has_passed(state.view.missing_since_ms + state.parameters.view_timeout_base_ms // 2):

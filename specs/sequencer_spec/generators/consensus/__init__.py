@@ -2,10 +2,15 @@
 
 from sequencer_spec.generators.case import Handler
 from sequencer_spec.generators.consensus import (
+    bounds,
     certificates,
     commitments,
+    detection,
     epochs,
+    fetches,
+    finality,
     functions,
+    histories,
     lanes,
     proposals,
     timers,
@@ -20,6 +25,11 @@ HANDLERS = [
     Handler("proposal_steps", DESCRIPTION, run_steps, proposals.list_cases),
     Handler("timer_steps", DESCRIPTION, run_steps, timers.list_cases),
     Handler("vote_steps", DESCRIPTION, run_steps, votes.list_cases),
+    Handler("bound_steps", DESCRIPTION, run_steps, bounds.list_cases),
+    Handler("detection_steps", DESCRIPTION, run_steps, detection.list_cases),
+    Handler("fetch_steps", DESCRIPTION, run_steps, fetches.list_cases),
     commitments.HANDLER,
+    *finality.HANDLERS,
+    *histories.HANDLERS,
     *functions.HANDLERS,
 ]

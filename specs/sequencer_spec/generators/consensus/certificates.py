@@ -12,7 +12,7 @@ from sequencer_spec.generators.samples import fill
 def list_cases() -> list[Case]:
     """Return the cases of `certificate_steps`."""
     suite = Suite()
-    for add_cases in (_add_assembly, _add_received, _add_forwarding):
+    for add_cases in (_add_assembly, _add_received, _add_forwarding, _add_counting, _add_requests):
         add_cases(suite)
     return suite.list_cases()
 
@@ -187,3 +187,130 @@ def _add_forwarding(suite: Suite) -> None:
 
     s = suite.case("GetCertificates returns the finalization and only the requested views", "I14.1 P3")
     s.commit().certify(NULLIFY, 2, 3, 4).receive(s.c, messages.GetCertificates(1, 3)).expect("certificate")
+
+
+def _add_counting(suite: Suite) -> None:
+    s = suite.negative("A forged vote is not verified before its digest has a quorum", "C1")
+    s.vote([s.b], NOTARIZE, s.block(1), signature=bytes(64)).expect()
+
+    s = suite.negative("A forged repetition does not replace a stored vote", "C1")
+    s.vote([s.a], NOTARIZE, block := s.block(1)).vote([s.a], NOTARIZE, block, signature=bytes(64))
+    s.vote([s.b, s.c], NOTARIZE, block).expect("finalize")
+
+    s = suite.negative("A vote after the certificate is neither verified nor counted", "C1 F6")
+    s.propose(block := s.block(1)).vote([s.a, s.b], NOTARIZE, block).vote(
+        [s.c], NOTARIZE, block, signature=bytes(64)
+    ).expect()
+
+    s = suite.negative("A signer's vote for a third block is not counted, but that for a second one is", "C1 I11.1")
+    blocks = [s.block(1, time_ms=s.root.time_ms + offset_ms) for offset_ms in (1, 2, 3)]
+    for block in blocks:
+        s.vote([s.a], NOTARIZE, block)
+    s.vote([s.b, s.c], NOTARIZE, blocks[2]).expect(view=1).vote([s.b, s.c], NOTARIZE, blocks[1]).expect("finalize")
+
+    s = suite.negative("Votes below the finalized view form no certificate", "C2 I11.1")
+    s.commit().commit().vote(s.others, NULLIFY, 1).expect_sent("kind", "finalization")
+
+    s = suite.negative("A vote for view 0 has no effect", "C1")
+    s.vote([s.a], NOTARIZE, s.root).expect()
+
+    s = suite.case("A timeout that completes a nullification leads straight to the next proposal", "C3.1 V1.1")
+    s.propose(s.block(2)).vote([s.b, s.c], NULLIFY, 1).expect_after(1400, "nullify certificate notarize")
+
+    s = suite.case("A proposal 16 views ahead is stored", "C1")
+    s.propose(parent := s.block(15)).propose(s.block(17, parent)).expect().certify(FINALIZE, parent).certify(
+        NULLIFY, 16
+    ).expect("notarize")
+
+    s = suite.negative("A proposal 17 views ahead only causes a request for certificates", "C1 I11.1")
+    s.propose(parent := s.block(17)).propose(s.block(18, parent)).expect("get_certificates").certify(
+        FINALIZE, parent
+    ).expect()
+
+    s = suite.negative("A conflict among a proposal's certificates prevents the vote for it", "C2.3")
+    s.propose(parent := s.block(1)).certify(NOTARIZE, parent)
+    s.propose(s.block(2, parent), s.certificate(NOTARIZE, s.block(1, flags=1))).expect(alarm=True)
+
+    for subject, kind in (("A nullification", NULLIFY), ("Another finalization", FINALIZE)):
+        s = suite.negative(f"{subject} of the finalized view raises the alarm after a restart too", "C2.3 R1")
+        s.commit(time_ms=s.root.time_ms + 200).restart().certify(
+            kind, 1 if kind == NULLIFY else s.block(1, s.root)
+        ).expect(alarm=True)
+
+    s = suite.case("The valid certificates of a rejected proposal lead to a vote for a stored one", "F2.1")
+    s.propose(s.block(2)).propose(s.block(3), s.certificate(NULLIFY, 1), s.certificate(NULLIFY, 2, [s.c])).expect(
+        "notarize", banned=[s.c]
+    )
+
+    s = suite.case(
+        "A certificate above a newly finalized view is still persisted with the next vote",
+        "ordering#durability-and-restart.1",
+    )
+    s.propose(parent := s.block(1)).certify(NULLIFY, 2).certify(FINALIZE, parent).propose(s.block(3, parent))
+    s.expect_sent("durable", ["record", "header", "nullification 2"])
+
+    s = suite.negative("A HELLO with a vote or certificate of another epoch bans its sender", "F5")
+    s.hello(s.a, votes=(s.make_vote(s.a, NOTARIZE, s.block(1), epoch=1),)).expect(banned=[s.a])
+    s.certify(NULLIFY, 1).hello(s.b, certificates=(s.certificate(NULLIFY, 1, epoch=1),)).expect(banned=[s.b])
+
+
+def _add_requests(suite: Suite) -> None:
+    s = suite.case("Certificates are requested from the lowest gap, once per retry interval and connection", "C1 T4 F5")
+    s.commit().certify(NULLIFY, 2, 4).vote([s.b], NULLIFY, 30).expect_sent("low", 3)
+    s.wait(1499).vote([s.b], NULLIFY, 30).expect().wait(1).vote([s.b], NULLIFY, 30).expect("get_certificates")
+    s.connect(s.b).hello(s.b).vote([s.b], NULLIFY, 30).expect("get_certificates")
+
+    s = suite.case("A leader's request omits the certified views at both ends", "P1", leads=8)
+    s.commit().certify(NULLIFY, 2, 4, 6, 7).expect_sent("low", 3, 3, 3).expect_sent("high", 5, 5, 5)
+
+    s = suite.case("A leader requests at most 32 views", "P1")
+    s.certify(NULLIFY, 39).expect_sent("low", 7, 7, 7)
+
+    s = suite.case(
+        "A voter's request starts at a parent that is nullified but not notarized",
+        "P3",
+        max_justification_certificates=1,
+    )
+    s.propose(s.block(3, s.block(2)), s.certificate(NULLIFY, 2)).expect_sent("low", 2)
+
+    s = suite.case(
+        "A voter's request starts at the lowest skipped view that it knows nothing of",
+        "P3",
+        max_justification_certificates=1,
+    )
+    s.commit().certify(NULLIFY, 2, 3).propose(s.block(7), s.certificate(NULLIFY, 6)).expect_sent("low", 4)
+    s.certify(NULLIFY, 4).propose(s.block(9), s.certificate(NULLIFY, 8)).expect_sent("low", 5)
+
+    s = suite.negative(
+        "A full justification that is complete causes no request", "P3", max_justification_certificates=1
+    )
+    s.propose(s.block(2), s.certificate(NULLIFY, 1)).expect("notarize")
+
+    s = suite.negative("GetCertificates is answered from its lowest view, once per retry interval", "I14.1 T4")
+    s.commit().certify(NULLIFY, 2, 5).receive(s.c, request := messages.GetCertificates(3, 2**64 - 1)).expect_sent(
+        "view", 5
+    )
+    s.receive(s.c, request).expect()
+
+    s = suite.case("For the finalized view, the finalization is sent instead of the notarization", "F4.1 P3")
+    s.propose(block := s.block(1)).certify(NOTARIZE, block).certify(FINALIZE, block)
+    s.receive(s.c, messages.GetCertificates(1, 1)).expect_sent("kind", "finalization")
+    s.vote([s.b], FINALIZE, block, is_resend=True).expect_sent("kind", "finalization")
+
+    s = suite.negative("A stale vote for a view without a certificate gets no response", "F4.1")
+    s.certify(NULLIFY, 4).vote([s.b], NULLIFY, 3).expect()
+
+    s = suite.case("A new connection resets the limit on responses for its peer only", "F4.1 F5 I14.3")
+    s.certify(NULLIFY, 1).vote([s.a, s.c], NULLIFY, 1).expect("certificate").connect(s.c).hello(s.c)
+    s.vote([s.a], NULLIFY, 1).expect().vote([s.c], NULLIFY, 1).expect("certificate")
+
+    s = suite.negative("The entry certificate is not sent to a leader that has proposed in a later view", "F1.1")
+    s.certify(NULLIFY, 1).propose(s.block(6)).wait(150).expect()
+
+    s = suite.case("The entry certificate is sent to a leader that has reconnected since its vote", "F1.1 F5")
+    s.certify(NOTARIZE, block := s.block(1)).vote([s.b], FINALIZE, block).connect(s.b).hello(s.b).expect_after(
+        150, "certificate"
+    )
+
+    s = suite.negative("The entry certificate is not sent to a leader that has reconnected since its proposal", "F1.1")
+    s.certify(NULLIFY, 1).propose(s.block(2)).connect(s.b).hello(s.b).wait(150).expect()

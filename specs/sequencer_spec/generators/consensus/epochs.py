@@ -89,6 +89,10 @@ def _add_suffix_blocks(suite: Suite) -> None:
     s.expect("finalize proposal notarize").expect_block(1)
     assert s.own_block.flags == FLAG_SUFFIX
 
+    s = suite.case("A leader extends a suffix block at once and without batches", "E4.1", leads=3, epoch_ms=EPOCH_MS)
+    s.push(s.batch(s.a)).propose(suffix := s.block(2, _notarize_closing(s), flags=FLAG_SUFFIX))
+    s.certify(NOTARIZE, suffix).expect_block(2)
+
 
 def _add_endings(suite: Suite) -> None:
     s = suite.case("Voted headers are served after a restart and the end of the epoch", "E4.6", epoch_ms=EPOCH_MS)
@@ -107,6 +111,7 @@ def _add_endings(suite: Suite) -> None:
     s.propose(suffix := s.block(2, _notarize_closing(s), flags=FLAG_SUFFIX))
     s.certify(FINALIZE, suffix).expect("certificate")
     assert [block["height"] for block in s.result["delivered"]] == [1]
+    s.connect(s.a).expect_sent("finalized_height", 1)
 
     s = suite.case("A notarized closing block does not end voting", "E4.4", epoch_ms=EPOCH_MS)
     _notarize_closing(s)

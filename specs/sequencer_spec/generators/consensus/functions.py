@@ -116,13 +116,16 @@ def _list_signed_heights() -> Iterator[Case]:
 
 def _run_throttling(given: Json) -> Json:
     heights = spam.get_spam_window(given["parent_height"], given["max_delivery_lag"], given.get("epoch_start", 0))
+    if heights and heights[0] <= given.get("snapshot_height", 0):
+        return {"throttled": [], "throttled_by_leader": [*range(given["lanes"])]}
     window = [
         spam.ExecutedItem(each["lane"], each["kind"] in spam.RELAYED_KINDS, each["rejection"])
         for each in given["items"]
         for _ in range(each["count"])
         if each["height"] in heights
     ]
-    return {"throttled": [lane for lane in range(given["lanes"]) if spam.is_throttled(lane, window)]}
+    throttled = [lane for lane in range(given["lanes"]) if spam.is_throttled(lane, window)]
+    return {"throttled": throttled, "throttled_by_leader": throttled}
 
 
 def _list_throttling() -> Iterator[Case]:
@@ -157,13 +160,21 @@ def _list_throttling() -> Iterator[Case]:
     for name, height in (("Spam in the previous epoch does not throttle", 50), ("Spam in this epoch throttles", 51)):
         given = {"lanes": 4, "parent_height": 100, "max_delivery_lag": 32, "epoch_start": 50}
         yield Case(f"{name} a lane", "L9.1", given | {"items": [items(1, "EXPIRED", height=height)]}, height == 51)
+    for name, start, snapshot in (
+        ("A snapshot just below the window leaves the rule in force", 0, 4),
+        ("After a snapshot in the window, a voter throttles no lane and a leader all", 0, 5),
+        ("After a snapshot, a window that ends at the start of the epoch throttles no lane", 68, 70),
+    ):
+        given = {"lanes": 4, "parent_height": 100, "max_delivery_lag": 32, "epoch_start": start}
+        yield Case(name, "L9.1 L9.3", given | {"snapshot_height": snapshot, "items": [items(1, "EXPIRED")]})
 
 
 HANDLERS = [
     Handler(
         "lane_throttling",
-        """Return {throttled}, the lanes among `lanes` that a child of `parent_height` may advance by just
-        one batch (L9). `items` lists all ordered items, as `count` items of one `height`, `lane` and item
+        """Return {throttled, throttled_by_leader}: the lanes among `lanes` that a child of `parent_height` may advance
+        by just one batch, according to a voter and to a leader (L9). Both started from `snapshot_height`, if given.
+        `items` lists all ordered items, as `count` items of one `height`, `lane` and item
         `kind`. `rejection` is the reason why they were inadmissible, or null. `epoch_start` is the height of the
         epoch's base header, and 0 if it is omitted.""",
         _run_throttling,

@@ -1,9 +1,11 @@
 """Cases for lanes (L1-L8), delivery (O1-O3) and the signing of commitments (E2)."""
 
 from dataclasses import replace
+from typing import Any
 
 from sequencer_spec import peer_messages as messages
 from sequencer_spec.consensus.host import HAVE_RECORD, Record
+from sequencer_spec.consensus.voting import NULLIFY
 from sequencer_spec.encoding import encode
 from sequencer_spec.generators.case import Case
 from sequencer_spec.generators.consensus.scenario import Scenario, Suite
@@ -15,7 +17,15 @@ from sequencer_spec.types.batch import Batch
 def list_cases() -> list[Case]:
     """Return the cases of `lane_steps`."""
     suite = Suite("lanes")
-    for add_cases in (_add_own_lane, _add_pushes, _add_haves, _add_fetches, _add_delivery):
+    for add_cases in (
+        _add_own_lane,
+        _add_pushes,
+        _add_haves,
+        _add_fetches,
+        _add_delivery,
+        _add_connections,
+        _add_deferral,
+    ):
         add_cases(suite)
     return suite.list_cases()
 
@@ -193,3 +203,64 @@ def _add_delivery(suite: Suite) -> None:
     )
     s.push(batch := s.batch(s.a)).commit(batch).expect("commitment_vote")
     s.commit(time_ms=s.root.time_ms + 199).expect().commit().expect("commitment_vote")
+
+
+def _add_connections(suite: Suite) -> None:
+    s = suite.case("A batch is pushed again on a new connection, but not for a repeated HELLO", "L2b.1")
+    s.submit(0).hello(s.a).expect().connect(s.a).hello(s.a).expect_sent("to", s.a)
+
+    s = suite.negative("A HAVE before the HELLO causes no push", "L2b")
+    s.boot(offline=[s.c]).submit(0).connect(s.c).announce([s.c]).expect()
+
+    s = suite.case("Tips of other lanes in a HELLO neither delay the lane nor replace its batches", "D3.3 L2b.1")
+    have = s.make_have(s.batch(s.a))
+    s.boot(offline=[s.b, s.c]).connect(s.b).hello(s.b, have=have).submit(0).expect_sent("to", s.a, s.b)
+    s.connect(s.c).hello(s.c, have=have).expect_sent("to", s.c)
+
+    s = suite.case("A peer that announces a batch before it exists still gets it", "L2.1")
+    s.connect(s.c).hello(s.c, have=s.make_have(s.batch(s.me))).submit(0).expect_sent("to", *s.others)
+
+    s = suite.case("An own batch whose record was lost is logged before it is pushed", "L1.4")
+    s.boot(batches=[s.batch(s.me)]).expect_sent("durable", *[["record", "batch"]] * 3)
+
+    s = suite.negative("A HAVE or HELLO with a lane that does not exist bans its sender", "L6 F5.2")
+    s.announce([s.a], s.batch(4)).expect(banned=[s.a]).announce([s.b], late=[4]).expect(banned=[s.b])
+    s.hello(s.c, have=messages.Have((), (), ())).expect(banned=[s.c])
+
+    s = suite.negative("A forged batch at a finalized position is not verified", "L3.1")
+    s.push(batch := s.batch(s.a)).commit(batch).push(replace(s.batch(s.a, item_count=1), signature=bytes(64))).expect()
+
+    s = suite.case("After a restart, votes in the log do not keep any lane from being announced", "L4.1 R1")
+    s.propose(s.block(1)).restart().push(*(s.batch(lane) for lane in s.others)).submit(0).expect_after(12, "have")
+
+    s = suite.case("A late lane is reported even if nothing else is announced", "L8")
+    s.propose(s.block(1, None, batch := s.batch(s.b))).wait(150).announce([s.a, s.b], batch).expect_sent("late", [s.b])
+
+    s = suite.negative("The wait for a certificate does not make a lane late", "L8")
+    s.certify(NULLIFY, 2).propose(s.block(3, None, batch := s.batch(s.b))).wait(200).certify(NULLIFY, 1).push(
+        batch
+    ).expect_sent("late", [])
+
+
+def _add_deferral(suite: Suite) -> None:
+    def start(name: str, blocks: int = 4, **parameters: Any) -> Scenario:
+        """Start a case after blocks with batches, each of which is announced before it is final."""
+        s = suite.case(name, "L4.1", powers=(1,) * 7, leads=7, **parameters)
+        for batch in s.chain(s.a, blocks):
+            s.push(batch).commit(batch)
+        return s.wait(s.genesis.parameters.have_interval_ms)
+
+    s = start("No lane is deferred after three blocks with batches and an empty one", 3)
+    s.commit().push(s.batch(s.b)).expect_after(12, "have")
+
+    s = start("No lane is deferred four views above the finalized one")
+    s.certify(NULLIFY, 7).push(s.batch(s.b)).expect_after(12, "have")
+
+    s = start("A penalized lane is not deferred")
+    s.announce(s.others[:3], late=[s.b]).push(s.batch(s.b)).expect_after(12, "have")
+
+    s = start("A penalty ends the deferral of a lane")
+    s.push(s.batch(s.b)).announce(s.others[:3], late=[s.b]).expect_after(12, "have")
+
+    s = start("A lane is deferred for at most two base timeouts", have_interval_ms=1_600, idle_ms=9_000)
+    s.push(s.batch(s.b)).wait(700).expect("have")

@@ -13,7 +13,7 @@ PROPOSES = "proposal notarize"
 def list_cases() -> list[Case]:
     """Return the cases of `proposal_steps`."""
     suite = Suite()
-    for add_cases in (_add_parents, _add_cuts, _add_times):
+    for add_cases in (_add_parents, _add_cuts, _add_times, _add_support):
         add_cases(suite)
     return suite.list_cases()
 
@@ -138,3 +138,45 @@ def _add_times(suite: Suite) -> None:
 
     s = suite.negative("One HAVE does not shorten the idle wait", "P4", leads=1)
     s.announce([s.a], s.batch(s.a)).expect_after(500, PROPOSES)
+
+    s = suite.case("A weakly held batch does not delay the proposal beyond idle_ms", "P4", leads=1, idle_ms=100)
+    s.announce([s.a, s.b], s.batch(s.a)).expect_after(100, PROPOSES)
+
+    s = suite.negative("A short idle_ms does not shorten the pace", "P4", leads=2, idle_ms=20)
+    s.push(*(lane := s.chain(s.a, 2))).commit(lane[0]).expect_after(50, PROPOSES)
+
+    name = "A weakly held batch does not shorten the idle wait while commitments are uncertified"
+    s = suite.negative(name, "P4", leads=2, max_uncertified_commitments=1)
+    s.commit(time_ms=s.root.time_ms + 200).announce([s.a, s.b], s.batch(s.a)).expect_after(500, PROPOSES)
+
+    s = suite.case("An interactive leader proposes a batch at once after a restart", "P4", leads=2, is_development=True)
+    s.commit(time_ms=s.root.time_ms + 200).restart().push(s.batch(s.a)).expect(PROPOSES)
+
+
+def _add_support(suite: Suite) -> None:
+    s = suite.case("HAVEs for different positions support the lower one", "L5.1 P2")
+    s.push(*(lane := s.chain(s.a, 3))).announce([s.a], lane[1]).announce([s.b], lane[0]).certify(
+        NULLIFY, 1, 2, 3
+    ).expect_block(0, lane[0])
+
+    s = suite.negative("Two HAVEs of one peer and a HAVE for a fork do not support a tip", "L5.1 P2")
+    lane = s.chain(s.a, 2)
+    s.announce([s.a], lane[0]).announce([s.a], lane[1]).announce([s.b], s.batch(s.a, item_count=1)).push(*lane)
+    s.certify(NULLIFY, 1, 2, 3).wait(300).expect_block(0)
+
+    s = suite.case("HAVEs that arrive before their batch support it", "L5 P2")
+    s.certify(NULLIFY, 1, 2, 3).announce([s.a, s.b], batch := s.batch(s.a)).push(batch).expect_block(0, batch)
+
+    s = suite.negative("A lane whose supported tip is below the parent's does not move back", "P2 X7.1")
+    s.push(*(lane := s.chain(s.a, 3))).announce(s.others, lane[0]).propose(parent := s.block(1, None, lane[1]))
+    s.certify(NOTARIZE, parent).certify(NULLIFY, 2, 3).wait(500).expect_block(1)
+
+    s = suite.negative("A lane that delayed the validator's own vote gets no optimistic tip", "L8 P2", leads=2)
+    s.propose(s.block(1, None, batch := s.batch(s.b))).wait(150).push(batch).certify(NULLIFY, 1).expect_after(
+        500, PROPOSES
+    ).expect_block(0)
+
+    s = suite.case("A late lane gets optimistic tips again after 64 finalized blocks", "L8 P2")
+    s.announce([s.b, s.c], late=[s.a]).commit_many(64).certify(NULLIFY, 86, 87).push(
+        batch := s.batch(s.a)
+    ).expect_block(85, batch)

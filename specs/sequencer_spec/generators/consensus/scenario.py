@@ -5,6 +5,7 @@ A scenario states the outcome that its name promises with `expect`, so a case ca
 
 from __future__ import annotations
 
+import itertools
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from typing import Any
@@ -20,7 +21,7 @@ from sequencer_spec.generators.inbox import add_l1
 from sequencer_spec.hashing import ZERO_DIGEST, Tag, hash_tagged
 from sequencer_spec.signatures import SignatureKind
 from sequencer_spec.types.batch import Batch, BatchHeader, compute_payload_hash
-from sequencer_spec.types.block import BlockHeader, Proposal, Tip
+from sequencer_spec.types.block import BlockHeader, FinalizedBlock, Proposal, Tip
 from sequencer_spec.types.genesis import Genesis
 from sequencer_spec.types.parameters import Parameters
 from sequencer_spec.types.vote import Certificate, Vote, VoteKind
@@ -64,12 +65,24 @@ class Scenario:
             "observe": observe.split(),
         }
         self.steps: list[Json] = []
+        self.served: Json = {}
         self.boot()
 
-    def boot(self, log: Iterable[Record] = (), batches: Iterable[Batch] = (), offline: Iterable[int] = ()) -> Scenario:
+    def boot(
+        self,
+        log: Iterable[Record] = (),
+        batches: Iterable[Batch] = (),
+        offline: Iterable[int] = (),
+        blocks: Iterable[FinalizedBlock] = (),
+    ) -> Scenario:
         """Set the state from which the validator starts, before the first step."""
         records = [each._asdict() | {"number": str(each.number), "digest": to_hex(each.digest)} for each in log]
-        state = {"vote_log": records, "batches": [to_hex(encode(each)) for each in batches], "offline": sorted(offline)}
+        state = {
+            "vote_log": records,
+            "batches": [to_hex(encode(each)) for each in batches],
+            "offline": sorted(offline),
+            "blocks": [to_hex(encode(each)) for each in blocks],
+        }
         self.input |= {name: value for name, value in state.items() if value}
         self.run = Run(self.input)
         self.result = self.run.start
@@ -157,6 +170,7 @@ class Scenario:
 
     def step(self, step: Json) -> Scenario:
         """Add a step and perform it."""
+        step, self.served = step | self.served, {}
         self.steps.append(step)
         self.result = self.run.step(step)
         return self
@@ -164,7 +178,19 @@ class Scenario:
     def receive(self, peer: int, message: Any, comment: str = "") -> Scenario:
         """Deliver a message."""
         comment = name_certificate(message) if isinstance(message, Certificate) else comment or type(message).__name__
-        return self.step({"comment": comment, "from": peer, "message": write_message(message)})
+        step = {"comment": comment, "from": peer, "message": (text := write_message(message))}
+        if isinstance(message, Batch) and message.payload == bytes(zeros := len(message.payload)):
+            step |= {"message": text[: len(text) - 2 * zeros], "zeros": zeros}
+        return self.step(step)
+
+    def respond(self, *batches: Batch) -> Scenario:
+        """Deliver a response with batches of one lane."""
+        return self.receive(self.a, messages.Batches(batches[0].header.lane, batches))
+
+    def serve(self, holders: Sequence[int], header: BlockHeader) -> Scenario:
+        """Let the peers answer requests for a header during the next step."""
+        self.served = {"holders": sorted(holders), "header": to_hex(encode(header))}
+        return self
 
     def propose(
         self, header: BlockHeader, *justification: Certificate, sender: int | None = None, signer: int | None = None
@@ -194,6 +220,15 @@ class Scenario:
         """Deliver a proposal for the current view and its finalization."""
         self.head = self.block(self.result["view"], None, *tips, **changes)
         return self.propose(self.head).certify(FINALIZE, self.head)
+
+    def commit_many(self, count: int, *tips: Batch) -> Scenario:
+        """Finalize up to 64 blocks of other leaders at once. The first one advances the lanes to `tips`."""
+        headers: list[BlockHeader] = []
+        views = (view for view in itertools.count(self.result["view"]) if self.leader(view) != self.me)
+        for view in itertools.islice(views, count):
+            self.head = self.block(view, None, *tips)
+            headers.insert(0, self.head)
+        return self.certify(FINALIZE, self.head).receive(self.a, messages.BlockHeaders(tuple(headers)))
 
     def fail_view(self, *voters: int) -> Scenario:
         """Wait for the validator's nullify vote, and complete the nullification with the votes of two peers."""
@@ -256,6 +291,16 @@ class Scenario:
         self.wait(duration_ms - 1)
         assert not any(each["type"] in types.split() for each in self.result.get("sent", ())), self.result
         return self.wait(1).expect(types, **fields)
+
+    def expect_count(self, name: str, count: int) -> Scenario:
+        """Check the length of a list in the last result."""
+        assert len(self.result.get(name, ())) == count, self.result
+        return self
+
+    def expect_sent(self, name: str, *values: Json) -> Scenario:
+        """Check the values of one field in all messages of the last step that have it, in any order."""
+        assert sorted(each[name] for each in self.result.get("sent", ()) if name in each) == sorted(values), self.result
+        return self
 
     def expect_block(self, parent_view: int, *tips: Batch) -> Scenario:
         """Check the parent of the validator's newest proposal, and the tips that it advances."""

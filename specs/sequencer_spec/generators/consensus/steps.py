@@ -8,11 +8,12 @@ from sequencer_spec.consensus.spam import ExecutedItem
 from sequencer_spec.consensus.validator import events, forwarding
 from sequencer_spec.consensus.validator.state import ExecutionResult
 from sequencer_spec.encoding import decode, encode
+from sequencer_spec.evidence import SignedDigest, compute_evidence_id
 from sequencer_spec.generators.case import Json, from_hex, to_hex
 from sequencer_spec.generators.samples import read_genesis
 from sequencer_spec.signatures import SignatureKind
 from sequencer_spec.types.batch import Batch, decode_payload
-from sequencer_spec.types.block import FinalizedBlock, Proposal
+from sequencer_spec.types.block import BlockHeader, FinalizedBlock, Proposal
 from sequencer_spec.types.commitment import CommitmentVote
 from sequencer_spec.types.genesis import Genesis
 from sequencer_spec.types.vote import Certificate, Vote, VoteKind
@@ -23,17 +24,21 @@ description this is compute the same function.
 
 The validator has the index `validator` in `genesis` and the Ed25519 seed `secret_key`. It proposes optimistic tips
 (P2). Its disk holds the `vote_log` records {kind, epoch, number, digest} of store.md and the `batches`, both in the
-order of writing. Disk writes, item checks and execution take no time. Time is in milliseconds and starts at 0, when the
+order of writing, and the delivered `blocks` (FinalizedBlock).
+Disk writes, item checks and execution take no time. Time is in milliseconds and starts at 0, when the
 wall clock shows the genesis time. At startup and after a restart, each peer that is not listed in `offline` connects
 and sends the HELLO of a validator that is in view 1 and holds nothing. The validator's HELLOs to them are not reported.
 
 A step has one of these forms. A `comment` has no effect. After each step, the validator does everything that is due.
 {time}: the clocks advance to this time. Each timer on the way fires exactly at its deadline.
 {wall_offset}: from now on the wall clock shows the genesis time plus the time plus this offset.
-{from, message}: a peer sends the message [number, body] of messages.md.
+{from, message}: a peer sends the message [number, body] of messages.md. If the step has `zeros`, that many zero bytes
+are appended to the message.
+{disconnect}: the connection to this peer closes.
 {connect}: a new connection to this peer replaces any earlier one. Its HELLO, if any, is a later step.
 {submit}: a client submits these admissible items in one request.
 {restart}: the validator crashes and starts from its disk. Cases do so only if all it holds must be durable by then.
+During a step with {holders, header}, each of these peers answers a request for that BlockHeader at once.
 
 The output is {start, steps}, with one result for the startup and one per step. A result always has the validator's
 `view` and `finalized_view`. Its other fields are omitted if they are empty or false.
@@ -41,6 +46,8 @@ The output is {start, steps}, with one result for the startup and one per step. 
 `alarm`, `observer`: whether it is in that state (C2, D3).
 `delivered`: the blocks that it delivered, as {height, digest, batches}. Batches are [lane, position, digest] in order.
 `stored`: if `observe` has "lanes", the batches that it wrote to disk, in the same form and sorted.
+`exceeded`: if `observe` has "bounds", the tables that exceed their bounds (I11), and "requests" if a {time} step of d ms
+has more than 2 (1 + d // fetch_retry_ms) requests for one header or batch (I14). It is empty in a correct validator.
 `sent`: the messages of the types below that it sent, sorted by `type`, `to`, `view`, `lane` and `kind`, and otherwise
 in the order of sending. `to` is a peer, or "all" for a broadcast. A certificate is named by its kind and view, such as
 "nullification 3". `durable` lists which of the required data was durable when the message was sent (G5): "record",
@@ -53,7 +60,7 @@ durable}. Only a broadcast has `durable`. `positions` are those of the cut.
 {type: "notarize" | "nullify" | "finalize", to, view, digest, signature, durable}. A nullify vote has
 `entry_certificate`, which may be null, instead of `digest`. A resent vote has `is_resend` instead of `durable`.
 {type: "certificate", to, view, kind}, where kind is "notarization", "nullification" or "finalization".
-{type: "get_certificates", to}.
+{type: "get_certificates", to, low, high}.
 {type: "block_headers", to, digests}, newest first.
 {type: "hello", to, view, finalized_height, finalized_view, certificates, votes, have}. `certificates`, `votes` (such as
 "notarize 3") and `have` ([lane, position, digest]) are sorted as texts and arrays.
@@ -66,6 +73,13 @@ genesis. `durable` is ["batch"] if the batches at all these tips are durable.
 {type: "batches", to, batches}.
 If `observe` has "commitments":
 {type: "commitment_vote", to, height, durable}, only for the first vote at a height.
+If `observe` has "fetches":
+{type: "fetch", to, lane, low, high}, for every GetBatches.
+If `observe` has "sync":
+{type: "sync_request", height}, only for the first request of a height, whichever peer it goes to.
+If `observe` has "evidence":
+{type: "evidence", kind, id}, for each broadcast of evidence. `kind` is its rule and signer, such as "X1 3".
+{type: "signed_digest", kind, number, digest}. `kind` is the signature kind and the signer, such as "PROPOSAL 3".
 """
 
 CERTIFICATE_NAMES = {
@@ -91,9 +105,9 @@ def write_message(message: object) -> str:
     return to_hex(encode((numbers[type(message)], message)))
 
 
-def read_message(text: str) -> object:
-    """Reverse `write_message`."""
-    data = from_hex(text)
+def read_message(text: str, zeros: int = 0) -> object:
+    """Reverse `write_message`, after appending zero bytes."""
+    data = from_hex(text) + bytes(zeros)
     return messages.decode_message(data, "votes" if data[1] in messages.MESSAGES["votes"] else "data")
 
 
@@ -124,11 +138,12 @@ class Run:
             self.disk.log.append(Record(each["kind"], each["epoch"], int(each["number"]), from_hex(each["digest"])))
         for batch in (decode(from_hex(each), Batch) for each in given.get("batches", ())):
             self.disk.batches[batch.digest] = batch
+        self.disk.blocks = [decode(from_hex(each), FinalizedBlock) for each in given.get("blocks", ())]
         self.sent: list[Json] = []
         self.banned: set[int] = set()
         self.reported: set[object] = set()
         self.reported_positions = (0,) * len(self.genesis.validators)
-        self.blocks_before, self.batches_before = 0, len(self.disk.batches)
+        self.blocks_before, self.batches_before = len(self.disk.blocks), len(self.disk.batches)
         key = from_hex(given["secret_key"])
         self.host = Host(self.genesis, given["validator"], key, self.disk, self.on_sent, self.banned.add)
         self.boot()
@@ -158,7 +173,9 @@ class Run:
         elif "wall_offset" in step:
             self.host.wall_offset_ms = step["wall_offset"]
         elif "message" in step:
-            events.on_message(self.validator, step["from"], read_message(step["message"]))
+            events.on_message(self.validator, step["from"], read_message(step["message"], step.get("zeros", 0)))
+        elif "disconnect" in step:
+            self.validator.lanes.on_disconnected(step["disconnect"])
         elif "connect" in step:
             forwarding.on_connected(self.validator, step["connect"])
         elif "submit" in step:
@@ -167,6 +184,11 @@ class Run:
         else:
             self.boot()
         self.act()
+        if "header" in step:
+            header = decode(from_hex(step["header"]), BlockHeader)
+            if header.digest in forwarding.list_missing_headers(self.validator):
+                events.on_message(self.validator, step["holders"][0], messages.BlockHeaders((header,)))
+                self.act()
         return self.collect_result()
 
     def collect_result(self) -> Json:
@@ -204,8 +226,11 @@ class Run:
             "consensus": self.report_consensus,
             "lanes": self.report_lanes,
             "commitments": self.report_commitment,
+            "fetches": self.report_fetch,
+            "sync": self.report_sync,
+            "evidence": self.report_evidence,
         }
-        self.sent += filter(None, (reports[area](to, message) for area in self.given["observe"]))
+        self.sent += filter(None, (reports[area](to, message) for area in self.given["observe"] if area != "bounds"))
 
     def report_consensus(self, to: Json, message: object) -> Json:
         """Return the report of a consensus message, or None for any other."""
@@ -241,7 +266,7 @@ class Run:
             case messages.BlockHeaders():
                 return {"type": "block_headers", "to": to, "digests": [to_hex(each.digest) for each in message.headers]}
             case messages.GetCertificates():
-                return {"type": "get_certificates", "to": to}
+                return {"type": "get_certificates", "to": to, "low": message.low, "high": message.high}
             case messages.Hello():
                 return {
                     "type": "hello",
@@ -295,6 +320,29 @@ class Run:
         durable = self.list_record(SignatureKind.COMMITMENT, message.height, message.digest)
         durable += ["block"] * (len(self.disk.blocks) >= message.height)
         return {"type": "commitment_vote", "to": to, "height": message.height, "durable": durable}
+
+    def report_fetch(self, to: Json, message: object) -> Json:
+        """Return the report of a request for batches, or None."""
+        if not isinstance(message, messages.GetBatches):
+            return None
+        return {"type": "fetch", "to": to, "lane": message.lane, "low": message.low, "high": message.high}
+
+    def report_sync(self, to: Json, message: object) -> Json:
+        """Return the report of a first request for blocks, or None."""
+        if not isinstance(message, messages.SyncRequest) or not self.is_first("sync_request", message.from_height):
+            return None
+        return {"type": "sync_request", "height": message.from_height}
+
+    def report_evidence(self, to: Json, message: object) -> Json:
+        """Return the report of evidence or of one half of it, or None."""
+        match message:
+            case messages.EvidenceMessage(evidence):
+                kind = f"X{evidence.rule} {evidence.signer}"
+                return {"type": "evidence", "kind": kind, "id": to_hex(compute_evidence_id(evidence))}
+            case SignedDigest(number=number, digest=digest):
+                kind = f"{SignatureKind(message.kind).name} {message.signer}"
+                return {"type": "signed_digest", "kind": kind, "number": number, "digest": to_hex(digest)}
+        return None
 
     def is_first(self, *subject: object) -> bool:
         """Return whether this is the first call with these arguments."""

@@ -3,12 +3,13 @@
 from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE, NULLIFY
 from sequencer_spec.generators.case import Case
 from sequencer_spec.generators.consensus.scenario import Scenario, Suite
+from sequencer_spec.types.block import FinalizedBlock
 
 
 def list_cases() -> list[Case]:
     """Return the cases of `timer_steps`."""
     suite = Suite()
-    for add_cases in (_add_deadlines, _add_growth, _add_inactivity, _add_backoff):
+    for add_cases in (_add_deadlines, _add_growth, _add_inactivity, _add_backoff, _add_starts, _add_activity):
         add_cases(suite)
     return suite.list_cases()
 
@@ -108,3 +109,81 @@ def _add_backoff(suite: Suite) -> None:
         s.expect_after(timeout_ms // 2, "certificate")
     finalize_after(s, 10)
     s.wait(500).expect("proposal notarize").expect_after(1500, "nullify")
+
+    s = suite.case("A latency runs from the notarization if no proposal arrived", "T6", leads=1)
+    s.fail_view().fail_view().certify(NOTARIZE, block := s.block(3)).wait(601).certify(FINALIZE, block)
+    s.certify(NULLIFY, 5).expect_after(225, "certificate")
+
+    s = suite.negative("A latency is unknown if a later view ended first", "T6", leads=1)
+    s.fail_view().fail_view().certify(NOTARIZE, block := s.block(3)).certify(NULLIFY, 4).wait(601).certify(
+        FINALIZE, block
+    )
+    s.certify(NULLIFY, 5).expect_after(150, "certificate")
+
+    s = suite.negative("A nullify vote counts towards one finalization only", "T6", leads=1)
+    s.fail_view().wait(1400).commit().fail_view()
+    finalize_after(s, 700)
+    s.certify(NULLIFY, 5).expect_after(150, "certificate")
+
+
+def _add_starts(suite: Suite) -> None:
+    s = suite.case("The leader's own proposal starts its certificate timeout", "T3", leads=1)
+    s.push(s.batch(s.a)).expect_after(1500, "nullify")
+
+    s = suite.negative("A supported tip that the notarized parent includes does not start the timers", "T2")
+    s.push(batch := s.batch(s.b)).announce(s.others, batch).propose(block := s.block(1, None, batch))
+    s.certify(NOTARIZE, block).expect_after(1400, "nullify")
+
+    s = suite.negative(
+        "A supported tip does not start the timers while commitments are uncertified",
+        "T2",
+        max_uncertified_commitments=1,
+    )
+    s.commit(time_ms=s.root.time_ms + 200).push(batch := s.batch(s.b)).announce(s.others, batch).expect_after(
+        1400, "nullify"
+    )
+
+    s = suite.negative("A delivered batch whose finalization was lost does not start the timers", "T2 R1")
+    batch = s.batch(s.b)
+    s.boot(blocks=[FinalizedBlock(s.block(1, None, batch), None, (batch,))]).expect_after(1400, "nullify")
+
+    def shorten_after(s: Scenario, delay_ms: int) -> Scenario:
+        """Lower the timeout of view 5 from 450 to 300 ms."""
+        return s.certify(NOTARIZE, block := s.block(4)).wait(delay_ms).certify(FINALIZE, block)
+
+    s = suite.case("A lower timeout restarts a certificate timeout that is running", "T1.2", leads=2)
+    shorten_after(s.propose(s.block(5, s.block(4))), 400).expect_after(1500, "nullify")
+
+    for outcome, delay_ms, remaining_ms, message in (
+        ("brings the forwarding of the entry certificate forward", 10, 150, "certificate"),
+        ("does not postpone the forwarding of the entry certificate", 200, 25, "certificate"),
+        ("brings a resend forward", 1_900, 1_500, "nullify"),
+        ("does not postpone a resend", 4_000, 100, "nullify"),
+    ):
+        s = suite.case(f"A lower timeout {outcome}", "T1.2", "not" in outcome, leads=2)
+        shorten_after(s, delay_ms).expect_after(remaining_ms, message)
+
+
+def _add_activity(suite: Suite) -> None:
+    def skip(s: Scenario, *views: int) -> Scenario:
+        """Deliver nullifications that neither the validator nor the leader of the views 1, 8 and 15 has signed."""
+        for view in views:
+            s.receive(s.b, s.certificate(NULLIFY, view, s.others[1:]))
+        return s
+
+    seven = (1,) * 7
+    s = suite.negative("A leader whose only message was a proposal is not skipped", "T5", powers=seven)
+    skip(s.propose(s.block(1)), *range(1, 8)).expect(view=8)
+
+    s = suite.case("A leader whose only message was a forged vote is skipped", "T5", powers=seven)
+    skip(s.vote([s.a], NOTARIZE, s.block(1), signature=bytes(64)), *range(1, 8)).expect("nullify")
+
+    s = suite.negative("An inactive leader whose proposal has arrived is not skipped", "T5", powers=seven)
+    skip(s.propose(s.block(15)), *range(1, 8), 14).expect(view=15)
+
+    s = suite.negative("A certificate keeps a leader active for longer than its earlier vote", "T5", powers=seven)
+    skip(s.vote([s.a], NOTARIZE, s.block(1)), *range(1, 7)).certify(NULLIFY, 7)
+    skip(s, 14).expect(view=15)
+
+    s = suite.negative("A validator that was silent does not skip its own view", "T5", leads=1)
+    s.certify(NULLIFY, 1, 2, 3, 4).expect(view=5)

@@ -14,7 +14,16 @@ from sequencer_spec.types.batch import Batch
 def list_cases() -> list[Case]:
     """Return the cases of `vote_steps`."""
     suite = Suite()
-    for add_cases in (_add_first_votes, _add_parents, _add_contents, _add_inclusion, _add_second_votes, _add_restarts):
+    for add_cases in (
+        _add_first_votes,
+        _add_parents,
+        _add_contents,
+        _add_inclusion,
+        _add_second_votes,
+        _add_restarts,
+        _add_boundaries,
+        _add_overdue_boundaries,
+    ):
         add_cases(suite)
     return suite.list_cases()
 
@@ -285,3 +294,93 @@ def _add_restarts(suite: Suite) -> None:
     s = suite.negative("A finalized block of an own view that is not logged ends signing", "D3.1", leads=1)
     s.certify(FINALIZE, block := s.block(1)).receive(s.a, messages.BlockHeaders((block,))).expect(observer=True)
     s.propose(s.block(2, block)).expect()
+
+
+def _add_boundaries(suite: Suite) -> None:
+    s = suite.negative("A proposal that another validator relays bans it", "V2")
+    s.propose(s.block(1), sender=s.b, signer=s.a).expect(banned=[s.b])
+
+    s = suite.negative("A notarization of another block of the parent's view does not justify it", "V3.1")
+    s.propose(parent := s.block(1)).certify(NOTARIZE, s.block(1, flags=8)).propose(s.block(2, parent)).expect()
+
+    s = suite.negative("The vote waits for a skipped view that the validator never entered", "V3.1")
+    s.certify(NULLIFY, 1, 4, 2).propose(s.block(5)).expect().certify(NULLIFY, 3).expect("notarize")
+
+    for count, vote in ((1, "notarize"), (5, "nullify")):
+        name = f"An advance by {count} gets a {vote} vote without waiting for the spam window"
+        s = suite.case(name, "L9.2 V5.3", count > 1, max_delivery_lag=1)
+        s.commit(s.batch(s.a)).commit().push(*(lane := s.chain(s.b, count))).propose(s.block(3, None, lane[-1])).expect(
+            vote
+        )
+
+    s = suite.negative(
+        "A lane is throttled as soon as its spam enters the window",
+        "L9.1",
+        max_delivery_lag=1,
+        leads=5,
+        powers=(1,) * 5,
+    )
+    s.push(*(lane := s.chain(s.a, 3, payload=encode([b""])))).commit().commit(lane[0]).commit()
+    s.propose(s.block(4, None, lane[2])).expect("nullify")
+
+    s = suite.case("A weak quorum for the proposed tip allows the vote after one for a higher tip", "V6.1")
+    s.announce([s.a, s.b], (lane := s.chain(s.b, 2))[1]).propose(s.block(1, None, lane[0])).announce([s.a], lane[0])
+    s.push(s.batch(s.c)).expect().announce([s.b], lane[0]).expect("notarize")
+
+    s = suite.negative(
+        "A forged nullify vote of the leader is discarded, so that a valid one is followed", "C1.2 V11.1"
+    )
+    s.vote([s.a], NULLIFY, 1, signature=bytes(64)).connect(s.a).hello(s.a).vote([s.a], NULLIFY, 1).expect("nullify")
+
+    s = suite.negative(
+        "An observer follows no nullify vote and creates no batch, also after a restart",
+        "D3.1 D3.2",
+        observe="consensus lanes",
+    )
+    s.commit(time_ms=s.root.time_ms + 200).receive(s.a, s.certificate(NULLIFY, 2, [s.a, s.b, s.me]))
+    s.vote([s.c], NULLIFY, 3).expect().submit(0).expect(stored=None)
+    s.commit(time_ms=s.root.time_ms + 400).restart().submit(1).expect(observer=True, stored=None)
+    s.push(batch := s.batch(s.a)).commit_many(1, batch).expect_count("delivered", 1)
+
+    s = suite.negative("A notarization with an own vote that is not logged gets no finalize vote", "D3.1 V12.1")
+    s.vote([s.a, s.b], FINALIZE, block := s.block(1)).receive(s.a, s.certificate(NOTARIZE, block, [s.a, s.b, s.me]))
+    s.expect(observer=True, finalized_view=0)
+
+    s = suite.case("An own vote in a certificate of the finalized view does not end signing", "D3.1")
+    s.commit(time_ms=s.root.time_ms + 200).restart().receive(
+        s.a, s.certificate(NOTARIZE, s.head, [s.a, s.b, s.me])
+    ).expect(observer=None)
+
+    s = suite.case("The finalization of two own proposals does not end signing", "D3.1", leads=1)
+    s.wait(500).certify(NOTARIZE, s.own_block).certify(NULLIFY, 2, 3, 4).wait(500).certify(FINALIZE, s.own_block)
+    s.expect(observer=None).expect_count("delivered", 2)
+
+
+def _add_overdue_boundaries(suite: Suite) -> None:
+    s = suite.case("Advancing an overdue lane by one of its two batches gets the vote", "V8.1", inclusion_views=1)
+    s.push(*(lane := s.chain(s.a, 2))).announce(s.others, lane[1]).commit().commit().propose(
+        s.block(3, None, lane[0])
+    ).expect("notarize")
+
+    s = suite.case("A lane whose old tip the parent includes is not overdue for a new one", "V8.1", inclusion_views=1)
+    s.push(*(lane := s.chain(s.a, 2))).announce(s.others, lane[0]).commit().commit(lane[0]).announce(s.others, lane[1])
+    s.propose(s.block(3)).expect("notarize")
+
+    s = suite.case("A lane is not overdue if the leader has announced only a lower tip", "V8.1", inclusion_views=1)
+    s.push(*(lane := s.chain(s.a, 2))).announce([s.a, s.b], lane[1]).announce([s.c], lane[0]).commit().commit()
+    s.propose(s.block(3)).expect("notarize")
+
+    s = suite.case(
+        "An overdue lane may be omitted while commitments are uncertified",
+        "V8.2",
+        inclusion_views=1,
+        max_uncertified_commitments=1,
+    )
+    s.push(batch := s.batch(s.a)).announce(s.others, batch).commit().commit(time_ms=s.root.time_ms + 200)
+    s.propose(s.block(3)).expect("notarize")
+
+    s = suite.case("The suspension of the rule ends after 64 views per validator", "V8.3", inclusion_views=1)
+    s.push(batch := s.batch(s.a)).announce(s.others, batch).commit().commit().propose(s.block(3)).certify(
+        NULLIFY, 256
+    ).commit()
+    s.propose(block := s.block(258)).expect("notarize").certify(FINALIZE, block).propose(s.block(259, block)).expect()

@@ -1,0 +1,271 @@
+"""Cases for the commit rule (C4, E4, R2) and for the conditions under which a validator may sign (P1, V1, V11, V12)."""
+
+from collections.abc import Iterator
+from itertools import combinations
+
+from sequencer_spec.consensus import voting
+from sequencer_spec.consensus.finality import Block, Finality
+from sequencer_spec.encoding import InvalidError
+from sequencer_spec.generators.case import Case, Handler, Json
+
+KINDS: dict[str, int] = {
+    "proposal": voting.PROPOSAL,
+    "notarize": voting.NOTARIZE,
+    "nullify": voting.NULLIFY,
+    "finalize": voting.FINALIZE,
+}
+FINALITY = """
+Return what a node knows to be final after each of the `steps` (C4, E4, R2). The blocks 0 to `last` are distinct. Block 0
+has height and view 0. Block n is a child of block n - 1 in view n, unless `forks` gives it another [parent, view].
+The block `closing`, if any, closes the epoch. A range is [first, last].
+
+The node starts with the executed block `head`, the finalized view of the block `finalized` (both 0 by default), and the
+headers of these two and of the blocks that it has `voted` for. It has the finalization if `has_finalization` is set.
+A step delivers any of these, in this order: the notarization of the block `notarized`, the range of `headers`, the range
+of `finalizations`, and the block `synced`, which block sync has proven with its finalization. The node then extends its
+chain. Its tables `headers_unfinalized` and `finalizations_waiting` hold exactly as much as "Bounds" says.
+
+A result is "conflict" if the node stops. Otherwise it has these fields:
+`finalized`, `has_finalization`: the block of the finalized view, and whether the node holds its finalization.
+`head`, `missing`: the newest final block whose ancestors are known, and the newest that lacks its header or else null.
+`is_complete`: whether the finalized chain has reached the finalized view.
+`delivered`, `proven`: how many blocks it has passed on to delivery so far, and how many with their own finalization.
+`has_closing_proof`: whether its finalization proves the closing block final.
+`holds`: whether it holds the header of the block `watched`. This is omitted if there is none.
+`exceeded`: its tables that exceed their bounds (I11).
+"""
+
+
+def _run_finality(given: Json) -> Json:
+    blocks = [Block(-1, 0, 0, False)]
+    for number in range(1, given["last"] + 1):
+        parent, view = given.get("forks", {}).get(str(number), (number - 1, number))
+        blocks.append(Block(parent, view, blocks[parent].height + 1, number == given.get("closing")))
+    head, voted = given.get("head", 0), given.get("voted", [])
+    state = Finality(blocks, [head], given.get("finalized", 0), given.get("has_finalization", False), set(voted))
+    state.closing = head if blocks[head].is_closing else None
+    state.waiting = [state.finalized] * state.has_finalization
+    state.add_headers([state.finalized, *voted])
+    results: list[Json] = []
+    for step in given["steps"]:
+        try:
+            result = _perform(state, step)
+        except InvalidError:
+            return [*results, "conflict"]
+        results.append(result | ({"holds": given["watched"] in state.headers} if "watched" in given else {}))
+    return results
+
+
+def _perform(state: Finality, step: Json) -> Json:
+    if "notarized" in step:
+        state.protected.add(step["notarized"])
+    first, last = step.get("headers", (1, 0))
+    state.add_headers(range(first, last + 1))
+    first, last = step.get("finalizations", (1, 0))
+    for number in range(first, last + 1):
+        state.add_finalization(number)
+    if "synced" in step:
+        state.add_synced(step["synced"])
+    missing = state.extend()
+    return {
+        "finalized": state.finalized,
+        "has_finalization": state.has_finalization,
+        "head": state.chain[-1],
+        "missing": missing,
+        "is_complete": missing is None,
+        "delivered": len(state.delivered),
+        "proven": sum(state.delivered.values()),
+        "has_closing_proof": state.has_closing_proof,
+        "exceeded": [],
+    }
+
+
+def _list_finality() -> Iterator[Case]:
+    def headers(first: int, last: int = 0) -> Json:
+        return {"headers": [first, last or first]}
+
+    def final(first: int, last: int = 0) -> Json:
+        return {"finalizations": [first, last or first]}
+
+    def case(name: str, rules: str, *steps: Json, **start: Json) -> Case:
+        return Case(name, rules, {"last": 5, **start, "steps": steps}, " not " in name or "stops" in name)
+
+    yield case(
+        "Blocks become final when the last header arrives, with their own finalizations",
+        "C4",
+        final(2),
+        final(3),
+        headers(2, 3),
+        headers(1),
+    )
+    yield case("An older finalization does not lower the finalized view", "C4", final(3), final(2), headers(1, 3))
+    yield case("A block that is skipped does not become final", "C4", headers(1, 3), final(3), forks={"3": [1, 3]})
+    yield case(
+        "A stored finalization above the executed block needs only the headers between them",
+        "R1",
+        {},
+        headers(2),
+        head=1,
+        finalized=3,
+        has_finalization=True,
+    )
+    yield case(
+        "Executed blocks above the stored finalization are not delivered again",
+        "R1",
+        {},
+        final(2),
+        final(3),
+        headers(4) | final(4),
+        head=3,
+        finalized=1,
+        has_finalization=True,
+    )
+    yield case(
+        "After a snapshot, the finalization of its block is adopted, but not that of another",
+        "R2 C2.4",
+        final(1),
+        final(3),
+        final(2),
+        head=2,
+        finalized=2,
+        forks={"3": [1, 2]},
+    )
+    yield case(
+        "A synced block is final although later headers are missing",
+        "R2",
+        final(5),
+        headers(1, 2) | {"synced": 2},
+        headers(3, 5),
+    )
+    yield case(
+        "A synced block is not final until it and its ancestors are held",
+        "R2",
+        {"synced": 2},
+        headers(2) | {"synced": 2},
+        headers(1) | {"synced": 2},
+    )
+    yield case(
+        "A synced block at a final height does not change the chain",
+        "R2 I1.1",
+        headers(1, 3) | final(2),
+        {"synced": 1},
+        {"synced": 3},
+        forks={"3": [1, 3]},
+    )
+    yield case(
+        "A long synced run supplies the header that a finalization lacked",
+        "R2 I11.1",
+        headers(2, 1_030) | final(1_030),
+        headers(1) | {"synced": 1_029},
+        last=1_030,
+    )
+    yield case(
+        "A finalization of a longer fork stops the node",
+        "C4.4 I1.1",
+        headers(1, 3) | final(1),
+        final(3),
+        forks={"2": [0, 2]},
+    )
+    yield case(
+        "A finalization of another block at the executed height stops the node",
+        "C4.4 I1.1",
+        headers(2) | final(2),
+        head=1,
+        finalized=1,
+        forks={"2": [0, 2]},
+    )
+    yield case(
+        "A finalization of another block in the executed block's view stops the node",
+        "C4.4 I1.1",
+        headers(2) | final(2),
+        head=1,
+        forks={"2": [0, 1]},
+    )
+    yield case(
+        "Descendants of the closing block prove it final and are not delivered",
+        "E4.3 E4.5",
+        headers(1, 4) | final(3),
+        final(4),
+        closing=2,
+    )
+    yield case(
+        "After a restart, an older finalization does not prove the closing block, and voted headers are kept",
+        "E4.4 E4.6",
+        {},
+        headers(4) | final(4),
+        closing=3,
+        head=3,
+        finalized=1,
+        has_finalization=True,
+        voted=[2],
+        watched=2,
+    )
+    yield case(
+        "The oldest of 4,097 waiting finalizations is not kept",
+        "I11.1",
+        final(1, 4_097),
+        headers(1, 4_097),
+        last=4_097,
+        voted=[1],
+    )
+    yield case(
+        "The oldest of 4,097 headers is not kept", "I11.1", headers(1, 4_096), headers(4_097), last=4_097, watched=1
+    )
+    yield case(
+        "Notarized headers are not evicted, whether they arrive before or after the notarization",
+        "C4 I11.1",
+        headers(1),
+        {"notarized": 1},
+        {"notarized": 2},
+        headers(2, 4_098),
+        final(2),
+        last=4_098,
+    )
+    yield case(
+        "Headers up to the finalized view do not count towards the bound",
+        "C4 I11.1",
+        headers(3),
+        headers(1, 2) | final(2),
+        headers(2),
+        headers(4, 4_098),
+        last=4_098,
+        watched=3,
+        forks={"1": [0, 2], "2": [0, 2]},
+    )
+
+
+def _run_permissions(given: Json) -> Json:
+    signed = [(KINDS[kind], view) for kind, view in given["signed"]]
+    views = given["view"], given["current_view"], given["finalized_view"]
+    return {kind: voting.may_sign(KINDS[kind], *views, signed, given["is_nullified"]) for kind in given["kinds"]}
+
+
+def _list_permissions() -> Iterator[Case]:
+    votes = ["notarize", "nullify", "finalize"]
+    usual = {"view": 5, "current_view": 5, "finalized_view": 4, "signed": [], "is_nullified": False, "kinds": [*KINDS]}
+    yield Case("Everything may be signed in a new view", "V1.1 V12.1", usual)
+    rows: list[tuple[str, str, Json]] = [
+        ("No vote may be signed in an earlier view", "V1.1 V12.3", {"current_view": 6, "kinds": votes}),
+        ("Only a finalize vote may be signed in a later view", "V1.1 V12.1", {"view": 6, "kinds": votes}),
+        ("No vote may be signed in the finalized view", "V1.2 C4.2", {"finalized_view": 5, "kinds": votes}),
+        ("Nothing may be signed below the highest logged view", "R1.1", {"signed": [["notarize", 6]]}),
+        ("No finalize vote may be signed in a nullified view", "V12.1", {"is_nullified": True, "kinds": ["finalize"]}),
+    ]
+    for kinds in (*combinations(KINDS, 1), *combinations(KINDS, 2)):
+        name = f"A log with {' and '.join(kinds)} records forbids the signatures that conflict with them"
+        rows.append((name, "P1.1 V1.3 V11.4 V11.5 V12.1", {"signed": [[kind, 5] for kind in kinds]}))
+    for name, rules, changes in rows:
+        yield Case(name, rules, usual | changes, True)
+
+
+HANDLERS = [
+    Handler("finalized_chain", FINALITY, _run_finality, _list_finality),
+    Handler(
+        "signing_permissions",
+        """Return, for each of the `kinds`, whether a validator may make a new signature of that kind for `view`
+        (P1, V1, V11, V12, C4, R1). It is in `current_view` and knows `finalized_view`. Its vote log has the records
+        `signed`, as [kind, view]. `is_nullified` says whether it holds the nullification of `view`.""",
+        _run_permissions,
+        _list_permissions,
+    ),
+]

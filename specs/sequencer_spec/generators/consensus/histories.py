@@ -1,0 +1,201 @@
+"""Cases for rules whose histories are too long or too large for a list of messages: T1, T6, L1, L2 and L8."""
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from sequencer_spec.consensus.host import Disk, Host
+from sequencer_spec.consensus.lanes import Lane, Lanes
+from sequencer_spec.consensus.timeouts import ViewTimeout
+from sequencer_spec.generators import samples
+from sequencer_spec.generators.case import Case, Handler, Json
+from sequencer_spec.generators.consensus.scenario import make_genesis
+from sequencer_spec.hashing import ZERO_DIGEST
+from sequencer_spec.types.batch import decode_payload
+from sequencer_spec.types.block import FinalizedBlock, Tip
+from sequencer_spec.types.committee import Committee, Validator
+
+
+def _make_committee(given: Json) -> Committee:
+    return Committee(0, (Validator("", b"", 1),) * given["validators"], ZERO_DIGEST)
+
+
+def _run_backoff(given: Json) -> Json:
+    timeout, results = ViewTimeout(_make_committee(given), 300, 2_000), []
+    for count, nullified, latency_ms in given["finalizations"]:
+        for _ in range(count):
+            timeout.on_finalized(nullified, latency_ms)
+        results.append(timeout.compute(1 + given["unfinalized"], 0))
+    return {"timeouts_ms": results}
+
+
+def _list_backoffs() -> Iterator[Case]:
+    rows: list[tuple[str, int, int, Json]] = [
+        ("The timeout of a large committee grows every 4 views", 13, 6, [(1, 3, 900), (1, 4, 900)]),
+        ("The timeout stays at its maximum however many views are unfinalized", 4, 2**40, [(1, 0, 10)]),
+        ("An unknown latency neither raises nor lowers the backoff", 4, 0, [(1, 2, 900), (3, 2, None)]),
+        (
+            "The backoff falls when the lower value just covers the median",
+            4,
+            0,
+            [(1, 2, 900), (2, 0, 601), (2, 0, 600)],
+        ),
+        (
+            "The backoff falls by one every 32 finalizations after a rise",
+            4,
+            0,
+            [(5, 0, 1_300), (1, 4, 1_300), *[(31, 0, 1_300), (1, 0, 1_300)] * 2],
+        ),
+        ("The backoff never falls below zero", 4, 0, [(32, 0, 900), (1, 2, 900)]),
+        ("The backoff never rises above 40", 4, 0, [(1, 100, 5_000), (35 * 32, 0, None), (32, 0, None)]),
+    ]
+    for name, validators, unfinalized, finalizations in rows:
+        yield Case(
+            name,
+            "T1.1 T6",
+            {"validators": validators, "unfinalized": unfinalized, "finalizations": finalizations},
+            "never" in name,
+        )
+
+
+def _run_penalties(given: Json) -> Json:
+    lane, penalties = Lane(Tip(0, ZERO_DIGEST)), []
+    for height, peer in given["reports"]:
+        if peer is None:
+            lane.penalize(height)
+        else:
+            lane.on_report(peer, height, _make_committee(given))
+        penalties.append(max(0, lane.penalty_end - height))
+    return {"remaining_blocks": penalties}
+
+
+def _list_penalties() -> Iterator[Case]:
+    def offend(*heights: int) -> Json:
+        return [(height, None) for height in heights]
+
+    for name, reports in (
+        ("Penalties double from 64 up to 4,096 blocks", offend(0, 64, 192, 448, 960, 1_984, 4_032, 8_128)),
+        ("An offence during a penalty has no effect", offend(0, 63)),
+        ("A penalty is remembered until a period of its own length has passed", offend(0, 127)),
+        ("A penalty halves after a period of its own length", offend(0, 64, 320)),
+        ("A penalty is cleared after its last halving", offend(0, 64, 384)),
+        ("Reports of a weak quorum 63 blocks apart cause a penalty", [(0, 1), (63, 2)]),
+        ("Reports 64 blocks apart cause no penalty", [(0, 1), (64, 2)]),
+        ("Repeated reports of one peer cause no penalty", [(0, 1), (1, 1)]),
+        ("Reports of an offence during a penalty cause no later one", [(0, None), (60, 1), (60, 2), (64, 3)]),
+    ):
+        yield Case(name, "L8", {"validators": 4, "reports": reports}, " no " in name)
+
+
+def _run_batching(given: Json) -> Json:
+    genesis, disk = make_genesis((1,) * given["validators"], **given["parameters"]), Disk()
+    host = Host(genesis, 0, samples.get_seed("v0"), disk, lambda *_: None, lambda _: None)
+    lanes, results, header = Lanes(host, genesis.header.cut, 0), [], genesis.header
+    for step in given["steps"]:
+        before, host.now_ms = len(disk.batches), step.get("time", host.now_ms)
+        if "delivered" in step:
+            header = replace(header, cut=(Tip(step["delivered"], lanes.own.chain[step["delivered"]]), *header.cut[1:]))
+            disk.blocks.append(FinalizedBlock(header, None, ()))
+            lanes.on_finalized(header.cut)
+        if "restart" in step:
+            lanes = Lanes(host, header.cut, 0)
+        lanes.confirmations = {0} if step.get("is_unconfirmed") else set(range(given["validators"]))
+        lanes.waiting += map(bytes, [*step.get("certificates", ()), *step.get("items", ())])
+        lanes.act()
+        sizes = [sorted(map(len, decode_payload(batch.payload))) for batch in list(disk.batches.values())[before:]]
+        results.append(
+            {"batches": sizes, "accepted": sum(map(len, sizes)), "unfinalized": len(lanes.own.chain), "exceeded": []}
+        )
+    return results
+
+
+def _list_batching() -> Iterator[Case]:
+    def case(name: str, rules: str, *steps: Json, validators: int = 4, **parameters: int) -> Case:
+        return Case(name, rules, {"validators": validators, "parameters": parameters, "steps": steps}, "No " in name)
+
+    small = {"items": [10]}
+    for kind in ("items", "certificates"):
+        yield case(
+            f"Waiting {kind} close a batch at once when they reach the target",
+            "L1 O5.1",
+            {kind: [10]},
+            {kind: [600]},
+            {kind: [400]},
+            {kind: [10]},
+            {"time": 99},
+            {"time": 100},
+            batch_target_bytes=1_000,
+        )
+        yield case(
+            f"Of large {kind}, a batch takes as many as fit, and the next one the rest",
+            "L1 X7.2",
+            {kind: [30_000] * 3},
+            {"time": 100},
+            max_batch_bytes=65_552,
+            batch_target_bytes=65_552,
+        )
+        yield case(
+            f"No batch of {kind} is created until a quorum has confirmed the lane",
+            "D3.3",
+            {kind: [10], "is_unconfirmed": True},
+            {},
+        )
+        yield case(
+            f"No queue of {kind} exceeds its bound while the window is full",
+            "L1.1 I11.1",
+            small,
+            {kind: [65_000] * 72},
+            {"time": 1_000},
+            lane_window=1,
+        )
+    yield case(
+        "Items wait only while an earlier batch is unfinalized", "L1", small, small, {"delivered": 1}, {"delivered": 2}
+    )
+    # The payload's framing takes 13 bytes, and the share of each of 128 lanes is 512 KiB.
+    for spare, outcome in (
+        (0, "No batch is created while undelivered ones fill half"),
+        (1, "A batch is created if undelivered ones fill a byte less than half"),
+    ):
+        large = {"items": [65_276] * 3 + [65_279 - spare]}
+        yield case(f"{outcome} of the share", "L2.3", large, small, {"time": 100}, {"delivered": 1}, validators=128)
+        yield case(
+            f"{outcome} of the share after a restart",
+            "L2.3",
+            large,
+            {"restart": True, "time": 100},
+            small,
+            validators=128,
+        )
+
+
+HANDLERS = [
+    Handler(
+        "timeout_backoff",
+        """Return {timeouts_ms} for a committee of equal `validators` with the default parameters (T1, T6). Each element
+        of `finalizations` is [count, nullified, latency_ms]: `count` finalizations, each after the validator has voted
+        to nullify `nullified` views. An unknown latency is null. After each element, the result has the timeout of a
+        view that follows `unfinalized` unfinalized ones.""",
+        _run_backoff,
+        _list_backoffs,
+    ),
+    Handler(
+        "lane_penalties",
+        """Return {remaining_blocks}: after each of the `reports`, for how many more blocks a lane is penalized (L8).
+        A report is [finalized height, peer], and the peer is null if the lane was late locally. The committee has
+        `validators` of equal power.""",
+        _run_penalties,
+        _list_penalties,
+    ),
+    Handler(
+        "batch_creation",
+        """Run the lane of one of the equal `validators` through `steps` (L1, L2). `parameters` replace the defaults.
+        A step does any of these, in this order: the clock jumps to `time`; a block that orders the lane up to the
+        position `delivered` is finalized and delivered; the validator performs a `restart`; executor `certificates`
+        and other `items` of these sizes become ready for the lane. A quorum has confirmed the lane (D3) unless the step
+        `is_unconfirmed`. The validator then creates the batches that are due.
+        The result of each step is {batches, accepted, unfinalized, exceeded}: the sorted item sizes of each new batch,
+        the number of newly accepted items (O5), the number of unfinalized batches, and the tables that exceed their
+        bounds (I11).""",
+        _run_batching,
+        _list_batching,
+    ),
+]
