@@ -57,7 +57,7 @@ class _Driver(ReplicaDriver):
         self._step: Json = {}
         self._fetches: Counter[Digest] = Counter()
         self._alarm: str | None = None
-        self._time_ms = self._wall_offset_ms = self._requests = 0
+        self._time_ms = self._wall_offset_ms = self._requests = self._fetches_ms = 0
 
     @property
     def _now(self) -> Instant:
@@ -65,7 +65,9 @@ class _Driver(ReplicaDriver):
 
     def step(self, step: Json) -> Json:
         """Perform a step and return its result."""
-        self._step, self._fetches, started_ms = step, Counter(), self._time_ms
+        self._step = step
+        if "time" in step:
+            self._fetches, self._fetches_ms = Counter(), step["time"] - self._time_ms
         if "wall_offset" in step:
             self._wall_offset_ms = step["wall_offset"]
         elif "message" in step:
@@ -82,13 +84,13 @@ class _Driver(ReplicaDriver):
         elif "restart" in step:
             self._boot()
         self._advance(step.get("time", self._time_ms))
-        exceeded = self._list_exceeded(self._time_ms - started_ms) if self._checks_bounds else []
+        exceeded = self._list_exceeded() if self._checks_bounds else []
         return self._report.collect(self._replica) | ({"exceeded": exceeded} if exceeded else {})
 
-    def _list_exceeded(self, duration_ms: int) -> list[str]:
+    def _list_exceeded(self) -> list[str]:
         bounds = dict(self._replica.get_bounds(self._now))
-        if duration_ms:
-            attempts = 1 + duration_ms // self._genesis.parameters.fetch_retry_ms
+        if self._fetches_ms:
+            attempts = 1 + self._fetches_ms // self._genesis.parameters.fetch_retry_ms
             bounds["requests"] = max(self._fetches.values(), default=0), 2 * attempts
         return list_exceeded(bounds)
 

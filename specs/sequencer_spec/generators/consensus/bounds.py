@@ -27,12 +27,20 @@ def _add_tables(suite: Suite) -> None:
     s = suite.negative("The spam window stays within its bound over 66 blocks", "I11.1", max_delivery_lag=1)
     s.commit_many(64).commit_many(2)
 
-    s = suite.negative(
-        "Stored batches behind a gap stay within the bounds and do not displace a complete one", "I11.1 L4"
-    )
-    first = s.batch(s.a)
-    s.boot(batches=[first, *(s.batch(s.a, position=position) for position in range(3, 260))])
-    s.commit(first).expect_count("delivered", 1)
+    name = "Stored batches behind a gap stay within the bounds, and neither displace a complete one nor hide its fork"
+    s = suite.negative(name, "I11.1 L4 L8.1", leads=2, observe="bounds consensus")
+    first = s.batch(owner := s.choose_offender(*s.others))
+    s.boot(batches=[first, *(s.batch(owner, position=position) for position in range(3, 260))])
+    s.push(s.batch(owner, item_count=1)).certify(NULLIFY, 1).wait(500).expect_block(0)
+    s.commit_many(1, first).expect_count("delivered", 1)
+
+    s = suite.negative("Late votes for 128 views stay within the bounds", "I11.1")
+    s.certify(NULLIFY, 200)
+    for low in (1, 65):
+        s.hello(s.a, votes=tuple(s.make_vote(s.a, NULLIFY, view) for view in range(low, low + 64)))
+
+    s = suite.negative("A proposal with 65 invented tips stays within the bounds", "I11.1", powers=(1,) * 66)
+    s.propose(s.block(1, None, *(s.batch(lane) for lane in range(66) if lane != s.me)))
 
     def invent_tips(s: Scenario, view: int) -> None:
         lanes = s.others[5:]
@@ -114,10 +122,10 @@ def _add_haves(suite: Suite) -> None:
             not vote,
             observe="bounds consensus",
         )
-        s.announce([s.a, s.b], batch := s.batch(s.b, position=2))
+        s.announce([s.c], s.batch(s.b, position=9)).announce([s.a, s.b], batch := s.batch(s.b, position=2))
         for number in range(count):
             s.announce([s.b], s.batch(s.b, item_count=number))
-        s.announce([s.c], s.batch(s.b, position=9)).propose(s.block(1, None, batch)).expect(vote)
+        s.propose(s.block(1, None, batch)).expect(vote)
 
     s = suite.case(
         "A lane is no longer overdue once a HAVE that supported its next batch is forgotten",

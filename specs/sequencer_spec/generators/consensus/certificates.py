@@ -190,6 +190,9 @@ def _add_forwarding(suite: Suite) -> None:
 
 
 def _add_counting(suite: Suite) -> None:
+    s = suite.negative("A certificate below the finalized view is not verified", "C2")
+    s.commit().commit().receive(s.b, s.certificate(NULLIFY, 1, [s.b])).expect()
+
     s = suite.negative("A forged vote is not verified before its digest has a quorum", "C1")
     s.vote([s.b], NOTARIZE, s.block(1), signature=bytes(64)).expect()
 

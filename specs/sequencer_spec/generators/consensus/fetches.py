@@ -104,6 +104,13 @@ def _add_delivery(suite: Suite) -> None:
 
 
 def _add_responses(suite: Suite) -> None:
+    s = suite.case(
+        "A fetched batch allows the vote without the batches of the parent block", "V6.1", observe="consensus"
+    )
+    lane = s.boot(offline=[s.c]).chain(s.c, 2)
+    s.propose(parent := s.block(1, None, lane[0])).certify(NOTARIZE, parent).propose(s.block(2, parent, lane[1]))
+    s.wait(150).respond(lane[1]).expect("notarize")
+
     s = suite.negative(
         "During a fetch, an empty response and batches that it does not name are discarded", "L6.5", observe="lanes"
     )
@@ -147,8 +154,8 @@ def _add_responses(suite: Suite) -> None:
         "The announced one of two batches is logged if the other was written first", "L4.3 L4.4", observe="consensus"
     )
     owner = s.choose_offender(*s.others)
-    lane, fork = s.chain(owner, 2), s.chain(owner, 2, item_count=1)
-    s.propose(s.block(1, None, fork[1])).wait(150).respond(fork[1]).push(*lane).wait(200).restart().connect(s.b)
+    lane, rival = s.chain(owner, 2), s.chain(owner, 2, item_count=1)
+    s.propose(s.block(1, None, rival[1])).wait(150).respond(rival[1]).push(*lane).wait(200).restart().connect(s.b)
     assert s.run.validator.lanes.lanes[owner].top.digest == lane[1].digest
 
     s = suite.negative(
@@ -161,10 +168,20 @@ def _add_responses(suite: Suite) -> None:
 
 
 def _add_headers(suite: Suite) -> None:
+    s = suite.negative("Other messages do not cause further requests for a header", "I14.4", observe="bounds")
+    s.certify(NOTARIZE, parent := s.block(1)).propose(s.block(2, parent)).wait(1).push(*s.chain(s.a, 3))
+
+    name = "Certificates that only the validator's key has signed name no peer to fetch from"
+    s = suite.negative(name, "C2 D3.1", powers=(9, 1, 1, 1), observe="consensus")
+    s.receive(s.a, s.certificate(NOTARIZE, s.block(1), [s.me])).expect(observer=True)
+    s.receive(s.a, s.certificate(NOTARIZE, block := s.block(2), [s.me, s.a]))
+    s.receive(s.a, s.certificate(FINALIZE, block, [s.me])).expect(finalized_view=2, observer=True)
+
     for index in range(3):
         s = suite.case(
             f"A final block's header is obtained if only signer {index + 1} of 3 answers",
             "C4.3 I14.4",
+            idle_ms=60_000,
             observe="bounds",
         )
         s.certify(FINALIZE, block := s.block(1)).serve([s.others[index]], block).wait(12_000).expect_count(

@@ -15,13 +15,13 @@ KINDS: dict[str, int] = {
     "finalize": voting.FINALIZE,
 }
 FINALITY = """
-Return what a node knows to be final after each of the `steps` (C4, E4, R2). The blocks 0 to `last` are distinct. Block 0
+Return what a node knows is final after each of the `steps` (C4, E4, R2). The blocks 0 to `last` are distinct. Block 0
 has height and view 0. Block n is a child of block n - 1 in view n, unless `forks` gives it another [parent, view].
 The block `closing`, if any, closes the epoch. A range is [first, last].
 
 The node starts with the executed block `head`, the finalized view of the block `finalized` (both 0 by default), and the
 headers of these two and of the blocks that it has `voted` for. It has the finalization if `has_finalization` is set.
-A step delivers any of these, in this order: the notarization of the block `notarized`, the range of `headers`, the range
+A step delivers any of these, in this order: the notarization of `notarized`, the range of `headers`, the range
 of `finalizations`, and the block `synced`, which block sync has proven with its finalization. The node then extends its
 chain. Its tables `headers_unfinalized` and `finalizations_waiting` hold exactly as much as "Bounds" says.
 

@@ -137,7 +137,7 @@ def _add_times(suite: Suite) -> None:
     s.announce([s.a, s.b], s.batch(s.a)).expect_after(300, PROPOSES).expect_block(0)
 
     s = suite.negative("One HAVE does not shorten the idle wait", "P4", leads=1)
-    s.announce([s.a], s.batch(s.a)).expect_after(500, PROPOSES)
+    s.announce([s.a], s.batch(s.a)).propose(s.block(2)).expect_after(500, PROPOSES)
 
     s = suite.case("A weakly held batch does not delay the proposal beyond idle_ms", "P4", leads=1, idle_ms=100)
     s.announce([s.a, s.b], s.batch(s.a)).expect_after(100, PROPOSES)

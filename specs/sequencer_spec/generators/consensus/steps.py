@@ -46,8 +46,9 @@ The output is {start, steps}, with one result for the startup and one per step. 
 `alarm`, `observer`: whether it is in that state (C2, D3).
 `delivered`: the blocks that it delivered, as {height, digest, batches}. Batches are [lane, position, digest] in order.
 `stored`: if `observe` has "lanes", the batches that it wrote to disk, in the same form and sorted.
-`exceeded`: if `observe` has "bounds", the tables that exceed their bounds (I11), and "requests" if a {time} step of d ms
-has more than 2 (1 + d // fetch_retry_ms) requests for one header or batch (I14). It is empty in a correct validator.
+`exceeded`: if `observe` has "bounds", the tables that exceed their bounds (I11). It also has "requests" if the latest
+{time} step took d ms, and one header or batch was requested more than 2 (1 + d // fetch_retry_ms) times since that step
+began (I14). It is empty in a correct validator.
 `sent`: the messages of the types below that it sent, sorted by `type`, `to`, `view`, `lane` and `kind`, and otherwise
 in the order of sending. `to` is a peer, or "all" for a broadcast. A certificate is named by its kind and view, such as
 "nullification 3". `durable` lists which of the required data was durable when the message was sent (G5): "record",

@@ -9,6 +9,7 @@ from sequencer_spec.generators.consensus.scenario import Scenario, Suite
 from sequencer_spec.generators.samples import fill
 from sequencer_spec.hashing import ZERO_DIGEST
 from sequencer_spec.types.batch import Batch
+from sequencer_spec.types.block import FinalizedBlock
 
 
 def list_cases() -> list[Case]:
@@ -143,6 +144,10 @@ def _add_contents(suite: Suite) -> None:
     s = suite.negative("A block that advances a throttled lane by two is nullified", "L9.1 V10.3", max_delivery_lag=1)
     tip = order_spam(s)[2]
     s.propose(s.block(3, None, tip)).expect("nullify")
+
+    s = suite.negative("A lane stays throttled after a restart", "L9.1 R1", max_delivery_lag=1)
+    s.push(*(lane := s.chain(s.a, 3, payload=encode([b""])))).commit(lane[0]).commit(time_ms=s.root.time_ms + 200)
+    s.restart().propose(s.block(3, None, lane[2])).expect("nullify")
 
     s = suite.case("A block may advance a throttled lane by one", "L9.1", max_delivery_lag=1)
     tip = order_spam(s)[1]
@@ -341,6 +346,12 @@ def _add_boundaries(suite: Suite) -> None:
     s.vote([s.c], NULLIFY, 3).expect().submit(0).expect(stored=None)
     s.commit(time_ms=s.root.time_ms + 400).restart().submit(1).expect(observer=True, stored=None)
     s.push(batch := s.batch(s.a)).commit_many(1, batch).expect_count("delivered", 1)
+    s.commit_many(1, s.batch(s.me)).expect("get_batches", observer=True)
+
+    s = suite.case("A delivered batch whose finalization was lost is still available for a vote", "V6.1 R1")
+    lane = s.chain(s.b, 2)
+    s.boot(batches=lane, blocks=[FinalizedBlock(s.block(2, None, lane[0]), None, (lane[0],))])
+    s.propose(s.block(1, None, lane[1])).expect("notarize")
 
     s = suite.negative("A notarization with an own vote that is not logged gets no finalize vote", "D3.1 V12.1")
     s.vote([s.a, s.b], FINALIZE, block := s.block(1)).receive(s.a, s.certificate(NOTARIZE, block, [s.a, s.b, s.me]))
