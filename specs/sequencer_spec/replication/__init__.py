@@ -5,6 +5,6 @@ a validator, to which the caller hands the blocks that consensus has finalized. 
 entry points, and each other module the functions of a few rules. A function raises `InvalidError` to ban the sender of
 the message that it handles.
 
-The model omits the limits on memory and on the size of messages, and requests for single batches. It cannot restore a
+The model omits the limits on memory, and requests for single batches. It cannot restore a
 snapshot, so it continues after one only if it is given the skipped blocks.
 """

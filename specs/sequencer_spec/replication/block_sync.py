@@ -73,7 +73,7 @@ def verify_response(node: Node, peer: int, response: SyncResponse) -> list[Final
     if parent.is_closing and response.blocks:
         return []
     sync.oldest[peer] = 0 if blocks else response.oldest
-    is_long = sync.proven or len(response.blocks) > MAX_HEADERS
+    is_long = blocks and blocks[0].header.epoch <= parent.epoch and (sync.proven or len(response.blocks) > MAX_HEADERS)
     if not blocks or (blocks[0].header.height > parent.height + 1 and not is_long):
         sync.switch_ms *= peer != sync.last
         node.heights[peer] = min(node.heights.get(peer, 0), parent.height)

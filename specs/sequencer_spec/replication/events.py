@@ -31,6 +31,7 @@ from sequencer_spec.types.commitment import CommitmentCertificate, CommitmentVot
 from sequencer_spec.types.encryption import ValidatorShares
 from sequencer_spec.types.inbox import RangeVote
 from sequencer_spec.types.l1 import L1Vote
+from sequencer_spec.types.vote import Certificate, VoteKind
 
 
 def connect(node: Node, peer: int) -> None:
@@ -56,7 +57,7 @@ def restart(node: Node, loses_blocks: bool) -> None:
 def add_keys(node: Node, settings: Settings) -> None:
     """Take the seat that the current committee has for a new key (K2)."""
     node.settings = settings
-    if len(node.changes) == node.epoch.number and not node.has_alarm:
+    if node.index is None and len(node.changes) == node.epoch.number and not node.has_alarm:
         node.take_seat(node.epoch.number)
         greet_all(node)
         if node.decryption is not None:
@@ -109,7 +110,7 @@ def on_finalized(node: Node, blocks: Iterable[FinalizedBlock]) -> None:
         node.batches |= {batch.digest: batch for batch in block.batches}
         for batch in block.batches:
             lane.on_batch(node, batch)
-        if block.header.height > node.newest_header.height:
+        if block.header.height > node.newest_header.height and not block.header.is_suffix:
             node.waiting.append(block)
             lane.check_finalized(node, block.header)
         if block.finalization is not None:
@@ -172,6 +173,9 @@ def _dispatch_from_member(node: Node, peer: int, index: int, message: Any) -> No
             commitments.on_vote(node, index, message)
         case CommitmentCertificate():
             commitments.on_certificate(node, message)
+        case Certificate(VoteKind.FINALIZE) if message.view > node.get_parent(node.newest_header).view:
+            message.verify(node.genesis.hash, node.committee)
+            node.waiting_since_ms = node.waiting_since_ms or node.now_ms  # The block lacks its header.
         case SignedDigest():
             evidence.compare(node, message)
         case Batch(header, signature):

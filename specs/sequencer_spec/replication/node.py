@@ -196,7 +196,7 @@ class Node:
         self.decryption: Decryption | None = None
         """Set while the first waiting block lacks shares."""
         self.waiting_since_ms: int | None = None
-        """Since when it has lacked batches or shares."""
+        """Since when it has lacked its header, batches or shares."""
         self.block_sync, self.state_sync, self.epoch_sync = BlockSync(), StateSync(), Rotation()
         self.backoff = Backoff(self.now_ms + 1_000)
         self.ranges: list[InboxBody] = []

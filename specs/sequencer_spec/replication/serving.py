@@ -1,15 +1,20 @@
-"""Serve stored blocks and batches that fit a message (R2, E6, H10, L6)."""
+"""Serve stored blocks and batches (R2, E6, H10, L6)."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
+from itertools import accumulate
+from typing import TypeVar
 
-from sequencer_spec.peer_messages import Batches, BlockShares, GetBatches, SyncRequest, SyncResponse
+from sequencer_spec.encoding import encode
+from sequencer_spec.peer_messages import SIZE_LIMITS, Batches, BlockShares, GetBatches, SyncRequest, SyncResponse
 from sequencer_spec.replication.node import Node
 from sequencer_spec.types.batch import Batch
 from sequencer_spec.types.block import FinalizedBlock
 from sequencer_spec.types.epoch_change import EpochChange
+
+_T = TypeVar("_T")
 
 
 def serve_blocks(node: Node, peer: int, request: SyncRequest) -> None:
@@ -18,7 +23,7 @@ def serve_blocks(node: Node, peer: int, request: SyncRequest) -> None:
         block for block in node.stored if node.stored[0].header.height <= request.from_height <= block.header.height
     ]
     stored = [block for block in stored if block.header.epoch == stored[0].header.epoch]
-    blocks, shares = stored[: max(_list_proven(node, stored[: request.count]), default=0)], None
+    blocks, shares = stored[: max(_list_proven(node, _fit(stored[: request.count])), default=0)], None
     if request.count and not blocks and (stored or request.from_height == node.head.height + 1):
         run = [*stored, *(node.waiting if node.decryption else ())]
         blocks = [replace(block, batches=(), shares=()) for block in run[: min(_list_proven(node, run), default=0)]]
@@ -34,7 +39,13 @@ def serve_batches(node: Node, peer: int, request: GetBatches) -> None:
         batches.append(node.batches[digest])
         digest = batches[-1].header.parent
     if batches:
-        node.send(peer, Batches(request.lane, tuple(batches)))
+        node.send(peer, Batches(request.lane, tuple(_fit(batches))))
+
+
+def _fit(values: list[_T]) -> list[_T]:
+    """Return the longest prefix that fits a message, apart from the message's few other fields."""
+    sizes = accumulate(len(encode(each)) for each in values)
+    return values[: sum(size <= SIZE_LIMITS["data"] for size in sizes)]
 
 
 def _find_change(node: Node, block: FinalizedBlock) -> EpochChange | None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections import defaultdict, deque
 from collections.abc import Iterable
 from dataclasses import replace
@@ -82,8 +83,8 @@ class _Driver(ReplicaDriver):
         self._evidence: list[str] = []
         self._published: set[str] = set()
         self._own_batches: set[Digest] = set()
-        self._last_vote = (0, 0)
-        """The epoch and view of the highest vote that the node has sent."""
+        self._voted: set[tuple[int, int]] = set()
+        """The epoch and view of each vote that the node has sent."""
         self._admitted: defaultdict[Digest, set[int]] = defaultdict(set)
         self._alarm: str | None = None
         self._needed_state: Json = None
@@ -122,7 +123,8 @@ class _Driver(ReplicaDriver):
         """Perform a step and return its result, if it has one."""
         result = {}
         for peer in step.get("from", ()):
-            self._handle(events.MessageReceived(peer, read_message(from_hex(step["message"]))))
+            data = from_hex(re.sub(r"<(\d+)>", lambda run: "00" * int(run[1]), step["message"]))
+            self._handle(events.MessageReceived(peer, read_message(data)))
         if (peer := step.get("disconnect", step.get("connect"))) is not None:
             self._peers.discard(peer)
             self._handle(events.PeerDisconnected(peer))
@@ -182,6 +184,7 @@ class _Driver(ReplicaDriver):
     def _perform(self, effects: Iterable[out.Effect]) -> None:
         pending = deque(effects)
         while pending:
+            assert isinstance(pending[0], out.Effect)  # A real host fails on anything else.
             self._send(pending[0])
             self._write(pending[0])
             self._store.sync()
@@ -265,14 +268,14 @@ class _Driver(ReplicaDriver):
                 fields += _list_details(message) * ("details" in observed)
                 sent.setdefault(" ".join(map(str, fields)), set()).add(peer)
             elif isinstance(message, Vote):
-                self._last_vote = max(self._last_vote, (message.epoch, message.view))
+                self._voted.add((message.epoch, message.view))
             elif isinstance(message, Batch) and message.digest not in self._own_batches:
                 self._own_batches.add(message.digest)
                 items += decode_payload(message.payload)
         head, epoch = replica.engine.header, replica.committee.epoch
         named = {
             "lane": sorted(f"{item[1]} {_hash(item)}" for item in items),
-            "voting": self._last_vote > (epoch, head.view if head.epoch == epoch else 0),
+            "voting": (epoch, head.view + 1 if head.epoch == epoch else 1) in self._voted,
             "connections": [each.id for each in self._membership.validators],
         }
         optional = {

@@ -97,6 +97,11 @@ def _add_cuts(suite: Suite) -> None:
     s = suite.negative("A leader whose delivery lags proposes its parent's cut", "O1.1", leads=3, max_delivery_lag=1)
     s.commit(s.batch(s.a)).commit().push(s.batch(s.b)).expect_after(500, PROPOSES).expect_block(2)
 
+    s = suite.case(
+        "A leader whose delivery lags by exactly the limit proposes batches", "O1.1", leads=2, max_delivery_lag=1
+    )
+    s.commit(s.batch(s.a)).push(s.batch(s.b)).step({"time": 499}).expect(PROPOSES)
+
     name = "A leader with too many uncertified signed heights proposes its parent's cut"
     s = suite.negative(name, "E2.5", leads=2, max_uncertified_commitments=1)
     s.commit(time_ms=s.root.time_ms + 200).push(s.batch(s.b)).expect_after(500, PROPOSES).expect_block(1)

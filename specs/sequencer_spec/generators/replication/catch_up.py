@@ -26,6 +26,7 @@ from sequencer_spec.peer_messages import (
     SyncRequest,
     SyncResponse,
 )
+from sequencer_spec.types.batch import Batch
 from sequencer_spec.types.block import FinalizedBlock
 from sequencer_spec.types.encryption import ValidatorShares
 
@@ -57,7 +58,7 @@ def _catch_up() -> Rows:
         2, blocks[1]
     ).expect()
     yield "A certificate shows how far its signers are, until they fail to serve the next block", "R2", s
-    s = start_member(n, "sync_request", offline=[0]).receive(1, n.certify_height(8)).expect("sync_request 1 to 1")
+    s = start_member(n, "sync_request").step(disconnect=0).receive(1, n.certify_height(8)).expect("sync_request 1 to 1")
     s.respond(1, oldest=2).expect("sync_request 1 to 2").hello(1, finalized_height=8).wait(2_000).expect(
         "sync_request 1 to 2"
     )
@@ -166,6 +167,17 @@ def _catch_up() -> Rows:
     )
     yield "Shares are requested from a peer that is behind, or has pruned the block, if no other is left", "H10.2", s
 
+    n = Network(epoch_ms=1_000)
+    block = n.extend()
+    s = start_member(n, "sync_request").receive(1, block.finalization).expect_after(1_000, "sync_request 1 to 0")
+    yield (
+        "A validator requests a final block whose header it has lacked for 1 s",
+        "R2",
+        s.respond(0, block).expect(height=1),
+    )
+    s = start_member(n, "get_epoch_changes").step(disconnect=0).finalize(block)
+    yield "The end of an epoch is requested only from connected peers", "E6.5", s.expect("get_epoch_changes 0 to 1")
+
 
 def _walk_backwards() -> Rows:
     n = Network()
@@ -200,6 +212,7 @@ def _walk_backwards() -> Rows:
         ([run[516], run[517]], 4, True),
         ([run[516], finalize(517)], 4, True),
         ([last], 4, True),
+        ([n.make_block(last.header, epoch=1)], 4, True),
         ([*run[4:516], last], 1, True),
         ([*run[1:5], last], 4, True),
         ([run[4], finalize(5)], 6, True),
@@ -263,6 +276,13 @@ def _collect_shares() -> Rows:
         send_shares(s, n, 1, 2).expect(height=2),
     )
 
+    s = (
+        send_shares(start_member(n), n, 1, 0, 1)
+        .finalize(*strip_batches(bare[:1]))
+        .receive(0, Batches(0, bare[0].batches))
+    )
+    yield "A block whose shares have arrived is executed as soon as its batch does", "H7.3", s.expect(height=1)
+
 
 def _serve() -> Rows:
     n = Network(epoch_ms=4_000)
@@ -307,3 +327,17 @@ def _serve() -> Rows:
     )
     s.receive(1, SyncRequest(1, 32)).expect("sync_response 1 2 * 33 shares 0 1 to 1")
     yield "A run of 33 blocks is served up to the epoch change that proves it", "E6.9 E6.10", s
+    n = Network(epoch_ms=1_000)
+    s = start_member(n, "sync_response").finalize(closing := n.extend(), n.make_block(closing.header))
+    s.receive(1, SyncRequest(1, 32)).expect("sync_response shares to 1", height=1)
+    yield "A closing block with neither a finalization nor an epoch change is not served", "E6.9", s
+
+    n, batches = Network(max_lane_advance=9), list[Batch]()
+    s = start_member(n, "sync_response batches details")
+    for _ in range(9):
+        batches.append(n.make_batch(n.make_block(n.genesis.header, *batches).header, [bytes(60_000)] * 8))
+        s.receive(0, batches[-1], merge=True)
+    s.finalize(*strip_batches([n.make_block(n.genesis.header, *batches)])).step(restart=True)
+    s.receive(1, SyncRequest(1, 32)).expect("sync_response 1 shares 0 0 to 1")
+    s.receive(1, GetBatches(0, batches[-1].digest, 1, 9)).expect("batches 9 8 7 6 5 4 3 2 to 1")
+    yield "A block above 4 MiB is served as a header, and its batches as far as they fit", "R2 L6", s

@@ -9,6 +9,7 @@ from sequencer_spec.generators.consensus.steps import make_first_hello
 from sequencer_spec.generators.replication.network import PEERS, Network
 from sequencer_spec.generators.replication.scenario import ALL, NO_OFFER, Rows, Scenario, start_follower, start_member
 from sequencer_spec.generators.samples import fill, to_wire
+from sequencer_spec.hashing import Tag, hash_tagged
 from sequencer_spec.peer_messages import SnapshotChunk, SnapshotOffer
 
 OBSERVED = "get_snapshot get_snapshot_chunk"
@@ -88,7 +89,7 @@ def _start_rounds() -> Rows:
         "R2",
         s.expect_after(2_000, "get_snapshot_chunk 2 0 to 0"),
     )
-    s = _fall_behind().receive(0, offer).step(disconnect=1).step(connect=2)
+    s = _fall_behind().receive(0, offer).step(connect=2).step(disconnect=1)
     yield "No offer is awaited from a connection that has ended", "R2", s.expect("get_snapshot_chunk 2 0 to 0")
     s = start_member(n, OBSERVED).finalize(n.blocks[0]).receive(0, n.certify_height(1, exec_root=fill(9)))
     yield "A node whose alarm is raised requests no snapshot", "E2.4", s.hello(PEERS, finalized_height=3).expect()
@@ -177,3 +178,28 @@ def _download() -> Rows:
         "R2.9",
         s.step(restart=True).expect(height=3),
     )
+
+    chunks = bytes(262_144), b"x"
+    manifest = replace(
+        n.make_manifest(b"".join(chunks), 2), chunks=tuple(hash_tagged(Tag.SNAPSHOT_CHUNK, each) for each in chunks)
+    )
+    s = Scenario(n, OBSERVED, offline=[1, 2, 3]).wait(1_000).receive(0, replace(offer, manifest=manifest))
+    s.receive(0, SnapshotChunk(2, 0, chunks[0])).expect("get_snapshot_chunk 2 1 to 0").receive(
+        0, SnapshotChunk(2, 1, chunks[1])
+    )
+    s.expect(banned=[0]).step(connect=0).respond(0, oldest=2).expect_after(60_000, "get_snapshot to 0")
+    yield "An invalid snapshot of two chunks excludes the only peer for 60 s", "R2.7 R2.8", s
+
+    s = (
+        _fall_behind()
+        .hello(1, epoch=1)
+        .receive(PEERS, offer)
+        .receive(0, chunk, merge=True)
+        .step(disconnect=2)
+        .step(connect=2)
+    )
+    n = Network(retain_heights=2)
+    n.grow(4)
+    offer, chunk = n.take_snapshot()
+    s.hello((0, 2), finalized_height=9).receive(PEERS, offer).receive(0, chunk).receive((0, 1), NO_OFFER)
+    yield "A second snapshot keeps the connections that were made after the first", "R2", s.expect_after(3_000, ROUND)

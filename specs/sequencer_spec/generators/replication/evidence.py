@@ -66,7 +66,8 @@ def _certify() -> Rows:
         )
         yield f"{name} raises the alarm if it has another commitment", "E2.4 E5.10", s.expect(alarm=True)
 
-    s = start_member(n).finalize(*blocks)
+    s = start_member(n).finalize(*blocks).receive(2, n.vote(2, 1)).receive(2, n.vote(2, 1, exec_root=fill(9)))
+    s.receive(0, n.certify_height(1))
     for height in range(3, 72):
         s.receive(
             2,
@@ -78,6 +79,34 @@ def _certify() -> Rows:
         "E2",
         s.receive(0, n.vote(0, 2)).receive(1, n.vote(1, 2)).expect(epoch=1),
     )
+
+    s = start_member(n, observe).finalize(*blocks).receive(0, EpochChanges((n.end_epoch(0),)))
+    yield (
+        "The certificate of an epoch change becomes the newest one",
+        "E2 E5",
+        s.expect("commitment_certificate 2 to 0 1 2"),
+    )
+    s = start_member(n).finalize(*blocks).receive(0, n.certify_height(1, exec_root=fill(9)))
+    yield (
+        "A node whose alarm is raised enters no epoch",
+        "E2.4",
+        s.receive(0, EpochChanges((n.end_epoch(0),))).expect(epoch=0, alarm=True),
+    )
+    n = Network()
+    blocks = n.grow(3)
+    s = start_member(n).finalize(*blocks)
+    for height in range(1, 67):
+        signature = n.sign_digest(2, COMMITMENT, height, fill(9)).signature
+        s.receive(2, n.vote(2, height) if height <= 3 else CommitmentVote(0, height, fill(9), signature), merge=True)
+        if height == 2:
+            s.receive(0, n.certify_height(2))
+    s.receive(0, n.vote(0, 3)).step(connect=1, observe=["commitment_certificate"]).expect(
+        "commitment_certificate 3 to 1"
+    )
+    yield "Votes on certified heights leave room for later ones", "E2", s
+    n = Network(commitment_interval_ms=2_000, snapshot_interval_heights=1)
+    s = start_member(n, observe).finalize(n.extend()).step(restart=True)
+    yield "A restart from a snapshot does not make its height a signed one", "E2.1", s.expect()
 
 
 def _detect() -> Rows:

@@ -285,7 +285,7 @@ def _recover() -> Rows:
         s.extend(*[roots] * is_certified)
         if not is_seen:
             s.install_snapshot().expect(height=1, needs_state=[2, to_hex(roots.state_root) if is_certified else None])
-        (s.install_snapshot() if is_seen else s.wait(100).send_state()).expect(height=3)
+        (s.install_snapshot() if is_seen else s.wait(11_000).send_state()).expect(height=3)
         second, third = s.add(_spend(OWN, 30), fail(OTHER)), s.add(_spend(OWN, 30))
         s.block().expect_verdicts(second, no=[third]).gossip(s.predict(second, OTHER)).expect_verdicts(third)
         yield f"After a snapshot, an executor {name}", "A49.2", s
@@ -300,9 +300,27 @@ def _recover() -> Rows:
     for _ in range(3):
         s.extend()
     s.receive(0, EpochChanges((s.network.end_epoch(0),))).install_snapshot().expect(height=3)
-    first = s.add(put(NEW))
+    s.add(put(NEW))
     yield (
         "An executor whose rollup has started in the skipped blocks uses its initial state",
         "A49",
-        s.block().expect_verdicts(first),
+        s.deliver(s.extend(), observe=["roots", "verdict"]).expect_published("roots 4", "verdict"),
+    )
+
+    s = RollupScenario("").block()
+    s.add(leg(ALPHA, op("send", OWN, "usd", BOB, 1)), within=0)
+    s.extend()
+    s.install_snapshot().respond(0, commitment=s.network.certify_height(1, exec_root=fill(9)))
+    yield (
+        "An alarm during the download of a rollup prevents the installation",
+        "E2.4",
+        s.send_state().expect(height=1, alarm=True),
+    )
+
+    s = RollupScenario("", {"vm": "evm", "state": (), "chain_id": 902, "gas_per_second": 2**22})
+    s.extend()
+    yield (
+        "After a snapshot, an executor keeps an EVM rollup that has not changed",
+        "A49",
+        s.install_snapshot().expect(height=1),
     )

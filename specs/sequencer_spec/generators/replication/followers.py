@@ -34,6 +34,7 @@ from sequencer_spec.snapshots import Snapshot
 from sequencer_spec.state_tree import list_preimages
 from sequencer_spec.types.block import FinalizedBlock
 from sequencer_spec.types.bundle import Operation
+from sequencer_spec.types.genesis import Rollup, RollupKind
 from sequencer_spec.types.inbox import InboxBody
 from sequencer_spec.types.vote import Certificate, VoteKind
 
@@ -238,7 +239,8 @@ def _verify_snapshots() -> Rows:
 
 
 def _fetch_large_states() -> Rows:
-    n = Network(retain_heights=2)
+    sparse = Rollup(2, "sparse", "key_value", RollupKind.EMBEDDED, tuple((f"kv/{index}", 1) for index in range(10, 27)))
+    n = Network(rollups=[sparse], retain_heights=2)
     n.extend(n.make_item())
     n.grow(1)
     snapshot = n.ledger.take_snapshot()
@@ -285,7 +287,7 @@ def _fetch_large_states() -> Rows:
                 s.receive(1, response, wait=5)
         yield f"A download resumes after a restart that follows response {count}", "R2.12", s.wait(5).expect(height=2)
     yield "A snapshot with the entries of a large state bans its providers", "R2", download(snapshot).expect(banned=[1])
-    s = download(replace(snapshot, namespaces=(snapshot.namespaces[0], roots[1])), max_inline_bytes=1 << 20)
+    s = download(replace(snapshot, namespaces=(snapshot.namespaces[0], *roots[1:])), max_inline_bytes=1 << 20)
     yield "A snapshot with only the root of a small state bans its providers", "R2", s.expect(banned=[1])
 
 
@@ -401,3 +403,5 @@ def _trust() -> Rows:
     s = Scenario(n, "sync_request", start_ms=4_000, trust=trusts[0]).receive(0, EpochChanges(changes[:1]))
     s.receive(ALL, NO_OFFER).expect("sync_request 1 to 0")
     yield "Old blocks are requested once a recent epoch is trusted", "E13.4", s
+    s = _offer(Scenario(n, "get_snapshot_chunk", start_ms=3_999).wait(1), n.make_manifest(old, 1), 3)
+    yield "An offer is ignored if the trusting period has ended since its request", "E13.3", s.expect()

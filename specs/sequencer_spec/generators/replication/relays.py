@@ -22,7 +22,7 @@ from sequencer_spec.generators.samples import CAROL, fill, get_key, make_transac
 from sequencer_spec.hashing import ZERO_DIGEST
 from sequencer_spec.peer_messages import EvidenceMessage
 from sequencer_spec.signatures import SignatureKind
-from sequencer_spec.types.attestation import RootAttestation, Verdict, VerdictAttestation
+from sequencer_spec.types.attestation import HeartbeatAttestation, RootAttestation, Verdict, VerdictAttestation
 from sequencer_spec.types.bundle import Leg
 from sequencer_spec.types.genesis import RollupKind
 from sequencer_spec.types.inbox import InboxBody, RangeVote, extend_hash
@@ -185,8 +185,9 @@ def _take_turns() -> Rows:
 
     s = RollupScenario("lane", epoch_ms=35_000)
     s.set_key(OWN, "new key")
-    s.gossip(yes, *s.sign(roots[1], 1)).skip(35).skip(30)
-    bundle = _add_ranked(s, 1)
+    s.gossip(yes, *s.sign(roots[1], 1), HeartbeatAttestation(OTHER, 1)).skip(35).set_key(OTHER, "another key")
+    s.skip(35)
+    bundle = _add_ranked(s, 2)
     yes = s.block().predict(bundle)
     yield (
         "Votes that have been of no use for 64 heights do not hinder later ones",
@@ -237,7 +238,8 @@ def _relay_inbox() -> Rows:
         item = _make_inbox_item(s, entries[:2], 1)
         if "L1" in name:
             s.step(l1_changed=True)
-            read_l1(s, entries[:3]).step(connect=2, observe=["range_vote"]).expect()
+            read_l1(s, entries[:3]).step(connect=2, merge=True)
+            s.deliver(s.extend(), observe=["range_vote"]).expect().greet(2)
         s.block(*[item] * ("log" in name)).idle(3).expect_lane(*[item] * ("nothing" in name))
         yield (
             f"Rank 1 {'adds' if 'nothing' in name else 'does not add'} a range after 4 heights if {name}",
@@ -277,6 +279,12 @@ def _relay_inbox() -> Rows:
             "B4.12",
             s,
         )
+
+    s, entries = _start_inbox(0)
+    read_l1(s, entries[:3])
+    s.extend(_make_inbox_item(s, entries[:2], 1))
+    s.install_snapshot().step(connect=2, observe=["range_vote"]).expect("range_vote 0 3 * to 2")
+    yield "After a snapshot, only the votes on ranges that it lacks are repeated", "B4.4", s
 
 
 def _accuse() -> Rows:

@@ -140,6 +140,22 @@ def _confirm_lane() -> Rows:
     s.step(submit=[to_hex(second)], wait=200, observe=["lane"]).expect_lane(second)
     yield "A validator continues its lane after restarts before and after its batch is ordered", "R1.3", s
 
+    n = Network(epoch_ms=2_000)
+    first, second = n.make_item(), n.make_item(sequence=1)
+    s = _submit(start_member(n), first).finalize(n.extend(first, lane=ME))
+    _submit(s, second).step(restart=True).finalize(n.extend()).receive(0, n.certify_height(2)).greet(0, 1)
+    s.expect_voting(True).finalize(n.extend(second, lane=ME)).expect(height=3)
+    yield "A lane starts at position 1 in the epoch after a restart", "E5.15 R1", s
+    s = _submit(_submit(start_member(n, "lane"), first).step(add_keys=True), second).expect_lane(second)
+    yield "A key that a validator already has does not interrupt its lane", "K2", s
+
+    n = Network()
+    s = start_member(n)
+    while n.genesis.committee.get_leader(view := n.headers[-1].view + 1) != ME:
+        s.finalize(n.extend())
+    s.wait(5_000).step(restart=True).finalize(n.make_block(n.headers[-1], view=view)).expect_voting(True)
+    yield "A final block of a view that the validator led before its restart does not stop it", "D3.1", s
+
 
 def _stop_signing() -> Rows:
     observe = "commitment_vote l1_vote range_vote lane"
@@ -213,7 +229,13 @@ def _add_keys() -> Rows:
         "E6.8",
         s.finalize(blocks[2]).expect("commitment_vote 3 *"),
     )
-    s = start(n).respond(0, blocks[0], commitment=n.certify_height(1, exec_root=fill(9))).step(add_keys=True)
+    s = (
+        start(n)
+        .respond(0, blocks[0])
+        .wait(50)
+        .respond(0, commitment=n.certify_height(1, exec_root=fill(9)))
+        .step(add_keys=True)
+    )
     yield "A new key does not clear the alarm", "E2.4", s.expect(alarm=True).expect_voting(False)
     for height in (1, 2):
         n = Network()
@@ -243,9 +265,9 @@ def _add_keys() -> Rows:
 
 
 def _change_committee() -> Rows:
-    n = Network(size=5, epoch_ms=1_000)
+    n = Network(size=5, epoch_ms=1_000, retain_heights=2)
     n.extend(n.make_item(make_leg(0, Operation("unbond", (2 * STAKE_UNIT,)))))
-    n.grow(3)
+    (older, _), (newer, _) = (n.take_snapshot() for _ in range(2) if n.extend())
     s = start_member(n, "connections")
     for height in (1, 2):
         s.finalize(n.blocks[height - 1]).receive(1, n.certify_height(height))
@@ -255,6 +277,10 @@ def _change_committee() -> Rows:
     )
     s.receive(1, n.vote(1, 3)).receive(2, n.vote(2, 3)).expect(epoch=3, connections=[1, 2, 3, 4])
     yield "After a validator has left, the others have new indices and keep their ids", "E6.1", s
+    s = start_member(n, "get_snapshot get_snapshot_chunk").receive(1, EpochChanges((n.end_epoch(0), n.end_epoch(1))))
+    s.hello((0, 1), finalized_height=3).expect().hello(2, finalized_height=3).expect("get_snapshot to 0 1 2 4")
+    s.receive(0, newer).receive(1, older).receive((2, 4), NO_OFFER).expect("get_snapshot_chunk 2 0 to 1")
+    yield "Heights and offers are weighed by the newest known committee", "R2", s
 
     n = Network(epoch_ms=2_000)
     s = start_follower(n, "").respond(0, *n.grow(2)).receive(0, n.certify_height(2))

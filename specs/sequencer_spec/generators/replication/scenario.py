@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from fnmatch import fnmatchcase
@@ -44,8 +45,9 @@ class Scenario:
         return self
 
     def receive(self, peers: int | Sequence[int], message: Any, **options: Any) -> Self:
+        text = re.sub("0{2048,}", lambda run: f"<{len(run[0]) // 2}>" + "0" * (len(run[0]) % 2), write_message(message))
         senders = [peers] if isinstance(peers, int) else list(peers)
-        return self.step(comment=type(message).__name__, message=write_message(message), **{"from": senders}, **options)
+        return self.step(comment=type(message).__name__, message=text, **{"from": senders}, **options)
 
     def hello(self, peer: int | Sequence[int], **changes: Any) -> Self:
         return self.receive(peer, replace(make_first_hello(self.genesis), **changes))

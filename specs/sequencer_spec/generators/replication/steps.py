@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import replace
 from functools import cache
 from hashlib import sha256
@@ -41,7 +42,8 @@ DESCRIPTION = """
     namespace, and requests all nodes that it knows to be missing at once, by ascending path.
     A banned peer is disconnected. Wherever the node takes peers in turn, it starts with the lowest id, and a new epoch
     or a snapshot does not change its turn. The L1 is unreachable apart from the steps that name it. The steps are:
-    - {from, message}: each of the peers in the list `from` sends the encoded [number, body].
+    - {from, message}: each of the peers in the list `from` sends the encoded [number, body]. In its hex digits,
+    <N> stands for N zero bytes.
     - {wait}: this many milliseconds pass, and timers fire when they are due.
     - {connect} or {disconnect}: a new connection to this peer replaces the old one, or the connection ends.
     - {finalize}: consensus finalizes these encoded FinalizedBlocks. Their owners push the batches, and a peer sends the
@@ -73,7 +75,7 @@ DESCRIPTION = """
     The following fields appear only if `observe` names them. HASH is the first 8 bytes of SHA-256, in hex.
     - `lane`: "KIND HASH" for each item in the node's batches that it has sent for the first time, sorted. A certificate
     has the first votes that reached its threshold, and an accusation the first evidence.
-    - `voting`: whether the node has sent a vote in a view of its epoch above that of its last block.
+    - `voting`: whether the node has sent a vote in the view after that of its last block or base header.
     - `connections`: the ascending ids of the validators that it must stay connected to, including its own (E6).
     """
 
@@ -114,7 +116,11 @@ def _read_settings(given: Json) -> Settings:
 
 @cache
 def _decode(text: str, layout: Any) -> Any:
-    return read_message(text) if layout is None else decode(from_hex(text), layout)
+    return (
+        read_message(re.sub(r"<(\d+)>", lambda run: "00" * int(run[1]), text))
+        if layout is None
+        else decode(from_hex(text), layout)
+    )
 
 
 class Run:
