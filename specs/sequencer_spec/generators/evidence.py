@@ -1,14 +1,16 @@
 """Vectors for evidence (X1-X7)."""
 
 from dataclasses import replace
+from itertools import permutations, product
 from typing import Any
 
-from sequencer_spec.encoding import decode_value, encode
+from sequencer_spec.encoding import decode, decode_value, encode
 from sequencer_spec.evidence import (
     Equivocation,
     Evidence,
     InvalidBatch,
     InvalidProposal,
+    SignedDigest,
     compute_evidence_id,
 )
 from sequencer_spec.generators import samples
@@ -124,7 +126,44 @@ def _list_cases() -> list[Case]:
     return samples.expand_rules("objects#evidence", cases)
 
 
+def _compare(given: Json) -> Json:
+    pair = [decode(from_hex(given[name]), SignedDigest) for name in ("first", "second")]
+    for rule, (one, other) in product(EQUIVOCATIONS, permutations(pair)):
+        halves = ((each.digest, each.signature) for each in (one, other))
+        file = to_wire(Equivocation(rule, 0, one.signer, one.number, *halves))
+        if _verify(given | {"file": file})["valid"]:
+            return {"evidence": file}
+    return {"evidence": None}
+
+
+def _list_pairs() -> list[Case]:
+    def sign(kind: int, byte: int, number: int = 7, signer: int = 2, epoch: int = 0) -> str:
+        signature = samples.sign_digest(signer, kind, number, fill(byte), epoch, GENESIS)
+        return to_wire(SignedDigest(kind, epoch, signer, number, fill(byte), signature))
+
+    notarize, nullify, finalize = SignatureKind.NOTARIZE, SignatureKind.NULLIFY, SignatureKind.FINALIZE
+    return [
+        Case(name, rules, {"genesis": to_wire(GENESIS), "first": first, "second": second}, "nothing" in name)
+        for name, rules, first, second in (
+            ("Two notarize votes are evidence in any order", "X1", sign(notarize, 2), sign(notarize, 1)),
+            ("A nullify and a finalize vote are evidence for any digest", "X3", sign(finalize, 0), sign(nullify, 0)),
+            ("A repeated vote proves nothing", "X1", sign(notarize, 1), sign(notarize, 1)),
+            ("Votes in two views prove nothing", "X1", sign(notarize, 1), sign(notarize, 2, 8)),
+            ("A notarize and a nullify vote prove nothing", "X3", sign(notarize, 1), sign(nullify, 0)),
+            ("Votes of another epoch prove nothing", "X1", sign(notarize, 1, epoch=1), sign(notarize, 2, epoch=1)),
+            ("Votes of a stranger prove nothing", "X1", sign(notarize, 1, signer=4), sign(notarize, 2, signer=4)),
+        )
+    ]
+
+
 HANDLERS = [
+    Handler(
+        "equivocation",
+        """Combine two signatures into evidence against a validator of epoch 0 (X1-X6).
+        Input: {genesis, first, second (each a SignedDigest)}, all encoded. Output: {evidence (a file, or null)}.""",
+        _compare,
+        _list_pairs,
+    ),
     Handler(
         "evidence",
         f"""Verify an evidence file (objects.md, "Evidence"). Input: {{genesis, file}}, both encoded.
@@ -132,5 +171,5 @@ HANDLERS = [
         Output: {{valid: false}}, or {{valid: true, evidence_id, rule (X1 to X7), signer (the offender's index)}}.""",
         _verify,
         _list_cases,
-    )
+    ),
 ]

@@ -12,6 +12,7 @@ from sequencer.protocol.chain.batch import BatchHeader, compute_payload_hash, de
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate
 from sequencer.protocol.chain.directory import ExecutorKey, RollupRequest
+from sequencer.protocol.chain.evidence import SignedDigest, encode_evidence, find_equivocation
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.staking import Registration
 from sequencer.protocol.chain.vote import Certificate
@@ -217,6 +218,13 @@ def _decode_message(given: Json) -> Json:
     return {"message": type(message).__name__}
 
 
+def _compare_signatures(given: Json) -> Json:
+    genesis, pair = _read_genesis(given), [_read(given, name, SignedDigest) for name in ("first", "second")]
+    is_signed = all(each.has_valid_signature(genesis.hash, genesis.committee, verify_ed25519) for each in pair)
+    evidence = find_equivocation(*pair) if is_signed else None
+    return {"evidence": evidence and to_hex(encode_evidence(evidence))}
+
+
 def _cut_ranges(given: Json) -> Json:
     runs = [[from_hex(each["bytes"]).ljust(each["length"], b"\0")] * each["count"] for each in given["entries"]]
     entries = tuple(entry for run in runs for entry in run)
@@ -268,6 +276,7 @@ HANDLERS: dict[str, Callable[[Json], Json]] = {
     "evm_binding": _compute_binding,
     "protocol_signing": _sign_digest,
     "signature_verification": _verify_signature,
+    "equivocation": _compare_signatures,
     "inbox_ranges": _cut_ranges,
     "batch_payload": _read_payload,
     "merkle_list": _build_list,

@@ -1,4 +1,4 @@
-"""The handlers for the blocks of geth rollups and the states of forked rollups."""
+"""The handlers for the blocks of geth rollups and the states of forked and recovering rollups."""
 
 from __future__ import annotations
 
@@ -7,7 +7,9 @@ from functools import partial
 from sequencer.api.encoding import to_hex
 from sequencer.execution.engine.genesis_state import make_genesis_states
 from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.chain.rollup_state import StateOffer, StateRequirement
 from sequencer.protocol.codec import decode
+from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum.block import Log
 from sequencer.protocol.ethereum.state import read_bytes, read_head
@@ -73,4 +75,12 @@ def _access_forks(given: Json) -> Json:
     return {"valid": True, "heads": heads, "reads": reads, "roots": roots}
 
 
-HANDLERS = {"geth_block": _fill_geth_block, "evm_forks": _access_forks}
+def _select_offers(given: Json) -> Json:
+    genesis, rollup = Genesis.from_bytes(from_hex(given["genesis"])), given["rollup"]
+    root, executors = given["certified_root"] and from_hex(given["certified_root"]), genesis.item_rules.executor_sets
+    requirement = StateRequirement(genesis.hash, rollup, given["last_change"], given["height"], root, executors[rollup])
+    offers = [StateOffer(height, *map(from_hex, fields)) for height, *fields in given["offers"]]
+    return {"roots": sorted({to_hex(each.root) for each in requirement.select(offers, verify_ed25519)})}
+
+
+HANDLERS = {"state_offers": _select_offers, "geth_block": _fill_geth_block, "evm_forks": _access_forks}
