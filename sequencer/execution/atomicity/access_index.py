@@ -63,7 +63,6 @@ class AccessIndex:
         writer = self._writers.get(key, self._barrier)
         if writer is not None:
             ancestors[writer] = None
-        # mutant: write_overtakes_read
         if mode is AccessMode.WRITE and key in self._readers:
             ancestors.update(self._readers[key])
 

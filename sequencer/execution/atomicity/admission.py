@@ -50,7 +50,6 @@ def find_early_abort(block: OpenBlock, item: PendingItem, bundle: Bundle) -> Bun
             return BundleOutcome(Status.ABORT, f"SUSPENDED:{block.config.names[rollup]}")
     if not item.would_wait:
         return None
-    # mutant: no_wait_ignored
     if bundle.no_wait and item.is_contended:
         return CONTENDED
     if any(each.access is None and not each.is_external for each in item.participants.values()):

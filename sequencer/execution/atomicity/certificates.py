@@ -56,7 +56,6 @@ def _check_verdict(attestation: VerdictAttestation, table: PendingTable) -> Reje
         return _make_stale("bundle_id", "is not a bundle that waits for a verdict of this rollup")
     # An identical stored attestation has already passed the output check, so duplicates skip it.
     stored = participant.certificates.get(attestation.assumption)
-    # mutant: unreferenced_outputs_accepted
     if stored != attestation and attestation.outputs and not _are_outputs_referenced(attestation, item.bundle):
         return _make_stale("outputs", "include a value that neither another rollup nor a send refers to")
     if stored is not None:

@@ -140,7 +140,6 @@ class RollupBacklog:
             if free_slots <= 0:
                 return PendingLimit.JOINT_BUNDLES
             partner = participant.find_partner()
-            # mutant: partner_share_ignored
             if partner is not None and self.joint_count_by_partner[partner] >= PARTNER_SHARE * free_slots:
                 return PendingLimit.PARTNER_SHARE
         if participant.item.work > WORK_PER_SLOT and self.work >= WORK_PER_SLOT * max_items:
@@ -279,7 +278,6 @@ class PendingTable:
         for participant in item.participants.values():
             horizon = max([ancestor.horizon for ancestor in participant.unlinked_ancestors], default=0)
             horizons[participant] = horizon if participant.is_external else min(horizon, limit)
-        # mutant: embedded_bundle_times_out
         if not item.can_time_out:
             dep_deadlines = [found.deadline for dep in item.deps if (found := self.get_undecided(dep)) is not None]
             item.deadline = max([item.deadline, *horizons.values(), *dep_deadlines])

@@ -35,7 +35,6 @@ def check_assertion(context: RollupContext, assertion: Assertion) -> Rejection |
         return Rejection(Reason.STALE, f"{path}.rollup", "is not an optimistic rollup")
     if not assertion.segment == progress.asserted < progress.closed:
         return Rejection(Reason.STALE, f"{path}.segment", "is not the first closed segment without an assertion")
-    # mutant: assertion_start_unchecked
     if assertion.start_root != progress.asserted_root:
         return Rejection(Reason.STALE, f"{path}.start_root", "is not the last root of the preceding assertion")
     if len(assertion.results) != len(context.get_segment(assertion.segment).steps):
@@ -55,7 +54,6 @@ def may_assert(context: RollupContext, uploader: Address) -> bool:
     age_ms = context.block.time_ms - context.get_segment(context.progress.asserted).opened_ms
     is_overdue = age_ms >= min(parameters.challenge_ms, MAX_EXCLUSIVE_MS)
     has_executors = bonds.has_bonded_threshold(read, rollup, range(len(rollup.executors)), parameters)
-    # mutant: unbonded_account_asserts
     return bonds.is_bonded(read, get_liable_account(rollup, uploader), parameters) and (is_overdue or not has_executors)
 
 
@@ -107,7 +105,6 @@ def hold(context: RollupContext, segment: int, position: int) -> None:
 
 def _is_in_window(context: RollupContext, record: AssertionRecord) -> bool:
     parameters, block = context.parameters, context.block
-    # mutant: window_ignores_time, window_ignores_heights
     return (
         block.time_ms < record.time_ms + parameters.challenge_ms
         or block.height < record.height + parameters.challenge_heights
@@ -118,10 +115,8 @@ def finalize_next(context: RollupContext, queue_head: int) -> bool:
     """Finalize the oldest assertion if its window has passed and no challenge holds it. Return whether it has."""
     progress = context.progress
     record = read_assertion(context.system.get, context.rollup.id, progress.final)
-    # mutant: queued_challenge_ignored
     if record is None or queue_head < record.held_until:
         return False
-    # mutant: window_ignored
     if _is_in_window(context, record):
         return False
     context.system.set(make_assertion_key(context.rollup.id, progress.final), None)

@@ -37,7 +37,6 @@ def decide_challenge(context: RollupContext, challenge: Challenge, challenger: A
         return False
     record = find_target(context, challenge)
     assert record is not None
-    # mutant: fraud_unpunished
     bonds.slash(context, record.accounts, "W12", challenger)
     yield from drop_assertions(context, assertion)
     return True

@@ -36,7 +36,6 @@ def finalize_segment(context: RollupContext, root: Digest, accounts: Sequence[Ad
         result: StepResult = decode(effect, StepResult, key)
         if isinstance(result, Void):
             # Slashing any earlier would let a false root frame the signers of a correct YES.
-            # mutant: false_yes_unpunished
             bonds.slash(context, [rollup.seat_accounts[seat] for seat in segment.iterate_signers(step)], "W7", None)
             progress = _mark_void(context, progress, result.item_id, segment.last_height)
         elif result.transfer is not None:
@@ -56,7 +55,6 @@ def _release(context: RollupContext, transfer: Transfer, sender: StateValue | No
     system, reserve_key = context.system, reserves.make_reserve_key(transfer.source, transfer.asset)
     if transfer.source != context.rollup.id or transfer.destination not in context.destinations:
         return
-    # mutant: final_reserve_unchecked
     if transfer.amount > system.get_amount(reserve_key):
         return
     if transfer.destination != L1_DESTINATION:

@@ -79,7 +79,6 @@ class Supervisor:
         attestation, seats = certificate.attestation, certificate.signers
         if (context := self.contexts.get(attestation.rollup)) is None:
             return None
-        # mutant: bond_unchecked
         if rejection := bonds.check_signers(context, certificate):
             return rejection
         if isinstance(attestation, VerdictAttestation):

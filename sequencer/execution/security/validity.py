@@ -110,7 +110,6 @@ def decide_proof(contexts: Mapping[RollupId, RollupContext], proof: ValidityProo
         transitions.append(Transition(first, after.proven.compute_digest(before.domain)))
         yield
     try:
-        # mutant: proof_unverified
         verify_transitions(proof.proof, transitions)
     except VerificationError:
         return False
@@ -139,7 +138,6 @@ def _finalize(context: RollupContext, proven: ProvenSegments, record: ValidityRe
     context.set_progress(replace(context.progress, asserted=proven.end_segment, asserted_root=proven.root))
     for number in range(context.progress.final, proven.end_segment):
         for step in context.get_segment(number).steps:
-            # mutant: void_payment_exported
             if step in void_steps:
                 _set_effect(context, step, Void(read_payment(system.get, rollup, step).item_id))
             system.set(make_payment_key(rollup, step), None)

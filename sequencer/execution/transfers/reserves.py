@@ -59,7 +59,6 @@ def apply_burns_and_mints(
     for transfer in sends:
         totals[transfer.source, transfer.asset] -= transfer.amount
     for (rollup, asset), change in sorted(totals.items()):
-        # mutant: bundle_reserve_unchecked
         if system.get_amount(make_reserve_key(rollup, asset)) + change < 0:
             return rollup
     for (rollup, asset), change in changes.items():

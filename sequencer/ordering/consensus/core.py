@@ -381,7 +381,7 @@ class Consensus:
         state = self._state
         state.clock.forward_ms = None
         is_informed = state.peers.get_peer_view(state.leader) >= state.view
-        # mutant: no_certificate_forwarding.1, entry_not_forwarded
+        # mutant: no_certificate_forwarding.1
         if state.entry_certificate is not None and not is_informed and state.record.proposal is None:
             state.effects.append(Send(state.leader, state.entry_certificate))
 

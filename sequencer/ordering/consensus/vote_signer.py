@@ -77,7 +77,6 @@ class VoteSigner:
     def add_justification(self, certificate: Certificate) -> None:
         """Queue a notarization or nullification to be logged with the next vote that depends on it (R1)."""
         key = (certificate.view, certificate.kind)
-        # mutant: certificates_not_logged
         if self.can_sign and key not in self._logged_keys:
             self._unlogged[key] = certificate
 
@@ -105,7 +104,6 @@ class VoteSigner:
         """
         logged = RecordKind(kind)
         justification = self._pop_justification(record.view if kind is VoteKind.FINALIZE else record.view - 1)
-        # mutant: vote_not_logged
         effects.append(PersistVote(VoteRecord(logged, self._epoch, record.view, digest), header, justification))
         record.signed[logged] = digest
         return self.sign_vote(record.view, kind, digest)

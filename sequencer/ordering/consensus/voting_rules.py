@@ -80,7 +80,7 @@ def may_propose(record: ViewRecord, highest_logged_view: View) -> bool:
 
 def may_notarize(record: ViewRecord, current_view: View, finalized_view: View, highest_logged_view: View) -> bool:
     """Allow one notarize vote, only in the current view and never after a nullify vote (V1)."""
-    # mutant: notarize_twice, notarize_after_nullify
+    # mutant: notarize_twice
     return (
         record.view == current_view
         and record.view > finalized_view
@@ -152,7 +152,6 @@ def check_epoch_end(header: BlockHeader, parent: BlockHeader, closing_time_ms: i
     # mutant: closing_flag_unchecked
     if header.flags & ~(FLAG_OPTIMISTIC | FLAG_LAGGING) != compute_flags(parent, header.time_ms, closing_time_ms):
         return Reject("E3")
-    # mutant: suffix_batches_accepted
     return Reject("E4") if header.is_suffix and header.cut != parent.cut else Accept()
 
 

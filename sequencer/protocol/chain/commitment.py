@@ -77,7 +77,6 @@ def is_at_signed_height(parent: BlockHeader, header: BlockHeader, has_outcomes: 
     """
     if header.is_closing:
         return True
-    # mutant: content_not_certified
     if has_outcomes or header.cut != parent.cut:
         return True
     # mutant: commitments_half_as_often

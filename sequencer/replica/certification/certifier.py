@@ -180,7 +180,7 @@ class CommitmentCertifier:
         self._compare_ahead()
         # Vote even if the height is already certified. A Byzantine signer may have withheld its vote from other
         # validators, who then need this one for a quorum.
-        # mutant: commitment_off_schedule, late_commitment_unsigned
+        # mutant: late_commitment_unsigned
         if executed.is_signed_height and height > self._signing_floor:
             self._vote(height, digest)
 
@@ -211,7 +211,6 @@ class CommitmentCertifier:
         """
         if certificate.height <= self.certified_height:
             return
-        # mutant: commitment_certificate_unverified
         certificate.verify(self._genesis_hash, self._committee, self._verifier)
         self._accept(certificate)
 

@@ -4,6 +4,9 @@ Each entry gives the mutant's name, the rule that it breaks and an `Edit(pattern
 statement that carries the comment `# mutant: NAME`. In a pattern, `$X` captures an expression and `$_` matches
 anything. `DROP` removes a call, and `NEVER` and `ALWAYS` force a condition.
 
+These mutants test the simulator's checkers. One that `scripts.mutation` also derives belongs here only if no other
+mutant tests its rule's checker, or if a test or a guide uses it.
+
 To add a mutant, tag a statement, add an entry, and run `scripts/mutants.py --only NAME --record` to store its seed.
 Add `--diff` to see the change. Avoid product identifiers in edits, so that the entry survives renames.
 """
@@ -86,7 +89,6 @@ _AGREEMENT = (
     Mutant("weak_quorum_of_one", "V6", Edit("$_ + 1", "1"), killed_by=("V6", "I8"), seed=0),
     Mutant("early_block_accepted", "V7", NEVER, options=_byzantine("field_mutator"), seed=0),
     Mutant("vote_before_persist", "V10", Edit("$EFFECTS.append($A)", "$EFFECTS.insert(-1, $A)")),
-    Mutant("notarize_after_nullify", "V11", Edit("$_.NULLIFY not in $_", "True"), killed_by=("V11", "I9")),
     # The second edit drops the logged certificate, which would otherwise move the validator to the next view.
     Mutant(
         "nullify_after_finalize",
@@ -107,7 +109,6 @@ _AGREEMENT = (
         scenario_only=True,
     ),
     Mutant("certificate_unverified", "C2", DROP, options=_byzantine("forging_certifier"), seed=7),
-    Mutant("no_bans", "C2", DROP, options=_byzantine("forging_certifier")),
     Mutant("view_skipped", "C3", Edit("$VIEW + 1", "$VIEW + 2")),
 )
 
@@ -228,7 +229,6 @@ _LIVENESS = (
         scenario=scenarios.forwarding_deadlock,
         scenario_only=True,
     ),
-    Mutant("entry_not_forwarded", "F1", NEVER),
     Mutant("entry_not_attached", "F3", Edit("entry", "None")),
     Mutant("stale_vote_ignored", "F4", ALWAYS),
     Mutant(
@@ -268,8 +268,6 @@ _LIVENESS = (
     Mutant("inactive_too_soon", "T5", Edit("$AGE <= $_", "$AGE <= 1")),
     Mutant("resend_too_soon", "T4", Edit("$_ * $TIMEOUT", "$TIMEOUT")),
     Mutant("torn_write_as_corruption", "D1", Edit("$A and $_", "$A"), seed=7),
-    Mutant("vote_not_logged", "D1", DROP),
-    Mutant("certificates_not_logged", "D1", NEVER),
     Mutant(
         "old_epoch_wal",
         "R1",
@@ -287,13 +285,10 @@ _EXECUTION = (
     Mutant("deps_ignored", "A16", Edit("$_", "Status.COMMIT")),
     Mutant("access_undeclared", "A7", Edit("$_.access_modes", "None")),
     Mutant("commitment_without_time", "E2", Edit("$_.time_ms", "0")),
-    Mutant("commitment_off_schedule", "E2", Edit("$_ and $A", "$A")),
     Mutant("commitments_half_as_often", "E2", Edit("$A // $N > $B // $N", "$A // (2 * $N) > $B // (2 * $N)")),
-    Mutant("content_not_certified", "E2", NEVER),
     Mutant("late_commitment_unsigned", "E2", Edit("$HEIGHT > $_", "$HEIGHT > self.certified_height")),
     Mutant("commitments_unsigned", "E2", ALWAYS),
     Mutant("commitments_unverified", "E2", ALWAYS, options=_byzantine("forging_certifier")),
-    Mutant("commitment_certificate_unverified", "E2", DROP, options=_byzantine("forging_certifier")),
     Mutant("no_snapshots", "L7", NEVER),
 )
 
@@ -349,16 +344,12 @@ _ATOMICITY = (
     Mutant("unknown_dependency_accepted", "A16", Edit("$A or $B", "$A or $B or Status.PENDING")),
     Mutant("no_refund", "A17", DROP),
     Mutant("inputs_unbound", "A15", Edit("($LINKS, $_)", "($LINKS, ())"), seed=8, killed_by=("A9",)),
-    Mutant("write_overtakes_read", "A11", NEVER, killed_by=("A3", "A8", "A9", "A11")),
-    Mutant("embedded_bundle_times_out", "A8", NEVER, seed=5),
     Mutant("access_set_optional", "A7", NEVER, seed=11),
     Mutant("undeclared_leg_claims_rollup", "A7", NEVER, seed=10, killed_by=("A26",)),
     Mutant("blocking_unbounded", "A25", NEVER, killed_by=("A8", "A13")),
     Mutant("congestion_ignored", "A25", Edit("2 * $_ >= $_", "False"), killed_by=("A8", "A13")),
     Mutant("held_keys_free", "A25", Edit("$_ * $_ + $_ * $_", "0"), killed_by=("A8", "A17")),
-    Mutant("no_wait_ignored", "A26", NEVER),
     Mutant("pending_limits_ignored", "A3", ALWAYS),
-    Mutant("partner_share_ignored", "A3", Edit("$_ >= $_ * $_", "False")),
     Mutant(
         "transfer_delivered_twice",
         "A19",
@@ -366,7 +357,6 @@ _ATOMICITY = (
         killed_by=("A8", "A19"),
         seed=1,
     ),
-    Mutant("unreferenced_outputs_accepted", "A9", NEVER, seed=15),
     Mutant("diverged_rollup_not_frozen", "A12", Edit("None", "self.vm"), killed_by=("A11", "A12"), seed=6),
 )
 
@@ -380,7 +370,6 @@ _RESERVES = (
         options=SimulationOptions(epochs="always"),
         seed=64,
     ),
-    Mutant("bundle_reserve_unchecked", "A24", NEVER, killed_by=("I17",), seed=7, options=_WITH_EXECUTORS),
     # The relay's own check would keep an overdraft out of the log, so both are removed.
     Mutant("send_reserve_unchecked", "A24", Edit("$_", "()"), killed_by=("I17", "A8"), options=_WITH_EXECUTORS, seed=3),
 )
@@ -388,7 +377,6 @@ _RESERVES = (
 _WITH_EPOCHS = SimulationOptions(epochs="always")
 _EPOCHS = (
     Mutant("closing_flag_unchecked", "E3", NEVER, options=_MUTATED_EPOCHS, seed=0),
-    Mutant("suffix_batches_accepted", "E4", Edit("$_ != $_", "False"), options=_MUTATED_EPOCHS, seed=1),
     # The engine would refuse the block and stop the node, so its check is removed too.
     Mutant("suffix_executed", "E4", (ALWAYS, NEVER), options=_WITH_EPOCHS, seed=2),
     Mutant("epoch_entered_early", "E5", Edit("$_ and $_ and $_", "self.is_closed"), options=_WITH_EPOCHS),
@@ -406,7 +394,6 @@ _EPOCHS = (
         seed=1,
         options=SimulationOptions(external="always", epochs="always"),
     ),
-    Mutant("epoch_not_persisted", "E5", NEVER, killed_by=("I21",), options=_WITH_EPOCHS),
     Mutant(
         "unordered_items_dropped",
         "E5",
@@ -448,11 +435,8 @@ _ENCRYPTION = (
         options=_WITH_ENCRYPTION,
     ),
     Mutant("ciphertext_proof_unchecked", "H1", Edit("$_ == $_", "True"), killed_by=("I25",), options=_WITH_ENCRYPTION),
-    Mutant("plaintext_binding_unchecked", "H5", NEVER, killed_by=("I26",), options=_WITH_ENCRYPTION),
     Mutant("shares_unverified", "H2", NEVER, killed_by=("H10", "I26"), options=_byzantine("false_shares"), seed=0),
-    Mutant("shares_not_stored", "H10", NEVER, options=_WITH_ENCRYPTION),
     Mutant("shares_not_resent", "H7", DROP, killed_by=("I26",), scenario=scenarios.lost_shares, scenario_only=True),
-    Mutant("shares_not_synced", "H10", DROP, killed_by=("I26",), options=_byzantine("withheld_shares"), seed=2),
     Mutant("early_shares_unbounded", "I11", NEVER, options=_byzantine("flooding_shares")),
 )
 
@@ -476,7 +460,6 @@ _EVM = (
 
 _WITH_OPTIMISTIC = SimulationOptions(optimistic="always")
 _WATCHING = (
-    Mutant("window_ignored", "W11", NEVER, killed_by=("I28", "A17"), options=_WITH_OPTIMISTIC),
     Mutant("watcher_overlooks_fraud", "W13", Edit("assertion", "None"), killed_by=("I28",), options=_WITH_OPTIMISTIC),
     Mutant(
         "liable_bond_released",
@@ -491,12 +474,8 @@ _WATCHING = (
 # The log fuzzer finds these by comparing the system state with the reference interpreter's, which it reports as W6.
 _SECURITY = (
     Mutant("secured_burn_accepted", "W3", NEVER),
-    Mutant("secured_output_accepted", "W3", NEVER),
     Mutant("steps_overtake", "W2", Edit("$_ if $_ else $ACCESS", "$ACCESS"), killed_by=("A3", "A8", "A9", "A26")),
-    Mutant("bond_unchecked", "W5", NEVER, seed=1),
     Mutant("false_transfer_repeats_id", "W7", ALWAYS, killed_by=("W6",), seed=55),
-    Mutant("final_reserve_unchecked", "W7", NEVER, killed_by=("W6",), seed=8),
-    Mutant("false_yes_unpunished", "W7", DROP, killed_by=("W6",), seed=14),
     Mutant(
         "void_slashed_at_assertion",
         "W7",
@@ -508,17 +487,11 @@ _SECURITY = (
         killed_by=("W5", "W6"),
         seed=1,
     ),
-    Mutant("assertion_start_unchecked", "W10", NEVER, killed_by=("A9", "W8"), seed=0),
-    Mutant("unbonded_account_asserts", "W10", Edit("$_ and $DUE", "$DUE"), killed_by=("W8",), seed=1),
-    Mutant("window_ignores_time", "W11", Edit("$_ or $HEIGHTS", "$HEIGHTS"), killed_by=("W6",), seed=1),
-    Mutant("window_ignores_heights", "W11", Edit("$TIME or $_", "$TIME"), killed_by=("W6",)),
-    Mutant("queued_challenge_ignored", "W11", Edit("$A or $_", "$A"), killed_by=("W6",), seed=0),
     Mutant("challenged_assertion_unchecked", "W12", Edit("$A is not None and $_", "$A is not None"), killed_by=("W8",)),
     Mutant(
         "challenged_step_unchecked", "W12", Edit("not $A or $_", "not $A or index >= len(digests)"), killed_by=("W6",)
     ),
     Mutant("incomplete_witness_accepted", "W12", Edit("$_ is None or $B", "$B"), killed_by=("W6",), seed=1),
-    Mutant("fraud_unpunished", "W12", DROP, killed_by=("W6",), seed=2),
     Mutant("later_assertions_kept", "W12", Edit("range($FIRST, $_)", "($FIRST,)"), killed_by=("W6",), seed=5),
     Mutant("failed_challenge_refunded", "W12", Edit("is_fraud", "True"), killed_by=("W6",)),
 )
@@ -526,9 +499,7 @@ _SECURITY = (
 _WITH_VALIDITY = SimulationOptions(validity="always", faults=())
 _VALIDITY = (
     Mutant("impossible_payment_runs", "Z3", NEVER, killed_by=("Z6",), options=_WITH_VALIDITY),
-    Mutant("void_payment_exported", "Z6", NEVER, killed_by=("I28",), options=_WITH_VALIDITY),
-    # These two first show as deposits that are not burned as in the reference interpreter.
-    Mutant("proof_unverified", "Z6", DROP, killed_by=("A17",), options=_WITH_VALIDITY),
+    # This first shows as deposits that are not burned as in the reference interpreter.
     Mutant(
         "fold_from_genesis_refused",
         "Z6",
