@@ -95,7 +95,8 @@ def compile_mutants(module: str, source: str, filename: str, numbers: Mapping[Mu
                 result = ast.copy_location(_rewrite(result, site, number), node)
             return result
 
-    return compile(ast.fix_missing_locations(Rewriter().visit(tree)), filename, "exec", dont_inherit=True)
+    Rewriter().visit(tree)
+    return compile(ast.fix_missing_locations(tree), filename, "exec", dont_inherit=True)
 
 
 def _parse(source: str) -> ast.Module:
