@@ -12,7 +12,8 @@ from pathlib import Path
 
 from scripts.mutation.areas import Area, read_areas
 from scripts.mutation.operators import Mutant
-from scripts.mutation.runner import ControlError, run_mutants
+from scripts.mutation.runner import run_mutants
+from sequencer.protocol.errors import LocalError
 from sequencer.testing.conformance.vectors import read_vectors
 
 
@@ -27,19 +28,25 @@ def main() -> int:
     parser.add_argument("--resume", type=Path, metavar="FILE", help="skip the caught mutants in FILE, and add new ones")
     parser.add_argument("--audit", action="store_true", help="run the equivalent and unspecified mutants instead")
     arguments = parser.parse_args()
-    areas = read_areas(prefixes=tuple(path.removeprefix("sequencer/") for path in arguments.paths or [""]))
+    prefixes = tuple(Path(path).as_posix().removeprefix("sequencer").lstrip("/") for path in arguments.paths)
+    areas, files, patterns = read_areas(prefixes=prefixes or ("",)), read_vectors(), arguments.handlers.split(",")
     kinds = {mutant: kind for area in areas for mutant, kind in area.mutants.items()}
     chosen = [mutant for mutant, kind in kinds.items() if (kind in (None, "missed")) != arguments.audit]
-    if not chosen:
-        parser.error("paths: no mutant matches; specs/mutation/*.toml list the modules that have protocol rules")
-    if arguments.sample:
-        chosen = random.Random(arguments.seed).sample(chosen, min(arguments.sample, len(chosen)))
-    files = [file for file in read_vectors() if any(fnmatch(file.handler, p) for p in arguments.handlers.split(","))]
-    if not files:
-        parser.error("--handlers: no handler matches; specs/vectors has a file for each")
+    for prefix in prefixes:
+        if not any(mutant.module.startswith(prefix) for mutant in kinds):
+            parser.error(f"{prefix} has no mutants; specs/mutation/*.toml list the modules that have protocol rules")
+    for pattern in patterns:
+        if not any(fnmatch(file.handler, pattern) for file in files):
+            parser.error(f"--handlers: nothing matches {pattern!r}; specs/vectors has a file for each handler")
+    if arguments.sample is not None:
+        if not 0 < arguments.sample <= len(chosen):
+            parser.error(f"--sample: must be 1 to {len(chosen)}")
+        chosen = random.Random(arguments.seed).sample(chosen, arguments.sample)
+    files = [file for file in files if any(fnmatch(file.handler, pattern) for pattern in patterns)]
     caught: set[str] = set()
     if arguments.resume and arguments.resume.exists():
         caught.update(arguments.resume.read_text(encoding="utf-8").splitlines())
+        print(f"The mutants in {arguments.resume} count as caught without running again.")
     problems = [f"{area.name}.toml has a stale name: {name}" for area in areas for name in area.stale]
     for problem in problems:
         print(problem)
@@ -53,6 +60,9 @@ def main() -> int:
         # An unspecified change can crash the node, so only the other kinds promise that all vectors pass.
         if result.caught_by and kind in ("equivalent", "missed"):
             problems.append(f"{mutant} is listed as {kind}, but is caught by {result.caught_by}")
+        elif result.caught_by and kind:
+            print(f"{mutant} is unspecified, but is caught by {result.caught_by}")
+            continue
         elif not result.caught_by and not kind:
             problems.append(f"{mutant.module}:{mutant.line} survives {result.reaching_cases} cases  {mutant.name}")
         else:
@@ -76,5 +86,5 @@ def _print_table(areas: list[Area], is_caught: dict[Mutant, bool]) -> None:
 if __name__ == "__main__":
     try:
         sys.exit(main())
-    except ControlError as error:
+    except LocalError as error:
         sys.exit(f"error: {error}")

@@ -11,6 +11,7 @@ import msgspec
 
 from scripts.mutation.operators import Mutant, list_mutants
 from scripts.mutation.runner import PACKAGE
+from sequencer.protocol.errors import LocalError
 
 DIRECTORY = Path(__file__).parents[2] / "specs" / "mutation"
 Kind: TypeAlias = Literal["equivalent", "unspecified", "missed"]
@@ -35,13 +36,19 @@ class Area:
 
 
 def read_areas(directory: Path = DIRECTORY, prefixes: tuple[str, ...] = ("",)) -> list[Area]:
-    """Return all areas, restricted to the modules whose paths start with one of `prefixes`."""
-    return [_read_area(path, prefixes) for path in sorted(directory.glob("*.toml"))]
+    """Return all areas, restricted to the modules whose paths start with one of `prefixes`, or raise `LocalError`."""
+    areas = []
+    for path in sorted(directory.glob("*.toml")):
+        try:
+            areas.append(_read_area(path, prefixes))
+        except (tomllib.TOMLDecodeError, msgspec.ValidationError) as error:
+            raise LocalError(f"{path}: {error}; the README beside it shows the format") from None
+    return areas
 
 
 def _read_area(path: Path, prefixes: tuple[str, ...]) -> Area:
     table = tomllib.loads(path.read_text(encoding="utf-8"))
-    files = sorted(file for pattern in table.pop("modules") for file in PACKAGE.glob(pattern))
+    files = sorted(file for pattern in table.pop("modules", ()) for file in PACKAGE.glob(pattern))
     modules = {
         module: list_mutants(module, file.read_text(encoding="utf-8"))
         for file in files

@@ -21,6 +21,7 @@ from typing import Any
 
 import sequencer
 from scripts.mutation.operators import HOOKS_NAME, Hooks, Mutant, compile_mutants
+from sequencer.protocol.errors import LocalError
 from sequencer.testing.conformance.handlers import find_handlers
 from sequencer.testing.conformance.results import Check, bind_vector, call_node_handler, run_check
 from sequencer.testing.conformance.vectors import VectorFile
@@ -30,10 +31,6 @@ _MAX_CASE_SECONDS = 300
 """Bounds a case that blocks. One that loops is stopped much earlier by its CPU limit."""
 _MAX_DATA_BYTES = 4 << 30
 _FORK = multiprocessing.get_context("fork")
-
-
-class ControlError(Exception):
-    """A vector fails without a mutant, so its failures would mean nothing."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,7 +44,7 @@ class Result:
 
 
 def run_mutants(mutants: Sequence[Mutant], files: Sequence[VectorFile], max_seconds: float) -> Iterator[Result]:
-    """Yield the result of each mutant, grouped by module, or raise `ControlError`.
+    """Yield the result of each mutant, grouped by module. Raise `LocalError` if a case fails without a mutant.
 
     A mutant counts as a survivor once it has passed cases that take `max_seconds` of CPU time.
     """
@@ -123,6 +120,7 @@ def _run_controls(
     receiver, sender = _FORK.Pipe(duplex=False)
 
     def run() -> None:
+        _limit_memory()
         reached: set[int] = set()
         for patch in patches.values():
             _install(patch, reached.add)
@@ -146,7 +144,7 @@ def _run_controls(
     reaching = defaultdict(list)
     for index, (result, _, reached) in enumerate(controls):
         if result.status != "passed":
-            raise ControlError(f"{_describe(checks[index])} is {result.status} without a mutant: {result.message}")
+            raise LocalError(f"{_describe(checks[index])} is {result.status} without a mutant: {result.message}")
         for number in reached:
             reaching[number].append(index)
     return [seconds for _, seconds, _ in controls], reaching
@@ -167,7 +165,7 @@ def _count_passes(activate: Callable[[], None], cases: list[tuple[Check, float]]
     passed = _FORK.RawValue("i", -1)
 
     def run() -> None:
-        resource.setrlimit(resource.RLIMIT_DATA, (_MAX_DATA_BYTES, _MAX_DATA_BYTES))
+        _limit_memory()
         for number in (signal.SIGPROF, signal.SIGALRM):
             signal.signal(number, signal.SIG_DFL)  # The timers end the process.
         activate()
@@ -182,9 +180,13 @@ def _count_passes(activate: Callable[[], None], cases: list[tuple[Check, float]]
     process = _FORK.Process(target=run, daemon=True)
     process.start()
     process.join()
-    if passed.value < 0:
-        raise ControlError("the process of a mutant failed before its first case")
+    if passed.value < 0 or process.exitcode in (-signal.SIGKILL, -signal.SIGTERM):
+        raise LocalError("the process of a mutant was killed or could not start; free some memory and run it again")
     return int(passed.value)
+
+
+def _limit_memory() -> None:
+    resource.setrlimit(resource.RLIMIT_DATA, (_MAX_DATA_BYTES, _MAX_DATA_BYTES))
 
 
 def _describe(check: Check) -> str:
