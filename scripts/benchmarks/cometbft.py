@@ -2,7 +2,7 @@
 
 Both get the same schedule and the same entries in each transaction, sync their disks, and share the machine with the
 client. CometBFT runs its `noop` application without an index, and so checks neither signatures nor fees. Its latency
-ends when the first validator announces the block, and the client verifies no certificate.
+ends when the client has read the first validator's block as JSON, without verifying a certificate.
 """
 
 from __future__ import annotations
