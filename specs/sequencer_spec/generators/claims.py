@@ -199,7 +199,7 @@ def _verify_solvency(given: Json) -> Json:
 
 def _prove(asset: str, account: bytes, claims: list[Claim], *indices: tuple[int, int], **options: Any) -> SolvencyProof:
     """Return the proof of the claims at these (rollup, index) pairs, under a commitment that certifies the tree."""
-    system: State = {"ether_deposited": 12, "burned": 12}
+    system: State = {"ether_deposited": options.get("deposited", 12), "burned": 12}
     entry = ExecutionEntry(options.get("namespace", 0), 5, compute_state_root(system), fill(1))
     assets = [encode_asset_entry(asset, options.get("root", compute_sum_root(claims))), fill(3) + bytes(16) + b"zinc"]
     genesis = options.get("genesis", GENESIS)
@@ -212,7 +212,7 @@ def _prove(asset: str, account: bytes, claims: list[Claim], *indices: tuple[int,
     )
     chain = CertifiedChain((commitment,), CommitmentCertificate(0, 5, commitment.digest, *signatures))
     key, path = options.get("key", "ether_deposited"), MerklePath(0, 1, ())
-    deposits = KeyProof(entry.namespace, key, 12, TreeProof.build(system, key), 5, fill(1), path)
+    deposits = KeyProof(entry.namespace, key, system[key], TreeProof.build(system, key), 5, fill(1), path)
     balances = tuple((rollup, ClaimProof.build(claims, index)) for rollup, index in indices)
     return SolvencyProof(chain, asset, account, balances, MerklePath.build(assets, 0), deposits)
 
@@ -236,6 +236,11 @@ def _list_solvency_proofs() -> list[Case]:
     ether = _prove("eth", WALLET, eth, (EVM, 0))
     valid = [
         ("A proof of balances on two rollups", "S8.1", good),
+        (
+            "A total of 2^64 - 1",
+            "S4.6",
+            _prove("eth", WALLET, [eth[0], replace(eth[1], amount=U64_MAX - 5)], (EVM, 0), deposited=U64_MAX),
+        ),
         ("A proof of an EVM account, whose total equals the deposits", "S8.1", ether),
     ]
     invalid = [
@@ -283,6 +288,7 @@ def _list_solvency_proofs() -> list[Case]:
             _prove("usd", WALLET, [replace(eth[0], amount=100)], (EVM, 0)),
         ),
         ("Deposits that are read from a rollup", "S8.1", _prove("eth", WALLET, eth, (EVM, 0), namespace=ALPHA)),
+        ("Deposits that are bytes", "S8.1", _prove("usd", ALICE, usd, (ALPHA, 0), deposited=b"1")),
         ("A tree without a quorum", "S8.1", _prove("usd", ALICE, usd, (ALPHA, 0), signers=(0, 1))),
     ]
     rollups = (ALPHA, BETA, EXTERNAL)

@@ -147,7 +147,42 @@ def _list_cases() -> list[Case]:
     return samples.list_validity_cases(_verify, lambda given: given, valid, invalid)
 
 
+@samples.report_validity
+def _compare_ends(given: Json) -> Json:
+    digests = set()
+    for encoded, now_ms in given["ends"]:
+        LightClient(samples.read_genesis(given), now_ms).apply(change := decode(from_hex(encoded), EpochChange))
+        digests.add(change.commitment.digest)
+    return {"fork": len(digests) > 1}
+
+
+def _list_ends() -> list[Case]:
+    h = History(START_MS)
+    first, rival = h.changes[0], h.end(0, time_ms=START_MS + EPOCH_MS)
+    return [
+        Case(
+            name,
+            "E12.1",
+            {"genesis": to_wire(h.genesis), "ends": [[to_wire(first), START_MS], [to_wire(end), now_ms]]},
+            end is rival,
+        )
+        for name, end, now_ms in (
+            ("The same end twice is no fork", first, START_MS),
+            ("Two different ends are a fork", rival, START_MS),
+            ("An end that unbonded keys have signed is invalid and no fork", rival, START_MS + 2 * PERIOD_MS),
+        )
+    ]
+
+
 HANDLERS = [
+    Handler(
+        "epoch_fork",
+        """Verify two proofs of the end of epoch 0 (E12). A client that never reads a second one can skip this.
+        Input: {genesis, ends: [[encoded epoch change, the client's time in ms]]}.
+        Output: {valid: false}, or {valid: true, fork}.""",
+        _compare_ends,
+        _list_ends,
+    ),
     Handler(
         "light_client",
         """Follow epoch changes at the time `now_ms`, and then verify a receipt file (E8-E10). If `trust` is not null,
@@ -157,5 +192,5 @@ HANDLERS = [
         which are the height that ordered the item and the epoch of the certificate.""",
         _verify,
         _list_cases,
-    )
+    ),
 ]

@@ -82,6 +82,9 @@ def _list_records(n: Network) -> Iterator[Case]:
     ):
         yield _make_case(subject, n, certify_with(n, {}, *records), is_valid)
     snapshot = n.ledger.take_snapshot()
+    whole = _make_case("every state", n, snapshot, True).input
+    start = whole["snapshot"].partition(to_wire(snapshot.namespaces[0].state)[2:])[0]
+    yield Case("A snapshot that ends before its first state is invalid", _RULES, whole | {"snapshot": start}, True)
     yield _make_case("too short a history", n, replace(snapshot, decided=snapshot.decided[1:]), False)
     for subject, entry in (("is no array", 1), ("is empty", ()), ("has an integer key", (1, 1))):
         yield _make_case(f"an entry that {subject}", n, _set_state(snapshot, ALPHA, ((entry,),)), False)

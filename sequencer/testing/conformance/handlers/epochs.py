@@ -46,9 +46,26 @@ def _verify_with_light_client(given: Json) -> Json:
     return {"valid": True, "height": str(receipt.height), "epoch": receipt.certificate.epoch}
 
 
+def _compare_ends(given: Json) -> Json:
+    light = LightClient(Genesis.from_bytes(from_hex(given["genesis"])), verify_ed25519)
+    try:
+        for change, now_ms in given["ends"]:
+            light.apply(decode(from_hex(change), EpochChange, "ends"), now_ms)
+    except ForkError:
+        return {"valid": True, "fork": True}
+    except (VerificationError, TrustExpiredError):
+        return {"valid": False}
+    return {"valid": True, "fork": False}
+
+
 def _make_base(given: Json) -> Json:
     base = decode(from_hex(given["closing"]), BlockHeader, "closing").get_base(given["lanes"])
     return {"header": to_hex(encode(base)), "digest": to_hex(base.digest)}
 
 
-HANDLERS = {"epoch_change": _follow, "light_client": _verify_with_light_client, "base_header": _make_base}
+HANDLERS = {
+    "epoch_change": _follow,
+    "light_client": _verify_with_light_client,
+    "epoch_fork": _compare_ends,
+    "base_header": _make_base,
+}

@@ -14,6 +14,7 @@ from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificat
 from sequencer.protocol.chain.directory import ExecutorKey, RollupRequest
 from sequencer.protocol.chain.evidence import SignedDigest, encode_evidence, find_equivocation
 from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.chain.snapshot import SnapshotManifest
 from sequencer.protocol.chain.staking import Registration
 from sequencer.protocol.chain.vote import Certificate
 from sequencer.protocol.codec import decode, encode
@@ -22,9 +23,9 @@ from sequencer.protocol.crypto.signatures import Ed25519Signer, verify_ed25519
 from sequencer.protocol.errors import DecodeError, PeerError, VerificationError
 from sequencer.protocol.ethereum.binding import compute_binding
 from sequencer.protocol.ethereum.transaction import Transaction
-from sequencer.protocol.host.peer_messages import Stream, decode_message, encode_message
+from sequencer.protocol.host.peer_messages import Stream, decode_message, encode_message, get_message_epoch
 from sequencer.protocol.items.accusation import Offence
-from sequencer.protocol.items.attestation import Attestation
+from sequencer.protocol.items.attestation import Attestation, ExecutorVote
 from sequencer.protocol.items.bundle import Bundle, Leg, Operation
 from sequencer.protocol.items.evm_bundle import EvmCondition, EvmConditionKind, hash_conditions
 from sequencer.protocol.items.inbox import InboxBody, InboxRange, cut_ranges
@@ -225,6 +226,23 @@ def _compare_signatures(given: Json) -> Json:
     return {"evidence": evidence and to_hex(encode_evidence(evidence))}
 
 
+def _route_message(given: Json) -> Json:
+    data = b"".join(from_hex(part) * count for part, count in given["parts"])
+    return {"epoch": get_message_epoch(decode_message(data, Stream(given["stream"])))}
+
+
+def _verify_manifest(given: Json) -> Json:
+    genesis = _read_genesis(given)
+    _read(given, "manifest", SnapshotManifest).verify(genesis.hash, genesis.committee, verify_ed25519)
+    return {}
+
+
+def _verify_vote(given: Json) -> Json:
+    vote = ExecutorVote(_read(given, "attestation", Attestation), given["executor"], from_hex(given["signature"]))
+    vote.verify(_read_genesis(given), verify_ed25519)
+    return {}
+
+
 def _cut_ranges(given: Json) -> Json:
     runs = [[from_hex(each["bytes"]).ljust(each["length"], b"\0")] * each["count"] for each in given["entries"]]
     entries = tuple(entry for run in runs for entry in run)
@@ -267,6 +285,9 @@ _VERIFIERS: dict[str, Callable[[Json], Json]] = {
     "node_object_decoding": _decode_object,
     "object_decoding": _decode_object,
     "genesis": _describe_genesis,
+    "message_epoch": _route_message,
+    "snapshot_manifest": _verify_manifest,
+    "executor_vote": _verify_vote,
     "peer_message": _decode_message,
 }
 """The handlers that raise an error for invalid input."""

@@ -1,0 +1,131 @@
+"""Vectors for what a node checks in a message after decoding it, and for the limit on its size."""
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from sequencer_spec import peer_messages as messages
+from sequencer_spec.encoding import decode, encode, require
+from sequencer_spec.generators import samples
+from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
+from sequencer_spec.generators.decoding import BATCH, COMMITMENT, HEADER, SIGNATURE
+from sequencer_spec.generators.samples import ALPHA, EXTERNAL, GENESIS, fill, to_wire
+from sequencer_spec.proofs import CertifiedChain
+from sequencer_spec.signatures import SignatureKind, sign, verify
+from sequencer_spec.types.attestation import Attestation, HeartbeatAttestation, compute_attestation_signing_bytes
+from sequencer_spec.types.block import BlockHeader
+from sequencer_spec.types.commitment import CommitmentCertificate
+from sequencer_spec.types.vote import Certificate, Vote, VoteKind
+
+_CHUNK_BYTES = 256 << 10
+
+
+@samples.report_validity
+def _route(given: Json) -> Json:
+    match messages.decode_message(b"".join(from_hex(part) * count for part, count in given["parts"]), given["stream"]):
+        case messages.Batches(batches=(first, *_)):
+            return {"epoch": first.header.epoch}
+        case messages.BlockHeaders(headers=(header, *_)):
+            return {"epoch": header.epoch}
+    return {"epoch": None}
+
+
+def _list_messages() -> Iterator[Case]:
+    routes = {cls: (stream, number) for stream, table in messages.MESSAGES.items() for number, cls in table.items()}
+
+    def give(body: object) -> Json:
+        stream, number = routes[type(body)]
+        first, *rest = encode((number, body)).split(encode(SIGNATURE) * 128)
+        parts = [part for each in rest for part in ([to_hex(encode(SIGNATURE)), 128], [to_hex(each), 1])]
+        return {"stream": stream, "parts": [[to_hex(first), 1], *parts]}
+
+    batch = replace(BATCH, header=replace(BATCH.header, epoch=3))
+    yield Case("A response has the epoch of its batches", "E6", give(messages.Batches(1, (batch,))))
+    yield Case(
+        "A response has the epoch of its headers", "E6", give(messages.BlockHeaders((replace(HEADER, epoch=3),)))
+    )
+    yield Case("An empty response suits any epoch", "E6", give(messages.Batches(1, ())))
+    full = Certificate(VoteKind.FINALIZE, 0, 2, fill(1), b"\xff" * 16, (SIGNATURE,) * 128)
+    vote, have = Vote(VoteKind.NULLIFY, 0, 3, fill(0), SIGNATURE, True, full), messages.Have((), (), ())
+    for name, count in (("A Hello below 1 MiB is valid", 58), ("A Hello above 1 MiB is invalid", 59)):
+        given = give(messages.Hello(7, fill(1), 0, 3, 1, 2, fill(1), (full,) * count, (vote,) * 64, have))
+        assert _route(given)["valid"] == (count == 58), name
+        yield Case(name, "messages#peer-messages.1", given, count != 58)
+
+
+@samples.report_validity
+def _verify_manifest(given: Json) -> Json:
+    genesis, manifest = samples.read_genesis(given), decode(from_hex(given["manifest"]), messages.SnapshotManifest)
+    header, (commitment,) = manifest.header, manifest.chain.commitments
+    require(len(manifest.chunks) == -(-manifest.size // _CHUNK_BYTES), "the chunks must cover the size")
+    require((header.epoch, len(header.cut)) == (0, len(genesis.validators)), "the header must suit the committee")
+    require(
+        (commitment.block_digest, commitment.digest) == (header.digest, manifest.chain.certificate.digest),
+        "another block",
+    )
+    manifest.chain.certificate.verify(genesis.hash, genesis.committee)
+    return {}
+
+
+def _list_manifests() -> list[Case]:
+    def give(size: int, header: BlockHeader = HEADER) -> Json:
+        commitment = replace(COMMITMENT, genesis_hash=GENESIS.hash, validators_hash=GENESIS.committee.digest)
+        commitment = replace(commitment, height=1, block_digest=header.digest)
+        signatures = samples.sign_quorum(SignatureKind.COMMITMENT, 1, commitment.digest)
+        chain = CertifiedChain((commitment,), CommitmentCertificate(0, 1, commitment.digest, *signatures))
+        return {
+            "genesis": to_wire(GENESIS),
+            "manifest": to_wire(messages.SnapshotManifest(header, size, (fill(1),), chain)),
+        }
+
+    invalid = [
+        ("A manifest that lacks a chunk", "R2", give(_CHUNK_BYTES + 1)),
+        ("A manifest whose header has three lanes", "R2", give(1, replace(HEADER, cut=HEADER.cut[:3]))),
+    ]
+    valid = [("A manifest of one full chunk", "R2", give(_CHUNK_BYTES))]
+    return samples.list_validity_cases(_verify_manifest, lambda given: given, valid, invalid)
+
+
+def _verify_vote(given: Json) -> Json:
+    genesis, attestation = samples.read_genesis(given), decode(from_hex(given["attestation"]), Attestation)
+    seat = dict(enumerate(genesis.get_rollup(attestation.rollup).executors)).get(given["executor"])
+    message = compute_attestation_signing_bytes(genesis.hash, attestation)
+    return {"valid": seat is not None and verify(seat.public_key, message, from_hex(given["signature"]))}
+
+
+def _list_votes() -> list[Case]:
+    def give(place: tuple[int, int]) -> Json:
+        attestation = HeartbeatAttestation(place[0], 9)
+        signature = sign(samples.get_seed("gamma-c"), compute_attestation_signing_bytes(GENESIS.hash, attestation))
+        fields = {"attestation": to_wire(attestation), "executor": place[1], "signature": to_hex(signature)}
+        return {"genesis": to_wire(GENESIS), **fields}
+
+    invalid = [
+        ("A vote in another's name", "A9", (EXTERNAL, 1)),
+        ("A vote beyond the last executor", "A9", (EXTERNAL, 3)),
+        ("A vote for an embedded rollup", "A9", (ALPHA, 0)),
+    ]
+    return samples.list_validity_cases(_verify_vote, give, [("The last executor's vote", "A9", (EXTERNAL, 2))], invalid)
+
+
+HANDLERS = [
+    Handler(
+        "message_epoch",
+        """Decode a Hello, Batches or BlockHeaders message. Input: {stream, parts: [[bytes, count]]}. The message has
+        each part `count` times. Output: {valid: false}, or {valid: true, epoch (null if it suits any, E6)}.""",
+        _route,
+        _list_messages,
+    ),
+    Handler(
+        "snapshot_manifest",
+        """Verify a manifest of epoch 0 (R2). Input: {genesis, manifest}, both encoded. Output: {valid}.""",
+        _verify_manifest,
+        _list_manifests,
+    ),
+    Handler(
+        "executor_vote",
+        """Verify one executor's vote (A9). Input: {genesis, attestation (both encoded), executor, signature}.
+        Output: {valid}.""",
+        _verify_vote,
+        _list_votes,
+    ),
+]
