@@ -27,6 +27,8 @@ class Chain:
     """False from an error until the client responds again (A37)."""
     hashes: list[Digest] = field(default_factory=lambda: [sha256().digest()])
     transactions: list[Transaction] = field(default_factory=list)
+    has_false_yes: bool = False
+    """Whether a committed bundle has failed in the last block."""
 
 
 class Client:
@@ -51,13 +53,14 @@ class Client:
         """Build the sealed blocks, and compare them with the verdicts and the certified hash."""
         chain = self.chain
         for block, bundles in self.sealed[len(chain.hashes) - 1 :]:
-            if chain.is_responding and not self.is_contradicted:
+            if chain.is_responding and not (self.is_contradicted or chain.has_false_yes):
                 start = len(chain.transactions)
                 for bundle in bundles:
-                    self.is_contradicted |= bool(self._run(state, bundle, chain.transactions))
+                    chain.has_false_yes |= bool(self._run(state, bundle, chain.transactions))
                 contents = b"".join(each.raw for each in chain.transactions[start:])
                 header = chain.hashes[-1] + block.timestamp.to_bytes(8) + block.extra_data
                 chain.hashes.append(sha256(header + contents).digest())
+        self.is_contradicted |= chain.has_false_yes and len(self.sealed) >= len(chain.hashes) - 1
         cursor = self._read(state, "cursor", Cursor) or Cursor()
         if 0 < cursor.certified < len(chain.hashes):
             self.is_contradicted |= chain.hashes[cursor.certified] != cursor.certified_hash

@@ -19,6 +19,10 @@ from sequencer_spec.types.attestation import (
 )
 from sequencer_spec.types.primitives import Digest, RollupId
 
+MAX_VOTES_PER_BUNDLE = 8
+MAX_OUTPUTS_PER_EXECUTOR = 65_536
+MAX_EARLY_WEIGHT = 16_384
+
 
 def would_take_effect(state: ChainState, attestation: Attestation) -> bool:
     """Return whether the next block would admit a certificate with bonded signers."""
@@ -39,6 +43,9 @@ class Pool:
         self._signatures: dict[Attestation, dict[int, bytes]] = {}
         self._latest: dict[tuple[Digest, int], Attestation] = {}
         """By subject and seat."""
+        self._held: dict[tuple[RollupId, int], dict[Attestation, None]] = {}
+        """What each seat has signed, oldest first."""
+        self._ordered: set[Digest] = set()
         self._keys: dict[RollupId, list[bytes]] = {}
 
     def follow_directory(self, state: ChainState) -> None:
@@ -62,6 +69,32 @@ class Pool:
             if rollup not in state.secured or is_bonded(state, *list_accounts(state, rollup, [seat])):
                 self._signatures.setdefault(attestation, {})[seat] = vote.signature
                 self._latest[compute_subject(attestation), seat] = attestation
+                self._enforce_bounds(state, attestation, seat)
+
+    def _enforce_bounds(self, state: ChainState, new: Attestation, seat: int) -> None:
+        """Drop the new vote or the seat's oldest ones (I11). No case fills the room for early votes from two seats."""
+        held = self._held.setdefault((new.rollup, seat), {})
+        held[new] = None
+        if not isinstance(new, VerdictAttestation):
+            return
+        undecided = {entry.item_id for entry in state.undecided}
+        self._ordered |= undecided
+        verdicts = [each for each in held if isinstance(each, VerdictAttestation)]
+        early = sum(1 + len(each.outputs) for each in verdicts if each.bundle_id not in self._ordered)
+        outputs = sum(len(each.outputs) for each in verdicts if each.bundle_id in undecided)
+        rivals = [each for each in verdicts if each.bundle_id == new.bundle_id]
+
+        def drop(old: Attestation) -> int:
+            del held[old]
+            self._signatures.get(old, {}).pop(seat, None)
+            return len(old.outputs) if isinstance(old, VerdictAttestation) and old.bundle_id in undecided else 0
+
+        if early > MAX_EARLY_WEIGHT // 2 + MAX_EARLY_WEIGHT // (2 * sum(map(len, self._keys.values()))):
+            drop(new)
+        elif len(rivals) > MAX_VOTES_PER_BUNDLE:
+            outputs -= drop(rivals[0])
+        while outputs > MAX_OUTPUTS_PER_EXECUTOR:
+            outputs -= drop(next(iter(held)))
 
     def list_certified(self, state: ChainState) -> list[Attestation]:
         """Return what a threshold of executors have signed."""

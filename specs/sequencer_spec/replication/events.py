@@ -33,6 +33,8 @@ from sequencer_spec.types.inbox import RangeVote
 from sequencer_spec.types.l1 import L1Vote
 from sequencer_spec.types.vote import Certificate, VoteKind
 
+MAX_DEFERRED_MESSAGES = 1_024
+
 
 def connect(node: Node, peer: int) -> None:
     """Open a new connection to a peer."""
@@ -133,6 +135,10 @@ def on_sync_response(node: Node, peer: int, response: messages.SyncResponse) -> 
 
 def receive(node: Node, peer: int, message: Any) -> None:
     """Handle a message. One of another epoch is dropped, and an invalid one bans its sender (E6, G5)."""
+    if node.deferred is not None:
+        node.deferred += 1
+        if node.deferred > MAX_DEFERRED_MESSAGES:
+            return
     try:
         _dispatch(node, peer, message)
         if messages.get_epoch(message) == node.epoch.number and (index := node.find_member(peer)) is not None:
@@ -185,7 +191,7 @@ def _dispatch_from_member(node: Node, peer: int, index: int, message: Any) -> No
             evidence.observe(node, SignedDigest(SignatureKind.BATCH_HEADER, *fields))
         case L1Vote():
             node.epoch.l1_votes.setdefault(index, message.signature)
-        case messages.DecryptionShares():
+        case messages.DecryptionShares() if shares.reserve_room(node, index, message):
             shares.add_shares(node, peer, message.height, [ValidatorShares(index, message.shares)])
         case RangeVote():
             inbox.on_vote(node, index, message)

@@ -131,6 +131,8 @@ class EpochState:
     l1_votes: dict[int, bytes] = field(default_factory=dict)
     shares: dict[Height, list[tuple[int, ValidatorShares]]] = field(default_factory=dict)
     """The shares that have arrived, each with the peer that sent it."""
+    early_shares: dict[int, dict[Height, int]] = field(default_factory=dict)
+    """The sizes of each member's buffered messages."""
     invalid_senders: dict[Height, set[int]] = field(default_factory=dict)
     released: list[DecryptionShares] = field(default_factory=list)
     range_votes: dict[int, dict[int, RangeVote]] = field(default_factory=dict)
@@ -202,6 +204,8 @@ class Node:
         self.ranges: list[InboxBody] = []
         """Those that the node has read from the L1 and not executed."""
         self.is_bridge_stopped = False
+        self.deferred: int | None = None
+        """While a snapshot is being persisted, the number of messages that have arrived."""
         self.pool = Pool()
         self.attester = Attester(self.settings.seat, self.client) if self.settings.seat else None
         self.take_seat(self.head.epoch)

@@ -14,6 +14,7 @@ from sequencer_spec.types.primitives import Height
 
 RESENT_BLOCKS = 8
 MAX_BLOCK_SHARE_BYTES = 28_906
+MAX_EARLY_MESSAGES, MAX_EARLY_BYTES = 64, 256 << 10
 
 
 def release_shares(node: Node, decryption: Decryption) -> None:
@@ -26,6 +27,16 @@ def release_shares(node: Node, decryption: Decryption) -> None:
         add_shares(node, index, height, [own])
         node.epoch.released.append(DecryptionShares(node.epoch.number, height, own.shares))
         node.broadcast(node.epoch.released[-1])
+
+
+def reserve_room(node: Node, index: int, message: DecryptionShares) -> bool:
+    """Return whether a member's message needs no buffer or fits into it (I11)."""
+    begun = node.head.height + (node.decryption is not None)
+    sizes = {message.height: len(message.shares)} | node.epoch.early_shares.get(index, {})
+    sizes = {height: size for height, size in sizes.items() if height > begun}
+    if fits := len(sizes) <= MAX_EARLY_MESSAGES and sum(sizes.values()) <= MAX_EARLY_BYTES:
+        node.epoch.early_shares[index] = sizes
+    return fits
 
 
 def add_shares(node: Node, peer: int, height: Height, shares: Sequence[ValidatorShares]) -> None:

@@ -260,6 +260,7 @@ def find_needed_state(node: Node, snapshot: Snapshot) -> tuple[Height, Digest | 
 
 def install(node: Node) -> None:
     """Continue from the verified snapshot, unless the node has overtaken it or raised the alarm (R2)."""
+    node.deferred = 0
     sync, manifest = node.state_sync, node.state_sync.chosen
     assert manifest is not None
     end_round(node)

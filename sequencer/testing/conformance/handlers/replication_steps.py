@@ -7,6 +7,7 @@ from collections import defaultdict, deque
 from collections.abc import Iterable
 from dataclasses import replace
 from hashlib import sha256
+from itertools import product
 
 from sequencer.api.encoding import to_hex
 from sequencer.protocol.chain.batch import Batch, decode_payload
@@ -27,7 +28,9 @@ from sequencer.protocol.items.attestation import (
     ExecutorVote,
     HeartbeatAttestation,
     RootAttestation,
+    Verdict,
     VerdictAttestation,
+    compute_attestation_signing_bytes,
 )
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.inbox import InboxRange, RangeVote
@@ -45,6 +48,7 @@ from sequencer.replica.replica import Replica
 from sequencer.testing.conformance.handlers.replica_driver import CLOCK_ORIGIN_MS, ReplicaDriver
 from sequencer.testing.conformance.handlers.scripted_client import ScriptedClient
 from sequencer.testing.conformance.handlers.validator_steps import (
+    list_exceeded,
     make_first_hello,
     read_message,
 )
@@ -88,7 +92,7 @@ class _Driver(ReplicaDriver):
         self._admitted: defaultdict[Digest, set[int]] = defaultdict(set)
         self._alarm: str | None = None
         self._needed_state: Json = None
-        self._is_installing = False
+        self._is_installing, self._responses = False, 0
         self._client, self._keys, self._requests = ScriptedClient(), config.keys, 0
         self._boot(replace(config, keys=()) if given.get("late_keys") else config)
         for peer in sorted(
@@ -151,12 +155,15 @@ class _Driver(ReplicaDriver):
             case {"l1_changed": _}:
                 self._handle(events.L1FinalityViolated("the case changes a finalized L1 block"))
             case {"submit": items}:
-                self._requests += 1
-                self._handle(events.ItemsSubmitted(self._requests, tuple(map(from_hex, items))))
+                for _ in range(step.get("repeat", 1)):
+                    self._requests += 1
+                    self._handle(events.ItemsSubmitted(self._requests, tuple(map(from_hex, items))))
             case {"votes": votes}:
                 self._handle(
                     events.ExecutorVotesReceived(tuple(decode(from_hex(each), ExecutorVote, "votes") for each in votes))
                 )
+            case {"flood": flood}:
+                self._flood(flood)
             case {"add_keys": _}:
                 self._handle(events.KeysAdded(*self._keys))
             case {"restart": kind}:
@@ -167,6 +174,14 @@ class _Driver(ReplicaDriver):
                 self._handle(events.RollupStateFetched("the case offers no state" if state is None else state))
             case {"client": status} if response := self._client.set_status(status):
                 self._handle(response)
+
+    def _flood(self, flood: Json) -> None:
+        signer = Ed25519Signer(from_hex(flood["secret_key"]))
+        outputs = tuple((0, f"o{number:04}", 0) for number in range(flood["outputs"]))
+        for bundle, number in product(map(from_hex, flood["bundles"]), range(flood["count"])):
+            yes = VerdictAttestation(flood["rollup"], bundle, Verdict.YES, "", outputs, number.to_bytes(32))
+            signature = signer.sign(compute_attestation_signing_bytes(self._genesis.hash, yes))
+            self._handle(events.ExecutorVotesReceived((ExecutorVote(yes, flood["seat"], signature),)))
 
     def _connect(self, peer: int) -> None:
         self._peers.add(peer)
@@ -204,6 +219,8 @@ class _Driver(ReplicaDriver):
                 for checked in check_items(items, self._replica.engine.genesis.item_rules, verify_ed25519):
                     assert isinstance(checked, SignedBundle)
                     self._published.add(_describe_entry(checked.bundle))
+            case out.RespondToSubmission():
+                self._responses += 1
             case out.UpdateMembership(membership):
                 self._membership = membership
             case out.FetchRollupState(needed):
@@ -275,6 +292,8 @@ class _Driver(ReplicaDriver):
         head, epoch = replica.engine.header, replica.committee.epoch
         named = {
             "lane": sorted(f"{item[1]} {_hash(item)}" for item in items),
+            "exceeded": "exceeded" in observed and list_exceeded(replica.get_bounds(self._now)),
+            "responses": self._responses,
             "voting": (epoch, head.view + 1 if head.epoch == epoch else 1) in self._voted,
             "connections": [each.id for each in self._membership.validators],
         }
@@ -370,4 +389,4 @@ def _run_steps(given: Json) -> Json:
     return {"start": driver.step({}), "steps": [*filter(None, map(driver.step, given["steps"]))]}
 
 
-HANDLERS = {f"{area}_steps": _run_steps for area in ("executor", "member", "relay", "sync")}
+HANDLERS = {f"{area}_steps": _run_steps for area in ("executor", "flood", "member", "relay", "sync")}

@@ -4,6 +4,7 @@ from types import ModuleType
 
 from sequencer_spec.generators.case import Handler
 from sequencer_spec.generators.replication import (
+    bounds,
     catch_up,
     downloads,
     evidence,
@@ -28,4 +29,5 @@ HANDLERS = [
     _make_handler("member_steps", DESCRIPTION, members, evidence, restarts),
     _make_handler("relay_steps", DESCRIPTION, relays),
     _make_handler("executor_steps", DESCRIPTION + EXECUTOR_DESCRIPTION, executors, watchers, geth),
+    _make_handler("flood_steps", DESCRIPTION + EXECUTOR_DESCRIPTION, bounds),
 ]

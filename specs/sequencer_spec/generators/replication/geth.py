@@ -11,7 +11,7 @@ from sequencer_spec.generators.execution.scenario import fail, leg, op, put
 from sequencer_spec.generators.replication.rollups import OTHER, OWN, RollupScenario
 from sequencer_spec.generators.replication.scenario import Rows
 from sequencer_spec.generators.samples import bind, fill, make_transaction, sign_as_sender
-from sequencer_spec.types.attestation import RootAttestation, Verdict
+from sequencer_spec.types.attestation import RootAttestation, Verdict, VerdictAttestation
 from sequencer_spec.types.bundle import TimeWindow
 from sequencer_spec.types.primitives import Digest
 
@@ -21,7 +21,7 @@ VALID_UNTIL = 1_800_001_000
 
 def list_rows() -> Rows:
     """Yield the cases."""
-    for group in (_simulate, _seal, _recover):
+    for group in (_simulate, _seal, _recover, _lose_blocks, _forget_results, _limit_results, _build_many):
         yield from group()
 
 
@@ -161,3 +161,42 @@ def _recover() -> Rows:
             "A49.2",
             s.install_snapshot().expect(needs_state=[3, None]),
         )
+
+
+def _lose_blocks() -> Rows:
+    first = _wrap(s := _add_plain(_start("roots"), 0, b"a"), 1, b"a")
+    s.block().block(replace(s.predict(first), verdict=Verdict.YES, reason="")).step(restart="without_blocks")
+    s.deliver(*s.network.blocks, observe=[]).block().expect_published().is_negative = True
+    yield "A false YES freezes the rollup again after the node has lost its blocks", "A38.7 A12.2", s
+
+
+def _forget_results() -> Rows:
+    s = _start("verdict exceeded", max_pending_items_per_rollup=2, max_joint_bundles_per_rollup=1)
+    for nonce in range(17):
+        bundle = _wrap(s, nonce)
+        s.block().expect_verdicts(bundle).block(s.predict(bundle))
+    yield "An executor forgets its results and votes on decided bundles", "I11.1", s
+
+
+def _limit_results() -> Rows:
+    s = _start("exceeded", max_pending_items_per_rollup=24, max_joint_bundles_per_rollup=24)
+    deps = [s.add(fail(OTHER)) for _ in range(12)]
+    for number in range(24):
+        _wrap(s, 0, bytes([number]), deps=tuple(deps[number : number + 1]))
+    s.block()
+    known: list[VerdictAttestation] = []
+    for dep in deps:
+        known.append(s.predict(dep, OTHER, *known))
+        s.gossip(known[-1]).block()
+    yield "The results of simulations stay bounded while the predictions change 12 times", "I11.1", s
+
+
+def _build_many() -> Rows:
+    s = _start("roots")
+    for _ in range(8):
+        s.deliver(*(_add_plain(s, 0).extend() for _ in range(32)), observe=[]).block(_get_roots(s))
+    yield (
+        "An executor still signs roots after its client's block 256",
+        "A38.5",
+        s.block(b"item").expect_published("roots"),
+    )

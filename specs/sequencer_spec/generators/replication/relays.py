@@ -40,7 +40,7 @@ def _get_rank(subject: bytes, epoch: int = 0) -> int:
     return compute_rank(Includer(4, ME, epoch, 0), subject)
 
 
-def _add_ranked(s: RollupScenario, rank: int, *legs: Leg, **options: Any) -> Digest:
+def add_ranked(s: RollupScenario, rank: int, *legs: Leg, **options: Any) -> Digest:
     """Add a bundle on whose verdicts the node has this rank in epoch 0."""
 
     def has_rank(bundle: Digest) -> bool:
@@ -54,7 +54,7 @@ def _start(rank: int = 0, is_final: bool = True, **options: Any) -> tuple[Rollup
     s = RollupScenario("lane", **options)
     if not is_final:
         s.add(put(OWN))
-    bundle = _add_ranked(s, rank)
+    bundle = add_ranked(s, rank)
     return s, s.block().predict(bundle)
 
 
@@ -77,7 +77,7 @@ def _count_votes() -> Rows:
         yield f"A vote with {name} ends its message", "A14.15", s
 
     s = RollupScenario("lane")
-    _add_ranked(s, 0)
+    add_ranked(s, 0)
     yield (
         "Votes that arrive before their bundle count",
         "A14.9",
@@ -120,7 +120,7 @@ def _take_turns() -> Rows:
         )
 
     s = RollupScenario("lane")
-    bundle = _add_ranked(s, 3, within=7)
+    bundle = add_ranked(s, 3, within=7)
     yes = s.block().predict(bundle)
     yield (
         "The last rank adds a certificate 5 heights before the deadline",
@@ -175,7 +175,7 @@ def _take_turns() -> Rows:
 
     s, yes = _start(3)
     s.gossip(yes).extend(yes)
-    bundle = _add_ranked(s.install_snapshot().expect(height=2), 0)
+    bundle = add_ranked(s.install_snapshot().expect(height=2), 0)
     yes = s.block().predict(bundle)
     yield (
         "After a snapshot, a validator adds the certificates of new bundles",
@@ -187,7 +187,7 @@ def _take_turns() -> Rows:
     s.set_key(OWN, "new key")
     s.gossip(yes, *s.sign(roots[1], 1), HeartbeatAttestation(OTHER, 1)).skip(35).set_key(OTHER, "another key")
     s.skip(35)
-    bundle = _add_ranked(s, 2)
+    bundle = add_ranked(s, 2)
     yes = s.block().predict(bundle)
     yield (
         "Votes that have been of no use for 64 heights do not hinder later ones",

@@ -21,14 +21,14 @@ from sequencer_spec.generators.replication.scenario import (
 )
 from sequencer_spec.generators.samples import BOB, fill, make_leg, to_wire
 from sequencer_spec.hashing import ZERO_DIGEST
-from sequencer_spec.peer_messages import EpochChanges, Have
+from sequencer_spec.peer_messages import Batches, EpochChanges, Have
 from sequencer_spec.types.bundle import Operation
 from sequencer_spec.types.inbox import InboxBody
 
 
 def list_rows() -> Rows:
     """Yield the cases."""
-    for group in (_replay, _confirm_lane, _stop_signing, _add_keys, _change_committee):
+    for group in (_replay, _confirm_lane, _stop_signing, _add_keys, _change_committee, _outlast_members):
         yield from group()
 
 
@@ -285,3 +285,24 @@ def _change_committee() -> Rows:
     n = Network(epoch_ms=2_000)
     s = start_follower(n, "").respond(0, *n.grow(2)).receive(0, n.certify_height(2))
     yield "A full node drops the messages of members", "E6.1", s.expect(epoch=0)
+
+
+def _outlast_members() -> Rows:
+    n = Network(size=5, epoch_ms=1_000)
+    n.extend(n.make_item(make_leg(0, Operation("unbond", (2 * STAKE_UNIT,)))))
+    n.extend(n.make_item(sequence=1), b"item", lane=4)
+    n.extend()
+    s = start_member(n)
+    for height in (1, 2):
+        s.finalize(n.blocks[height - 1]).receive(1, n.certify_height(height))
+    s.step(restart=True).finalize(n.blocks[2]).step(restart=True)
+    yield "A validator replays the items of a lane that the next committee lacks", "R1", s.expect(height=3)
+
+    n = Network(epoch_ms=1_000)
+    first, second = n.extend(), n.extend(b"item")
+    s = start_member(n).receive(0, EpochChanges((n.end_epoch(0), n.end_epoch(1))))
+    s.finalize(first).finalize(*strip_batches([second]))
+    for peer in PEERS:
+        s.step(disconnect=peer)
+    s.wait(3_000).step(connect=0, merge=True).receive(0, Batches(0, second.batches))
+    yield "The fetch of an ended epoch's batch outlasts the loss of all peers", "E6", s.expect(height=2)

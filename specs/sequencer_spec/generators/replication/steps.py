@@ -6,6 +6,7 @@ import re
 from dataclasses import replace
 from functools import cache
 from hashlib import sha256
+from itertools import product
 from typing import Any
 
 from sequencer_spec import peer_messages as messages
@@ -14,6 +15,7 @@ from sequencer_spec.encoding import decode, encode
 from sequencer_spec.evidence import SignedDigest, compute_evidence_id
 from sequencer_spec.generators.case import Json, from_hex, to_hex
 from sequencer_spec.generators.consensus.steps import make_first_hello, read_message
+from sequencer_spec.item_checks import check_item
 from sequencer_spec.replication import epochs, events, inbox, state_sync
 from sequencer_spec.replication.node import Node, Settings
 from sequencer_spec.snapshots import MAX_INLINE_STATE_BYTES
@@ -22,6 +24,7 @@ from sequencer_spec.types.attestation import (
     ExecutorVote,
     HeartbeatAttestation,
     RootAttestation,
+    Verdict,
     VerdictAttestation,
 )
 from sequencer_spec.types.block import FinalizedBlock
@@ -30,6 +33,7 @@ from sequencer_spec.types.commitment import CommitmentCertificate, CommitmentVot
 from sequencer_spec.types.genesis import Genesis
 from sequencer_spec.types.inbox import RangeVote
 from sequencer_spec.types.l1 import L1Vote
+from sequencer_spec.types.outcome import Rejection
 from sequencer_spec.types.uploads import Announcement, Challenge, UploadContent
 
 DESCRIPTION = """
@@ -50,7 +54,11 @@ DESCRIPTION = """
     last block's finalization and then the headers.
     - {l1}: the node reads these finalized L1 blocks, each {first_index, previous_hash, entries} (B4).
     - {l1_changed}: the node sees a finalized L1 block change (B7).
-    - {submit}: a client submits these items. {votes}: one gossip message brings these encoded ExecutorVotes.
+    - {submit}: a client submits these items, in each of `repeat` requests if the step has that field.
+    - {votes}: one gossip message brings these encoded ExecutorVotes.
+    - {flood}: {rollup, seat, secret_key, bundles, count, outputs}. For each of the bundle ids and each i below `count`,
+    a gossip message brings the seat's YES whose assumption is i as 32 big-endian bytes. It has `outputs` outputs, of
+    leg 0 and with the amount 0, which are named o0000, o0001 and so on.
     - {add_keys}: the operator provides the keys of a node with `late_keys` (K2).
     - {restart}: the node restarts, and the same peers connect but send no HELLO. If the value is `without_blocks`, the
     node has lost everything but its vote log, and does not notice that at startup. With `without_keys`, it starts as
@@ -75,6 +83,8 @@ DESCRIPTION = """
     The following fields appear only if `observe` names them. HASH is the first 8 bytes of SHA-256, in hex.
     - `lane`: "KIND HASH" for each item in the node's batches that it has sent for the first time, sorted. A certificate
     has the first votes that reached its threshold, and an accusation the first evidence.
+    - `exceeded`: the tables that are larger than their bounds (I11).
+    - `responses`: the number of submission requests that the node has answered since the case began (O5).
     - `voting`: whether the node has sent a vote in the view after that of its last block or base header.
     - `connections`: the ascending ids of the validators that it must stay connected to, including its own (E6).
     """
@@ -130,6 +140,7 @@ class Run:
         genesis, self._settings = _decode(given["genesis"], Genesis), _read_settings(given)
         settings = replace(self._settings, secret_key=b"") if given.get("late_keys") else self._settings
         self.node = Node(genesis, settings, genesis.time_ms + given["start_ms"])
+        self._requests = 0
         self._observed, self._reported_items, self._reported_evidence = given["observe"], 0, 0
         for peer in sorted(set(range(genesis.committee.size)) - {given.get("validator"), *given.get("offline", ())}):
             events.connect(self.node, peer)
@@ -153,6 +164,7 @@ class Run:
         self._apply_local_events(step)
         if "from" not in step:
             events.advance(node)
+        node.deferred = node.deferred if step.get("merge") else None
         events.wait(node, step.get("wait", 0))
         return None if step.get("merge") else result | self._report(step.get("observe", self._observed))
 
@@ -161,12 +173,23 @@ class Run:
         for block in step.get("l1", ()):
             entries = [*map(from_hex, block["entries"])]
             inbox.read_entries(node, block["first_index"], from_hex(block["previous_hash"]), entries)
-        node.submitted += map(from_hex, step.get("submit", ()))
         match step:
+            case {"submit": items}:
+                self._requests += step.get("repeat", 1)
+                genesis = node.ledger.state.genesis
+                node.submitted += (
+                    each for each in map(from_hex, items) if not isinstance(check_item(each, genesis), Rejection)
+                )
             case {"l1_changed": _}:
                 inbox.stop_bridge(node)
             case {"votes": votes}:
                 node.pool.add_votes(node.ledger.state, [_decode(vote, ExecutorVote) for vote in votes])
+            case {"flood": flood}:
+                seat = Seat(flood["rollup"], flood["seat"], from_hex(flood["secret_key"]))
+                outputs = tuple((0, f"o{number:04}", 0) for number in range(flood["outputs"]))
+                for bundle, number in product(map(from_hex, flood["bundles"]), range(flood["count"])):
+                    yes = VerdictAttestation(seat.rollup, bundle, Verdict.YES, "", outputs, number.to_bytes(32))
+                    node.pool.add_votes(node.ledger.state, [seat.sign(node.genesis.hash, yes)])
             case {"add_keys": _}:
                 events.add_keys(node, self._settings)
             case {"restart": kind}:
@@ -197,6 +220,8 @@ class Run:
         }
         named = {
             "lane": sorted(describe_item(item) for _, item in node.lane[self._reported_items :]),
+            "exceeded": [],
+            "responses": self._requests,
             "voting": node.may_sign and not node.is_paused,
             "connections": "connections" in observed and epochs.list_connections(node),
         }

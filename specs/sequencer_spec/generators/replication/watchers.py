@@ -22,7 +22,7 @@ DEPOSIT = 5_000_000
 
 def list_rows() -> Rows:
     """Yield the cases."""
-    for group in (_assert, _challenge, _bid):
+    for group in (_assert, _challenge, _bid, _skip_steps):
         yield from group()
 
 
@@ -178,3 +178,12 @@ def _bid() -> Rows:
     _raise_price(s)
     _raise_price(s)
     yield "The bid for an assertion does not grow", "W13.4", s.idle(2).expect_published()
+
+
+def _skip_steps() -> Rows:
+    s = RollupScenario("verdict", OPTIMISTIC)
+    s.add(put(OWN), within=0)
+    for _ in range(3):
+        s.extend()
+    bundle = s.install_snapshot().send_state().add(put(OWN))
+    yield "An executor votes after a snapshot that skips unasserted steps", "A49.2", s.block().expect_verdicts(bundle)

@@ -1,0 +1,148 @@
+"""Cases that fill the tables of attestation and replication (ordering.md, "Bounds")."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from sequencer_spec.generators.case import to_hex
+from sequencer_spec.generators.consensus.steps import make_first_hello
+from sequencer_spec.generators.execution.scenario import leg, op, put
+from sequencer_spec.generators.replication.members import send_shares
+from sequencer_spec.generators.replication.network import PEERS, Network
+from sequencer_spec.generators.replication.relays import add_ranked
+from sequencer_spec.generators.replication.rollups import ALPHA, OWN, STEP_MS, RollupScenario
+from sequencer_spec.generators.replication.scenario import Rows, Scenario, start_follower, start_member
+from sequencer_spec.generators.samples import BOB, fill, get_seed, to_wire
+from sequencer_spec.peer_messages import BlockShares, DecryptionShares, GetEpochChanges, SyncResponse
+from sequencer_spec.types.attestation import HeartbeatAttestation
+from sequencer_spec.types.encryption import ValidatorShares
+from sequencer_spec.types.primitives import Digest
+
+RULE = "I11.1"
+
+
+def list_rows() -> Rows:
+    """Yield the cases."""
+    for group in (
+        _evict_votes,
+        _evict_outputs,
+        _hold_votes,
+        _verify_votes,
+        _submit,
+        _certify,
+        _hold_shares,
+        _sync_shares,
+        _defer,
+    ):
+        yield from group()
+
+
+def _flood(s: RollupScenario, bundles: Sequence[Digest], count: int, outputs: int = 0) -> RollupScenario:
+    """Deliver `count` votes of seat 1 on each bundle."""
+    seat = {"rollup": OWN, "seat": 1, "secret_key": to_hex(get_seed("own-b"))}
+    return s.step(flood=seat | {"bundles": [*map(to_hex, bundles)], "count": count, "outputs": outputs}, wait=STEP_MS)
+
+
+def _evict_votes() -> Rows:
+    for count, outcome in ((7, "counts"), (8, "is forgotten")):
+        s = RollupScenario("lane exceeded")
+        parent, bundle = s.add(put(OWN)), add_ranked(s, 0)
+        one, two = s.sign(yes := s.block().predict(bundle))
+        _flood(s.gossip(one), [bundle], count).gossip(two).block(s.predict(parent))
+        s.expect_lane(*[s.certify(yes)] * (count == 7))
+        yield f"A vote {outcome} after {count} others of its executor on the bundle", RULE, s
+
+
+def _evict_outputs() -> Rows:
+    s = RollupScenario("lane exceeded")
+    kept, evicted = add_ranked(s, 0, put(OWN, "kv/a")), add_ranked(s, 0)
+    others = [s.add(put(OWN)) for _ in range(9)]
+    first, second = s.block().predict(kept), s.predict(evicted)
+    s.gossip(HeartbeatAttestation(OWN, 1), *s.sign(first, 1), *s.sign(second, 1))
+    _flood(s, others[:8], 8, 1_024).gossip(*s.sign(first, 2)).expect_lane(s.certify(first)).block(first)
+    _flood(s, others[8:], 1, 1).gossip(*s.sign(second, 2)).block().expect_lane()
+    s.gossip(second).expect_lane(s.certify(second))
+    yield "An executor's oldest votes are forgotten once it has more than 65,536 outputs", RULE, s
+
+
+def _hold_votes() -> Rows:
+    s = RollupScenario("lane exceeded")
+    bundle, block = add_ranked(s, 0), s.extend()
+    yes = s.predict(bundle)
+    _flood(s, [*map(fill, range(16))], 1, 1_023).gossip(yes).deliver(block).expect_lane()
+    s.gossip(*s.sign(yes, 1)).expect_lane(s.certify(yes))
+    yield "A seat that has filled the room for early votes loses its next one, but another seat does not", RULE, s
+
+
+def _verify_votes() -> Rows:
+    s = RollupScenario("lane exceeded")
+    bundle, others = add_ranked(s, 0), [s.add(put(OWN)) for _ in range(128)]
+    yes = s.block().predict(bundle)
+    _flood(s, others, 16).block().gossip(yes).expect_lane(s.certify(yes))
+    yield "After 2,048 votes of an executor, the next block lets its votes count again", "A14.9", s
+
+
+def _submit() -> Rows:
+    n = Network()
+    item = n.make_item()
+    s = start_member(n, "lane responses exceeded").step(submit=[to_hex(item[:-64] + bytes(64))], repeat=2_048, wait=200)
+    s.expect(responses=2_048, lane=[]).step(submit=[to_hex(item)], wait=200).expect_lane(item)
+    yield "Forged submissions get their responses and leave the admission window free", "O5 O6", s
+
+
+def _certify() -> Rows:
+    n = Network()
+    n.grow(65)
+    votes, certificates = start_member(n, "exceeded"), start_member(n, "exceeded")
+    for height in range(1, 66):
+        votes.receive(0, n.vote(0, height), merge=height < 65)
+        certificates.receive(0, n.certify_height(height), merge=height < 65)
+    yield "A signer's commitment votes for 65 heights are not all held", RULE, votes
+    yield "The certificates of 65 unexecuted heights are not all held", RULE, certificates
+
+
+def _hold_shares() -> Rows:
+    n = Network()
+    block = n.extend_encrypted()
+    for subject, sizes, height in (
+        ("63 messages", [97] * 63, 1),
+        ("64 messages", [97] * 64, 0),
+        ("256 KiB", [8_192] * 32, 0),
+    ):
+        s = start_member(n, "exceeded")
+        for later, size in enumerate(sizes, 2):
+            s.receive(0, DecryptionShares(0, later, bytes(size)), merge=True)
+        send_shares(s, n, 1, 0, 1).finalize(block).expect(height=height)
+        send_shares(s, n, 1, 0).expect(height=1)
+        yield f"Early shares are {'held' if height else 'dropped'} after {subject} from their sender", RULE, s
+
+
+def _sync_shares() -> Rows:
+    n = Network()
+    s = start_follower(n, "exceeded").respond(0, n.extend()).wait(500)
+    for height in range(1, 67):
+        response = SyncResponse((), None, 1, 1, None, BlockShares(height, (ValidatorShares(0, bytes(97)),)))
+        s.receive(s.node.block_sync.last, response, wait=500, merge=height < 66)
+    yield "Synced shares are held for at most 64 heights", RULE, s
+
+
+def _defer() -> Rows:
+    n, request = Network(retain_heights=4), GetEpochChanges(0)
+    n.grow(4)
+    offer, chunk = n.take_snapshot()
+
+    def install() -> Scenario:
+        s = start_member(n, "epoch_changes").reveal_history().hello((0, 1), finalized_height=4)
+        return s.receive(PEERS, offer).receive(0, chunk, merge=True)
+
+    s = install().receive([0] * 1_023 + [1, 2], request).expect("epoch_changes to 0 1")
+    yield "Only 1,024 messages wait while a snapshot is being persisted", RULE, s
+    s = install().receive([0] * 1_025, make_first_hello(n.genesis), merge=True).receive(1, request).expect()
+    yield "Repeated HELLOs count among the messages that wait for a snapshot", RULE, s
+
+    s = RollupScenario("epoch_changes")
+    s.add(leg(ALPHA, op("send", OWN, "usd", BOB, 1)), within=0)
+    s.extend()
+    s.install_snapshot().step(rollup_state=to_wire(sorted(s.state.states[OWN].items())), merge=True)
+    s.receive([0] * 1_023 + [1, 2], request).expect("epoch_changes to 0 1")
+    yield "Only 1,024 messages wait while an executor's snapshot is being persisted", RULE, s
