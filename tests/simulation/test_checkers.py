@@ -9,7 +9,13 @@ from sequencer.protocol.chain.batch import encode_payload
 from sequencer.protocol.chain.block import BlockHeader, FinalizedBlock
 from sequencer.protocol.chain.commitment import CommitmentCertificate
 from sequencer.protocol.chain.vote import Certificate, Vote, VoteKind
-from sequencer.protocol.host.effects import PersistVote, RespondToSubmission, SubmissionResult, SubmissionStatus
+from sequencer.protocol.host.effects import (
+    BanPeer,
+    PersistVote,
+    RespondToSubmission,
+    SubmissionResult,
+    SubmissionStatus,
+)
 from sequencer.protocol.host.peer_messages import PROTOCOL_VERSION, Have, HaveEntry, Hello
 from sequencer.protocol.host.recovery import RecordKind, VoteRecord
 from sequencer.protocol.items.bundle import Bundle
@@ -451,7 +457,7 @@ def test_C2_repeated_forgery_is_reported_unless_it_caused_a_ban() -> None:
     harness.history.faulty.add(3)
     bans = BanChecker(harness.epoch)
     harness.observers.add(bans)
-    harness.observers.on_banned(harness.nodes[0], 3, "for something else")
+    harness.observers.on_handled(harness.nodes[0], None, (BanPeer(3, "for something else"),))
     for view in range(MAX_FORGED):
         bans.check_end()
         assert harness.rules == []
@@ -459,6 +465,6 @@ def test_C2_repeated_forgery_is_reported_unless_it_caused_a_ban() -> None:
         harness.observers.on_received(harness.nodes[0], 3, forged)
     bans.check_end()
     assert harness.rules == ["C2"]
-    harness.observers.on_banned(harness.nodes[0], 3, "for the certificate")
+    harness.observers.on_handled(harness.nodes[0], None, (BanPeer(3, "for the certificate"),))
     bans.check_end()
     assert harness.rules == ["C2"]

@@ -10,6 +10,8 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from sequencer.protocol.chain.vote import Certificate
+from sequencer.protocol.host.effects import BanPeer, Effect
+from sequencer.protocol.host.events import Event
 from sequencer.protocol.host.peer_messages import PeerMessage
 from sequencer.protocol.host.recovery import RecordKind, VoteRecord
 from sequencer.replica.sync.peer_rotation import ROTATION_INTERVAL_MS
@@ -149,8 +151,8 @@ class BanChecker(Observer):
         self._history = history
         self._forged: Counter[int] = Counter()
         """The number of invalid certificates received from each sender."""
-        self._newest: tuple[int, int, int] | None = None
-        """The receiver, sender and arrival time of the latest invalid certificate."""
+        self._forger: int | None = None
+        """The sender of the invalid certificate that is being handled."""
         self._banned: set[int] = set()
 
     def on_received(self, node: SimulatedNode, peer: int, message: PeerMessage) -> None:
@@ -158,12 +160,13 @@ class BanChecker(Observer):
             return
         if not self._history.is_valid_certificate(message):
             self._forged[peer] += 1
-            self._newest = (node.index, peer, self._history.now_us)
+            self._forger = peer
 
-    def on_banned(self, node: SimulatedNode, peer: int, reason: str) -> None:
-        """Count a ban only if it immediately follows an invalid certificate."""
-        if self._newest == (node.index, peer, self._history.now_us):
-            self._banned.add(peer)
+    def on_handled(self, node: SimulatedNode, event: Event | None, effects: tuple[Effect, ...]) -> None:
+        """Count a ban when the replica decides it, because a disk sync in progress delays the effect."""
+        forger, self._forger = self._forger, None
+        if forger is not None and any(isinstance(effect, BanPeer) for effect in effects):
+            self._banned.add(forger)
 
     def check_end(self) -> None:
         """Report repeat offenders that were never banned."""
