@@ -39,6 +39,18 @@ def _follow(context: LegContext, arguments: tuple[Any, ...]) -> None:
     context.set(f"kv/{context.get_amount(arguments[0])}", 1)
 
 
+def _scan(context: LegContext, arguments: tuple[Any, ...]) -> None:
+    prefix, count = arguments
+    for index in range(count):
+        context.get(f"{prefix}{index}")
+
+
+def _move(context: LegContext, arguments: tuple[Any, ...]) -> None:
+    source, target = arguments
+    context.set(target, context.get_amount(source))
+    context.set(source, 0)
+
+
 _OPERATIONS = {
     "crash": _crash,
     "refuse": _refuse,
@@ -47,7 +59,9 @@ _OPERATIONS = {
     "output": _output,
     "total": _total,
     "follow": _follow,
+    "scan": _scan,
+    "move": _move,
 }
 PROBE = VMDefinition(
-    operations={**BUILTIN_VMS["transfer"].operations, **_OPERATIONS}, dynamic_operations=("write", "pad")
+    operations={**BUILTIN_VMS["transfer"].operations, **_OPERATIONS}, dynamic_operations=("write", "pad", "move")
 )

@@ -9,10 +9,11 @@ from collections.abc import Iterator
 from typing import Any, TypeAlias
 
 from sequencer_spec.execution.rollup_table import RollupTable
-from sequencer_spec.execution.vm import OPERATIONS, LegView, Revert, check_arguments
+from sequencer_spec.execution.vm import OPERATIONS, LegView, Revert, check_arguments, is_key
 from sequencer_spec.types.bundle import AccessMode, AtLeast, Bundle, Equals, InRange, Leg, NonceIs, OutputReference
 from sequencer_spec.types.primitives import RollupId
 
+MAX_IMPLIED_KEYS = 256
 Access: TypeAlias = dict[str, bool] | None
 """Maps each key to whether it is written. None means write access to the whole rollup."""
 
@@ -40,6 +41,10 @@ def find_implied_access(leg: Leg, rollups: RollupTable) -> tuple[tuple[str, Acce
             return None
         if plugin is not None and operation.name in plugin.implied_keys:
             keys += plugin.implied_keys[operation.name](*operation.arguments)
+    if plugin is not None:
+        if len(dict(keys)) > MAX_IMPLIED_KEYS:
+            return None
+        keys = [(key, mode) for key, mode in keys if is_key(key)]
     written = {key for key, mode in keys if mode is AccessMode.WRITE}
     return tuple({key: AccessMode.WRITE if key in written else AccessMode.READ for key, _ in keys}.items())
 

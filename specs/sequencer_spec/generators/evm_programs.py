@@ -15,6 +15,7 @@ from sequencer_spec.execution.evm.transactions import CodeResult
 from sequencer_spec.execution.security.steps import WITHDRAWAL_TOPIC
 
 MARKER_CONTRACT = b"\xc0\xde" * 10
+EMPTY_ACCOUNT = b"\x9e" * 20
 MARKER_BYTES = 32
 HEADER_BYTES = 72
 """The chain id, the sender and the target that precede the calldata of a crossing (A45)."""
@@ -47,9 +48,9 @@ WITHDRAWAL_PROGRAM = bytes.fromhex(
 """The code of `Withdrawals` on a secured rollup, where only the log matters (W9). Its calldata is the payee."""
 
 
-def encode_crossing(chain_id: int, data: bytes) -> bytes:
-    """Return the calldata with which the relay calls the marker contract of another chain."""
-    return chain_id.to_bytes(32) + bytes(20) + MARKER_CONTRACT + data
+def encode_crossing(chain_id: int, data: bytes, target: bytes = MARKER_CONTRACT) -> bytes:
+    """Return the calldata with which the relay calls the marker contract or the empty account of another chain."""
+    return chain_id.to_bytes(32) + bytes(20) + target + data
 
 
 def encode_send(source_chain_id: int, message: Message) -> bytes:
@@ -90,6 +91,8 @@ def _run_relay(evm: EvmRollup, leg: Transaction, gas: int) -> CodeResult:
     chain_id, data = int.from_bytes(leg.data[:32]), leg.data[HEADER_BYTES:]
     if chain_id not in evm.call_group:
         failure, spent = "REVERT", spent + 4
+    elif leg.data[HEADER_BYTES - 20 : HEADER_BYTES] == EMPTY_ACCOUNT and not leg.value:
+        return CodeResult("", spent + FIRST_WRITE_GAS + COLD_GAS + 19)
     elif forwarded < FIRST_WRITE_GAS + 2 * COLD_GAS:
         failure, spent = "HALT", spent + forwarded
     else:

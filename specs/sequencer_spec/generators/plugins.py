@@ -16,6 +16,8 @@ PLUGIN_DESCRIPTION = """
     - `output(prefix, count)` outputs 1 under the prefix followed by each decimal number below the count.
     - `total(amount, ...)` outputs their sum minus 1 as `value`, even if that is not a u64.
     - `follow(key)` reads an amount n and writes 1 to kv/<n>. It implies reading the key and writing kv/1.
+    - `scan(prefix, count)` reads the prefix followed by each decimal number below the count, and implies these reads.
+    - `move(source, target)` writes the amount of one key to another and deletes it. The VM cannot determine its keys.
     """
 
 
@@ -48,6 +50,20 @@ def _follow(view: LegView, key: str) -> None:
     view.write(f"kv/{view.amount(key)}", 1)
 
 
+def _list_scanned(prefix: str, count: int) -> list[tuple[str, AccessMode]]:
+    return [(f"{prefix}{index}", AccessMode.READ) for index in range(count)]
+
+
+def _scan(view: LegView, prefix: str, count: int) -> None:
+    for key, _ in _list_scanned(prefix, count):
+        view.read(key)
+
+
+def _move(view: LegView, source: str, target: str) -> None:
+    view.write(target, view.amount(source))
+    view.write(source, 0)
+
+
 PLUGIN_VMS = {
     "probe": PluginVm(
         "transfer",
@@ -59,9 +75,14 @@ PLUGIN_VMS = {
             "output": _output,
             "total": _total,
             "follow": _follow,
+            "scan": _scan,
+            "move": _move,
         },
-        implied_keys={"follow": lambda key: [(key, AccessMode.READ), ("kv/1", AccessMode.WRITE)]},
-        dynamic_operations=("write", "pad"),
+        implied_keys={
+            "follow": lambda key: [(key, AccessMode.READ), ("kv/1", AccessMode.WRITE)],
+            "scan": _list_scanned,
+        },
+        dynamic_operations=("write", "pad", "move"),
     ),
     "private": PluginVm("transfer"),  # Only the executors of its rollup have it.
 }

@@ -11,7 +11,7 @@ from eth_hash.auto import keccak
 
 from sequencer_spec.encoding import U64_MAX, decode, encode
 from sequencer_spec.evm_blocks import decode_header
-from sequencer_spec.evm_mailbox import MAILBOX_ADDRESS
+from sequencer_spec.evm_mailbox import MAILBOX_ADDRESS, Log
 from sequencer_spec.execution.claims import GWEI, WITHDRAWALS_ADDRESS
 from sequencer_spec.execution.evm.rollup import Account, make_evm_rollup
 from sequencer_spec.execution.evm.transactions import CodeResult, RunCode
@@ -29,11 +29,12 @@ from sequencer_spec.generators.execution.scenario import leg, op, ref
 from sequencer_spec.generators.execution.security.network import make_secured_genesis
 from sequencer_spec.generators.execution.wrappers import REMOTE, make_plain_leg
 from sequencer_spec.generators.inbox import add_l1
+from sequencer_spec.generators.plugins import PLUGIN_DESCRIPTION, PLUGIN_VMS
 from sequencer_spec.generators.samples import ALICE, ALPHA, BOB, EXTERNAL, to_wire
 from sequencer_spec.hashing import ZERO_DIGEST, Tag
 from sequencer_spec.state_tree import get_digit, list_preimages
 from sequencer_spec.types.bundle import Condition, HeightWindow, Leg, NonceIs, Operation
-from sequencer_spec.types.genesis import EVM_VM, Genesis, Security
+from sequencer_spec.types.genesis import EVM_VM, Genesis, Plugin, Security
 from sequencer_spec.types.primitives import RollupId
 from sequencer_spec.types.steps import Step
 
@@ -47,7 +48,10 @@ _STATE: State = {balance(ALICE): 100, balance(ALICE, "eth"): 10**7, **{f"kv/{ind
 def _run(tree: PartialTree, step: Step, rollup: RollupId, genesis: Genesis, run_code: RunCode) -> StepRun:
     if genesis.get_rollup(rollup).vm == EVM_VM:
         return run_evm_step(tree, step, rollup, genesis, run_code)
-    return run_step(tree, step, rollup, RollupTable.from_genesis(genesis))
+    table = RollupTable.from_genesis(genesis)
+    if plugin := PLUGIN_VMS.get(table.vms[rollup]):
+        table = replace(table, vms={**table.vms, rollup: plugin.base}, plugins={rollup: plugin})
+    return run_step(tree, step, rollup, table)
 
 
 @samples.report_validity
@@ -268,10 +272,18 @@ def _list_evm_cases() -> Iterator[Case]:
     def withdraw(wei: int) -> Step:
         return transact(to=WITHDRAWALS_ADDRESS, value=wei, data=_PAYEE.rjust(32, b"\0"))
 
-    def make(name: str, rules: str, step: Step, changes: State, expect: str, is_complete: bool = True) -> Case:
+    def make(
+        name: str,
+        rules: str,
+        step: Step,
+        changes: State,
+        expect: str,
+        is_complete: bool = True,
+        run: RunCode = run_program,
+    ) -> Case:
         results: dict[bytes, CodeResult] = {}
         tree = PartialTree.from_state(state | changes)
-        _run(tree, step, REMOTE, genesis, record_results(results, run_program))
+        _run(tree, step, REMOTE, genesis, record_results(results, run))
         return _make_case(
             name,
             rules,
@@ -335,6 +347,40 @@ def _list_evm_cases() -> Iterator[Case]:
         yield make(f"A log of the withdrawal contract with {name}", "W9.5", step, logger, expect)
     yield make("A witness of a transaction without its last node is invalid", "W9.2", transact(), {}, "invalid", False)
 
+    def make_logging(subject: str, expect: str, topic_count: int = 3, size: int = 32, copies: int = 1) -> Case:
+        topics = (WITHDRAWAL_TOPIC, *[_PAYEE.rjust(32, b"\0")] * (topic_count - 1))
+        log = Log(WITHDRAWALS_ADDRESS, topics, (10**6 * GWEI).to_bytes(size))
+        code = bytes.fromhex("36 5f 5f 37")  # calldatacopy(0, 0, calldatasize())
+        pushes = b"".join(b"\x7f" + topic for topic in reversed(topics))
+        code += copies * (pushes + bytes([0x36, 0x5F, 0xA0 + topic_count]))  # log(0, calldatasize(), *topics)
+        gas = 9 + 6 * (size // 32) + copies * (379 + 378 * topic_count + 8 * size)
+        result = CodeResult("", gas, logs={chain_id: (log,) * copies})
+        account = Account(1, 0, keccak(code)).to_bytes()
+        changes: State = {f"a/{WITHDRAWALS_ADDRESS.hex()}": account, f"c/{keccak(code).hex()}/0": code}
+        step = transact(to=WITHDRAWALS_ADDRESS, data=log.data)
+        return make(
+            f"A false withdrawal contract that logs {subject}", "W9.5", step, changes, expect, run=lambda *_: result
+        )
+
+    yield make_logging("one withdrawal makes a transfer", "")
+    yield make_logging("two withdrawals makes the step void", "TOO_MANY_TRANSFERS", copies=2)
+    yield make_logging("four topics makes the step void", "VM_ERROR", topic_count=4)
+    yield make_logging("an amount of two words makes the step void", "VM_ERROR", size=64)
+
+
+def _list_plugin_cases() -> Iterator[Case]:
+    probe = replace(_SECURED, vm="probe", plugin=Plugin("1", has_balances=True))
+    without_l1 = replace(_WITHOUT_L1, rollups=(_WITHOUT_L1.rollups[0], probe))
+    with_l1, funds, total = add_l1(without_l1), balance(ALICE, "eth"), f"withdrawn/{'ab' * 20}"
+    for name, operation, expect, genesis in (
+        ("is a transfer of operation 0", op("move", funds, total), "", with_l1),
+        ("without an L1 is void", op("move", funds, total), "NO_BRIDGE", without_l1),
+        ("to a payee in upper case is void", op("move", funds, f"withdrawn/{'AB' * 20}"), "VM_ERROR", with_l1),
+        ("of bytes is void", op("write", total, b"1"), "VM_ERROR", with_l1),
+    ):
+        step, nodes = _make_step(_on_secured(op("read", "kv/0"), operation)), list_preimages({funds: 10**7})
+        yield _make_case(f"A plug-in's own withdrawal {name}", "W9.5", step, nodes, expect, genesis)
+
 
 HANDLERS = [
     Handler(
@@ -343,7 +389,8 @@ HANDLERS = [
         step (encoded), witness (preimages), filler}. The witness also has filler.count preimages of filler.length zero
         bytes. Output: {valid: false} if the witness is invalid, or {valid: true, result (encoded), reason (empty unless
         the step is void), load, loaded (the distinct digests of the loaded nodes, sorted)}."""
-        + CODE_DESCRIPTION,
+        + CODE_DESCRIPTION
+        + PLUGIN_DESCRIPTION,
         _replay,
         lambda: [
             *_list_result_cases(),
@@ -351,6 +398,7 @@ HANDLERS = [
             *_list_witness_cases(),
             *_list_limit_cases(),
             *_list_evm_cases(),
+            *_list_plugin_cases(),
         ],
     )
 ]

@@ -31,18 +31,20 @@ WORK_PER_STEP = 4
 _VMS = {**BUILTIN_VMS, "probe": PROBE}
 
 
-class _LacksSharesError(Exception):
-    """The block's decryption shares do not suffice."""
+class _WaitingError(Exception):
+    """The block's decryption shares do not suffice, or it needs a value of an upstream."""
 
 
 def finish_block(engine: ExecutionEngine, shares: Sequence[str], work_per_step: int) -> ExecutedBlock:
     """Execute the block that has begun, given the `shares` of a case."""
     while not engine.step(work_per_step):
+        if engine.missing is not None:
+            raise _WaitingError
         if (pending := engine.decryption_round) is not None and not pending.is_complete:
             for each in _read_shares(shares):
                 pending.add(each)
             if not pending.is_complete:
-                raise _LacksSharesError
+                raise _WaitingError
     return engine.finish()
 
 
@@ -89,7 +91,12 @@ class Chain:
         self.engine.begin(header, checked)
         plaintexts = self.engine.plaintexts  # Execution fills this list.
         if block.get("restart"):  # A restarted node replays its stored blocks in this way.
-            executed = self.engine.complete(_read_shares(block.get("shares", ())))
+            try:
+                executed = self.engine.complete(_read_shares(block.get("shares", ())))
+            except LocalError as error:
+                if self.engine.missing is None:
+                    raise
+                raise _WaitingError from error
         else:
             executed = finish_block(self.engine, block.get("shares", ()), WORK_PER_STEP)
         self.blocks[height] = executed
@@ -144,7 +151,7 @@ def run_until(chain: Chain, block: Json) -> Json:
         chain.restart(chain.genesis.header)
     try:
         executed.append(chain.execute(block))
-    except _LacksSharesError:
+    except _WaitingError:
         return {"height": block["height"], "waiting": True}
     decisions = [(each.header.height, decision) for each in executed for decision in each.decisions]
     committed = [chain.bundles.get(each.item_id) for _, each in decisions if each.status is Status.COMMIT]

@@ -10,6 +10,7 @@ from sequencer.protocol.codec import decode, encode
 from sequencer.protocol.items.steps import Step
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.protocol.state.witness import PartialTree
+from sequencer.testing.conformance.probe_vm import PROBE
 from sequencer.testing.conformance.vectors import Json, from_hex
 from sequencer.vm.evm.execution import run_to_end
 from sequencer.vm.interface import LegFailure
@@ -23,7 +24,7 @@ def _replay(given: Json) -> Json:
     witness = [from_hex(each) for each in given["witness"]] + [bytes(given["filler"]["length"])] * given["filler"][
         "count"
     ]
-    vm = make_vm_factory(BUILTIN_VMS[rollup.vm], rollup, genesis)(StateTree())
+    vm = make_vm_factory({**BUILTIN_VMS, "probe": PROBE}[rollup.vm], rollup, genesis)(StateTree())
     assert isinstance(vm, StepVM)
     if (result := run_to_end(replay_step(vm, root, witness, step))) is None:
         return {"valid": False}

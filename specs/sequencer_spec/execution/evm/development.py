@@ -46,6 +46,12 @@ def get_settings(state: ChainState) -> Settings:
     return decode(stored, Settings) if isinstance(stored, bytes) else Settings()
 
 
+def start_pinned_clock(state: ChainState) -> None:
+    """At the start of height 1, set the clock to the time of the latest pin if there is one (A56)."""
+    if state.height == 1 and state.genesis.pins:
+        state.development[SETTINGS_KEY] = encode(Settings(Clock(get_head_time(state), state.block.time_ms)))
+
+
 def read_clock(state: ChainState, settings: Settings) -> int:
     """Return the clock's time in milliseconds, which is the sequencer's until a control moves it (A43)."""
     value_ms, set_ms, is_stopped = settings.clock
@@ -193,7 +199,8 @@ def reset(state: ChainState, settings: Settings) -> Settings:
     for rollup, evm in state.evms.items():
         first = make_evm_rollup(state.genesis.get_rollup(rollup), state.genesis)
         write_without_quota(state, rollup, find_writes(evm.state, first.state))
-    clock = Clock(state.block.time_ms if settings.step is None else get_head_time(state), state.block.time_ms)
+    is_real_time = settings.step is None and not state.genesis.pins  # A56
+    clock = Clock(state.block.time_ms if is_real_time else get_head_time(state), state.block.time_ms)
     return settings._replace(clock=clock, restores=settings.restores + 1, resets=settings.resets + 1)
 
 

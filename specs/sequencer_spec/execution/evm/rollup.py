@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
 import rlp
 from eth_hash.auto import keccak
 
-from sequencer_spec.encoding import DecodeError, decode
+from sequencer_spec.encoding import DecodeError, decode, require
 from sequencer_spec.ethereum import MIN_BASE_FEE
 from sequencer_spec.evm_blocks import (
     Header,
@@ -57,6 +58,8 @@ class EvmRollup:
     """Whether this is an embedded rollup of a development network."""
     default_gas_limit: int = 0
     """What the current parameters give an embedded rollup. An external one keeps the limit of its block 0."""
+    is_awaited: Callable[[str], bool] | None = None
+    """Whether the node waits for the upstream's value of a key. Reading one raises `InvalidError` (A56)."""
 
     @property
     def settings(self) -> ChainSettings:
@@ -91,6 +94,8 @@ class EvmRollup:
 
     def read(self, key: str) -> bytes:
         value = self.state.get(key)
+        if value is None and self.is_awaited is not None:
+            require(not self.is_awaited(key), "a block needs the upstream's values")
         return value if isinstance(value, bytes) else b""
 
     def get_account(self, address: bytes) -> Account:

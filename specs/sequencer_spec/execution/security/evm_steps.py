@@ -66,6 +66,8 @@ def run_evm_step(tree: PartialTree, step: Step, rollup: RollupId, genesis: Genes
         transfers = list(list_logged_transfers(step.bundle, 0, receipt.logs if genesis.l1 else ()))
     except InvalidError:
         return make_void(step, rollup, "VM_ERROR")
+    if len(transfers) > 1:
+        return make_void(step, rollup, "TOO_MANY_TRANSFERS")
     return make_applied(step, rollup, tree.root, transfers, evm.state)
 
 

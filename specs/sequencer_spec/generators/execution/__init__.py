@@ -29,6 +29,7 @@ from sequencer_spec.generators.execution import (
 from sequencer_spec.generators.execution.run import (
     DESCRIPTION,
     EXECUTOR_DESCRIPTION,
+    FORK_DESCRIPTION,
     SHARES_DESCRIPTION,
     UPGRADE_DESCRIPTION,
     run_blocks,
@@ -106,7 +107,7 @@ HANDLERS = [
     ),
     Handler(
         "execution_development",
-        f"Development networks and their test controls.\n{_FORMAT}{CODE_DESCRIPTION}",
+        f"Development networks and their test controls.\n{_FORMAT}{FORK_DESCRIPTION}{CODE_DESCRIPTION}",
         run_blocks,
         development.DEVELOPMENT.list_cases,
     ),

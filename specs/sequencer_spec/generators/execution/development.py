@@ -5,9 +5,14 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
+from eth_hash.auto import keccak
+
 from sequencer_spec.encoding import encode
 from sequencer_spec.ethereum import MIN_BASE_FEE, PAYER_MARKER_ADDRESS, EvmCondition, EvmTerms, Transaction
+from sequencer_spec.execution.evm.rollup import Account
 from sequencer_spec.execution.evm.snapshots import get_log
+from sequencer_spec.execution.evm.transactions import CodeResult, compute_contract_address
+from sequencer_spec.execution.vm import State
 from sequencer_spec.generators.evm_programs import MARKER_CONTRACT
 from sequencer_spec.generators.execution.devnet import bind, make_devnet_genesis, mark, transact
 from sequencer_spec.generators.execution.network import ALICE, ALPHA, BOB
@@ -34,6 +39,7 @@ from sequencer_spec.types.control import (
     TakeSnapshot,
     Trigger,
 )
+from sequencer_spec.types.genesis import Genesis, Pin
 from sequencer_spec.types.primitives import RollupId
 
 DEVELOPMENT = Suite(make_devnet_genesis, is_development=True)
@@ -473,3 +479,50 @@ def _(s: Scenario) -> None:
     s.advance()
     _control(s, IncreaseTime(0))
     wrap(s, pay(ONE), put(ALPHA), until=1, expect="NO:evm-a:OUTSIDE_TIMES@*")
+
+
+@DEVELOPMENT.case("chain settings can allow longer code", "A43.7", settings=ChainSettings(max_code_bytes=24_577))
+def _(s: Scenario) -> None:
+    code, initcode = bytes(24_577), bytes.fromhex("616001 5f f3")  # return(0, 24_577)
+    creation = sign_as_sender(pay(ONE, to=b"", data=initcode, gas=5_100_000, value=0))
+    writes: State = {f"c/{keccak(code).hex()}/{index}": code[1_024 * index :][:1_024] for index in range(25)}
+    writes[f"a/{compute_contract_address(creation).hex()}"] = Account(1, 0, keccak(code)).to_bytes()
+    words = (len(code) + 31) // 32
+    gas = 5 + 3 * words + words**2 // 512 + 200 * len(code)
+    s.code_results[creation.hash] = CodeResult("", gas, writes={900 + ONE: writes})
+    transact(s, creation)
+
+
+def _make_fork(**options: Any) -> Genesis:
+    genesis = make_devnet_genesis(**options)
+    state = dict(genesis.get_rollup(TWO).state) | {"pin": encode(Pin(1, 500, fill(1), 9_000))}
+    fork = replace(genesis.get_rollup(TWO), state=tuple(sorted(state.items())))
+    return replace(genesis, rollups=tuple(fork if each.id == TWO else each for each in genesis.rollups))
+
+
+@DEVELOPMENT.case("the clock starts at the time of the pin, and a reset returns it there", "A56.5", make=_make_fork)
+def _(s: Scenario) -> None:
+    s.advance(2)
+    transact(s, pay(ONE))
+    s.advance()
+    _expect_heads(s, (1, 9_002), (501, 9_000))
+    _apply(s, Reset())
+    transact(s, pay(ONE))
+    s.advance()
+    _expect_heads(s, (1, 9_001), (501, 9_000))
+
+
+@DEVELOPMENT.case("a transaction waits for an account of the upstream", "A56.6", make=_make_fork)
+def _(s: Scenario) -> None:
+    transact(s, pay(TWO, to=ADDRESS))
+
+
+@DEVELOPMENT.case("a mixed bundle waits for an account of the upstream", "A56.6", make=_make_fork)
+def _(s: Scenario) -> None:
+    wrap(s, pay(TWO, to=ADDRESS), put(ALPHA))
+
+
+@DEVELOPMENT.case("an edit waits for an account of the upstream, also after a restart", "A56.6", make=_make_fork)
+def _(s: Scenario) -> None:
+    s.advance(restart=True)
+    _control(s, _edit(TWO, ADDRESS, nonce=1))

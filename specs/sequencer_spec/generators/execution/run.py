@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import replace
+from functools import partial
 
 from sequencer_spec.encoding import InvalidError, decode
 from sequencer_spec.execution.block import admit_encrypted_bundles, apply_items, begin_block, end_block
@@ -13,6 +14,7 @@ from sequencer_spec.execution.commitment import (
     list_execution_entries,
     list_unresolved,
 )
+from sequencer_spec.execution.evm.forks import is_covered
 from sequencer_spec.execution.evm.transactions import RunCode, refuse_code
 from sequencer_spec.execution.executor import Executor
 from sequencer_spec.execution.genesis import make_genesis_state
@@ -63,6 +65,10 @@ SHARES_DESCRIPTION = """
     those of its plaintexts (H8). If the shares do not suffice, the block is the last, and its output is only its
     `height` and `waiting`, which is true.
     """
+FORK_DESCRIPTION = """
+    No value of a forked rollup's upstream ever arrives (A56). A block that needs one is the last, and its output is
+    only its `height` and `waiting`, which is true.
+    """
 UPGRADE_DESCRIPTION = """
     A block may have the further input `continuation`, an encoded genesis that continues the block before it. The node
     resumes under that genesis (U4), whose genesis block is then the block's parent.
@@ -83,6 +89,8 @@ class Chain:
 
     def __init__(self, genesis: Genesis, executes: RollupId | None = None, run_code: RunCode = refuse_code) -> None:
         self.state = make_genesis_state(genesis, Environment(run_code, plugins=PLUGIN_VMS))
+        for rollup in genesis.pins:
+            self.state.evms[rollup].is_awaited = partial(is_covered, genesis.get_rollup(rollup))
         self.header = genesis.header
         self.commitment = compute_commitment(self.state, self.header, ZERO_DIGEST)
         self.executor = None if executes is None else Executor(self.state, executes)
@@ -100,7 +108,7 @@ class Chain:
         is_lagging: bool = False,
         interval_ms: int = BLOCK_INTERVAL_MS,
     ) -> list[ItemResult]:
-        """Execute the next block, or raise `InvalidError` if it lacks decryption shares."""
+        """Execute the next block, or raise `InvalidError` if it lacks decryption shares or an upstream's value."""
         parent, height, epochs = self.header, self.header.height + 1, self.state.epochs
         if parent.is_closing:
             parent = make_base_header(parent, epochs.committees[epochs.current].size)

@@ -14,6 +14,7 @@ from sequencer_spec.generators.execution import directory, staking, wrappers
 from sequencer_spec.generators.execution.network import ALICE, ALPHA, BOB, CAROL, DELTA, GAMMA
 from sequencer_spec.generators.execution.scenario import Scenario, Suite, put
 from sequencer_spec.generators.execution.security.network import SEND, make_secured_genesis
+from sequencer_spec.generators.execution.wrappers import REMOTE, make_ethereum_genesis, pay, publish
 from sequencer_spec.generators.samples import get_key, sign_as_sender
 from sequencer_spec.types.genesis import GenesisValidator
 from sequencer_spec.types.primitives import Address
@@ -174,3 +175,9 @@ def _(s: Scenario) -> None:
     _upgrade(s, stake_unit=1_000)
     staking.run(s, ALICE, "unjail")
     assert ALICE in s.state.staking.candidates
+
+
+@UPGRADES.case("an external EVM rollup keeps its gas limit", "U4", make=make_ethereum_genesis, executes=REMOTE)
+def _(s: Scenario) -> None:
+    _upgrade(s, evm_max_item_gas=2**25)
+    publish(s, pay(REMOTE))

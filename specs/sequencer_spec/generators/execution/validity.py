@@ -14,7 +14,7 @@ from sequencer_spec.generators.execution.network import ALICE, ALPHA, BOB, CAROL
 from sequencer_spec.generators.execution.scenario import Scenario, Suite, leg, op, put, ref
 from sequencer_spec.generators.execution.security.network import make_secured_genesis
 from sequencer_spec.generators.inbox import deposit
-from sequencer_spec.generators.samples import fill
+from sequencer_spec.generators.samples import fill, list_executors
 from sequencer_spec.hashing import Tag, hash_tagged
 from sequencer_spec.poseidon import hash_elements, to_bytes
 from sequencer_spec.types.bundle import AtLeast, HeightWindow, Leg
@@ -170,6 +170,7 @@ def _(s: Scenario) -> None:
         replace(proof, rollups=proof.rollups * 2),
         _change(proof, void_steps=(0, 0)),
         _change(proof, root=fill(255)),
+        _change(proof, root=(2**64 - 2**32 + 1).to_bytes(32, "little")),  # The order of the field.
     ):
         _upload(s, malformed, "UPLOAD_MALFORMED")
 
@@ -319,3 +320,33 @@ def _(s: Scenario) -> None:
     last = last._replace(void_chain=hash_elements(*last.void_chain, 1))
     proof = replace(proof, proof=simulate_proof([rollup.compute_transition(proof.rollups[0], last)]))
     _expect(s, _change(proof, void_steps=(1,)), 0)
+
+
+@VALIDITY.case("a balance that is emptied and credited again keeps its leaf", "Z9")
+def _(s: Scenario) -> None:
+    _escape(s, PAY, leg(DELTA, op("transfer", "usd", ALICE, 5), signer=BOB), PAY)
+    _expect(s, _prove(s), 1)
+
+
+@VALIDITY.case("an earlier state does not stand for another segment with the same slot", "Z6.1")
+def _(s: Scenario) -> None:
+    for final in (1, 2):
+        _escape(s, PAY)
+        _expect(s, _prove(s), final)
+    _escape(s, PAY)
+    _upload(s, _change(_prove(s), first_segment=513), "UPLOAD_STALE")
+
+
+def _make_four_rollups(**options: Any) -> Genesis:
+    genesis = make_validity_genesis(**options)
+    copies = (
+        replace(genesis.get_rollup(EPSILON), id=key, name=name, executors=list_executors(f"{name}-", 1))
+        for key, name in ((8, "eta"), (9, "theta"))
+    )
+    return replace(genesis, rollups=(*genesis.rollups, *copies))
+
+
+@VALIDITY.case("an aggregate can cover four rollups", "Z7.1", make=_make_four_rollups)
+def _(s: Scenario) -> None:
+    _escape(s, *(replace(PAY, rollup=each) for each in s.state.proven))
+    _expect(s, _prove(s, *s.state.proven), 1, 1, 1, 1)

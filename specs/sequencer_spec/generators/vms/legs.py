@@ -6,7 +6,7 @@ from typing import Any
 from sequencer_spec.evm_calls import CALLS_ADDRESS
 from sequencer_spec.generators.case import Handler
 from sequencer_spec.generators.code_results import CODE_DESCRIPTION
-from sequencer_spec.generators.evm_programs import encode_crossing
+from sequencer_spec.generators.evm_programs import EMPTY_ACCOUNT, MARKER_CONTRACT, encode_crossing
 from sequencer_spec.generators.execution.network import (
     ALPHA,
     BETA,
@@ -24,6 +24,7 @@ from sequencer_spec.generators.execution.wrappers import (
     GETH,
     ONE,
     REMOTE,
+    TWO,
     make_ethereum_genesis,
     make_plain_leg,
     pay,
@@ -31,6 +32,7 @@ from sequencer_spec.generators.execution.wrappers import (
     wrap,
 )
 from sequencer_spec.generators.plugins import PLUGIN_DESCRIPTION
+from sequencer_spec.generators.samples import authorize, make_delegation
 from sequencer_spec.types.genesis import Genesis
 
 LEGS = Suite()
@@ -145,6 +147,29 @@ def _(s: Scenario) -> None:
         s.advance(interval_ms=400)
     s.yes(wrap(s, pay(GETH, 4), pay(GETH, 5)), GETH)
     s.advance()
+
+
+@LEGS.case("a plug-in implies at most 256 keys, and only valid ones", "A7 A40.6", make=make_plugin_genesis)
+def _(s: Scenario) -> None:
+    s.bundle(leg(ALPHA, op("scan", "no key", 1)), expect="NO:alpha:ACCESS*")
+    holder = s.hold("kv/a")
+    s.bundle(leg(ALPHA, op("scan", "kv/", 256)), at=1)
+    s.bundle(leg(ALPHA, op("scan", "kv/", 257)), expect="CONTENDED")
+    s.yes(holder)
+
+
+@LEGS.case(
+    "a plain transaction that reverts keeps its authorization", "A47.3", make=make_ethereum_genesis, executes=REMOTE
+)
+def _(s: Scenario) -> None:
+    chain_id = 900 + REMOTE
+    publish(s, make_delegation(authorize(chain_id=chain_id), chain_id=chain_id, to=MARKER_CONTRACT, data=bytes(33)))
+
+
+@LEGS.case("a call that changes nothing leaves no trace on the other chain", "A46", make=make_ethereum_genesis)
+def _(s: Scenario) -> None:
+    data = encode_crossing(900 + TWO, b"", EMPTY_ACCOUNT)
+    wrap(s, pay(ONE, to=CALLS_ADDRESS, data=data, gas=100_000, value=0), put(ALPHA))
 
 
 HANDLERS = [
