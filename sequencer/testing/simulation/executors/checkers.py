@@ -9,6 +9,8 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
+from msgspec import structs
+
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, Height, RollupId
@@ -225,4 +227,6 @@ class RecoveryChecker(Observer):
         sequence = self._reference.sequences.get((payer, PROBE_NONCE_KEY), 0)
         key, within = f"kv/probe/{rollup}.{sequence}", 2 * genesis.item_rules.min_decide_within
         legs = tuple(make_marked_leg(each, payer, key) for each in (genesis.rollups[0].id, rollup))
-        return Bundle(genesis.network_id, payer, PROBE_NONCE_KEY, sequence, 0, FOREVER, within, (), legs)
+        probe = Bundle(genesis.network_id, payer, PROBE_NONCE_KEY, sequence, 0, FOREVER, within, (), legs)
+        # An outage can leave prices raised (A54). Like a user, the checker bids more once a probe has been ordered.
+        return structs.replace(probe, max_price=1_000) if sequence else probe
