@@ -71,7 +71,9 @@ class TokenTraffic:
         self._random = random.Random(0)
 
     def make(self, number: int, max_weight: int) -> LoadTx:
-        index = number % len(self._senders)
+        nonce, index = divmod(number, len(self._senders))
+        # The bare VM runs the same series beside the network, and must not use up the network's nonces.
+        self._senders[index].nonces[self._rollup.chain_id] = nonce
         recipient = self.addresses[index - self._random.randrange(1, len(self._senders))]
         signed = self._senders[index].sign_plain(make_transfer(self._rollup, recipient, 1))
         return LoadTx.from_signed(number, make_plain_item(self._rollup, signed))

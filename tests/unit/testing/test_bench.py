@@ -123,3 +123,8 @@ def test_chart_shows_the_peak_and_both_percentiles_of_every_step() -> None:
     assert len(dots) == 2 * len(steps) + 3  # The legend has three.
     assert all(0 < int(dot.attrib["cx"]) < WIDTH and 0 < int(dot.attrib["cy"]) < HEIGHT for dot in dots)
     assert "peak 2,700" in chart.itertext()
+
+
+def test_nonce_of_a_token_transfer_follows_from_its_position_when_two_consumers_share_the_series() -> None:
+    _, traffic = erc20.prepare(DevnetConfig(1, WORKLOADS["erc20"].rollups, 1), [b"\1" * 32, b"\2" * 32])
+    assert [traffic.make(number, 1).sequence for number in (0, 1, 0, 1, 2)] == [0, 0, 0, 0, 1]
