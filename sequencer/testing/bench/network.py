@@ -19,6 +19,8 @@ import psutil
 import trio
 from prometheus_client.parser import text_string_to_metric_families
 
+from sequencer.api import methods
+from sequencer.node.health import Problem
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.crypto.signatures import Ed25519Signer, verify_with_libsodium
 from sequencer.protocol.errors import LocalError
@@ -31,8 +33,16 @@ from sequencer.testing.bench.erc20 import TOKEN_ADDRESS
 from sequencer.testing.bench.external import SINK
 from sequencer.testing.bench.workloads import WORKLOADS
 from sequencer.testing.devnet.directory import RunOptions, create
+from sequencer.testing.devnet.errors import DevnetError
 from sequencer.testing.devnet.network import DevnetConfig
-from sequencer.testing.devnet.process import NodeProcess, fork_node, require_running, stop_nodes, wait_until_ready
+from sequencer.testing.devnet.process import (
+    READY_TIMEOUT_SECONDS,
+    NodeProcess,
+    fork_node,
+    require_running,
+    stop_nodes,
+    wait_until_ready,
+)
 from sequencer.testing.devnet.temporary import temporary_directory
 from sequencer.testing.load.generator import FINAL_SECONDS, LoadGenerator, Phase, ProgressCallback
 from sequencer.testing.load.tracker import LoadReport
@@ -217,10 +227,23 @@ def bench_network(
         try:
             bare_vm = BareVm(genesis, traffic) if genesis.item_rules.evm_rollups else None
             trio.run(wait_until_ready, nodes, validators - 1)
+            trio.run(_wait_for_geth, nodes[validators:])
             generator = LoadGenerator(traffic, ACCEPT_SECONDS)
             yield BenchNetwork(genesis, nodes[:validators], generator, keys, bare_vm, nodes[validators:])
         finally:
             trio.run(stop_nodes, nodes)
+
+
+async def _wait_for_geth(executors: Sequence[NodeProcess]) -> None:
+    """geth takes seconds to start, during which bundles would time out."""
+    with trio.move_on_after(READY_TIMEOUT_SECONDS) as scope:
+        for executor in executors:
+            async with Endpoint(executor.rpc) as node:
+                while Problem.GETH_UNAVAILABLE in (await node.request(methods.STATUS, methods.NoParams())).problems:
+                    require_running(executors)
+                    await trio.sleep(SAMPLE_SECONDS)
+    if scope.cancelled_caught:
+        raise DevnetError(f"geth is not ready after {READY_TIMEOUT_SECONDS} s; try fewer --accounts", "timeout")
 
 
 def exec_node(home: Path) -> NoReturn:
