@@ -185,6 +185,7 @@ def restart_uploads(net: Network) -> Items:
         ),
     ],
 )
+@pytest.mark.slow
 def test_A54_ten_minutes_of_an_attack_cost_a_hundred_times_the_first_while_a_user_gets_through(
     make_items: Callable[[Network], Items],
 ) -> None:

@@ -70,6 +70,7 @@ def test_forged_messages_survive_the_wire_encoding() -> None:
             assert decode_message(encode_message(message), get_stream(message)) == message, name
 
 
+@pytest.mark.slow
 def test_I15_byzantine_run_is_deterministic() -> None:
     first, second = (run_seed(5, SimulationOptions(validators=7, byzantine=2)) for _ in range(2))
     assert (first.trace_hash, first.fired) == (second.trace_hash, second.fired)

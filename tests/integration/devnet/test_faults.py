@@ -174,6 +174,7 @@ def test_partition_stalls_the_chain_across_a_restart_until_healed(devnet: Devnet
     devnet.pause("val3")  # The devnet must still shut down cleanly.
 
 
+@pytest.mark.slow
 def test_pytest_plugin_loads_nothing_else() -> None:
     program = "import sys, sequencer.testing.devnet.pytest_plugin; print(*sys.modules)"
     modules = subprocess.check_output([sys.executable, "-c", program], text=True).split()

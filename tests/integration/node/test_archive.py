@@ -46,6 +46,7 @@ async def restart(cluster: NodeCluster, name: str, setting: str, value: str) -> 
     await cluster.start(name)
 
 
+@pytest.mark.slow
 async def test_node_that_becomes_an_archive_serves_every_old_state_and_trace_across_restarts(
     nursery: trio.Nursery, tmp_path: Path, http: httpx.AsyncClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -215,6 +215,7 @@ async def test_U1_nodes_stop_after_their_last_epoch_and_an_external_rollup_conti
     assert await cluster.get_gold("alpha-0", "bob") == gold + 3
 
 
+@pytest.mark.slow
 async def test_U4_clients_of_a_continuation_find_a_waiting_bundle_and_the_head_of_an_external_evm_rollup(
     tmp_path: Path, nursery: trio.Nursery, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:

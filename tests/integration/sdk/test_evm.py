@@ -219,6 +219,7 @@ def test_faucet_funds_an_ethereum_address_on_every_chain(devnet: DevnetProcess) 
     assert devnet.run_json("account", "balance", address) == expected
 
 
+@pytest.mark.slow
 def test_account_commands_move_ether_and_tokens_but_not_through_an_address_without_code(devnet: DevnetProcess) -> None:
     payee, key = "0x" + "0c" * 20, ("--private-key", KEY.hex())
     creation = ("--leg", "evm-b", "--create", "Token", "Gold", "GLD", "0x" + OWNER.hex(), "9")

@@ -48,6 +48,7 @@ def test_seed_with_the_economics_of_init_has_the_default_bond() -> None:
     assert genesis.parameters.executor_bond == Parameters().executor_bond
 
 
+@pytest.mark.slow
 def test_I30_two_upgrades_lose_nothing_and_a_wrong_takeover_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     result = run_seed(0, SimulationOptions(faults=(), external="always", upgrades="always"))
     assert (result.violations, result.fired["upgrade"]) == ((), 2)
