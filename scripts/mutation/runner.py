@@ -25,6 +25,7 @@ from sequencer.protocol.errors import LocalError
 from sequencer.testing.conformance.handlers import find_handlers
 from sequencer.testing.conformance.results import Check, bind_vector, call_node_handler, run_check
 from sequencer.testing.conformance.vectors import VectorFile
+from sequencer.testing.simulation.mutants.edits import walk_code
 
 PACKAGE = Path(sequencer.__file__).parent
 _MAX_CASE_SECONDS = 300
@@ -80,20 +81,13 @@ def _compile_patches(numbers: dict[Mutant, int]) -> dict[str, dict[FunctionType,
     for module in modules:
         path = PACKAGE / module
         compiled = compile_mutants(module, path.read_text(encoding="utf-8"), str(path), numbers)
-        codes = {(code.co_qualname, code.co_firstlineno): code for code in _walk(compiled)}
+        codes = {(code.co_qualname, code.co_firstlineno): code for code in walk_code(compiled)}
         patches[module] = {
             function: codes[function.__code__.co_qualname, function.__code__.co_firstlineno]
             for function in functions[str(path)]
             if function.__code__.co_name.isidentifier()
         }
     return patches
-
-
-def _walk(code: CodeType) -> Iterator[CodeType]:
-    yield code
-    for constant in code.co_consts:
-        if isinstance(constant, CodeType):
-            yield from _walk(constant)
 
 
 def _install(patch: dict[FunctionType, CodeType], switch: Callable[[int], object]) -> None:

@@ -79,7 +79,7 @@ def apply_edits(edits: Mapping[str, Edit]) -> Iterator[None]:
     """
     with ExitStack() as stack:
         for path, tree, names in _edit_modules(edits):
-            compiled = {code.co_qualname: code for code in _walk_code(compile(tree, path, "exec"))}
+            compiled = {code.co_qualname: code for code in walk_code(compile(tree, path, "exec"))}
             for name in names:
                 function = _find_function(path, name)
                 stack.callback(setattr, function, "__code__", function.__code__)
@@ -132,11 +132,12 @@ def _find_function(path: Path, qualified_name: str) -> FunctionType:
     return found
 
 
-def _walk_code(code: CodeType) -> Iterator[CodeType]:
+def walk_code(code: CodeType) -> Iterator[CodeType]:
+    """Yield a code object and all those that are nested in it."""
     yield code
     for constant in code.co_consts:
         if isinstance(constant, CodeType):
-            yield from _walk_code(constant)
+            yield from walk_code(constant)
 
 
 def _parse(template: str) -> ast.Module:
