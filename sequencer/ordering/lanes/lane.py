@@ -69,6 +69,11 @@ class Lane:
         """Return an undelivered or recently delivered batch, or None."""
         return self._batches.get(digest) or self._retained.get(digest)
 
+    def get_batch_at(self, position: Position) -> Batch | None:
+        """Return the batch at an unfinalized position, even above a gap, or None."""
+        digest = self.chain.get(position) or self._first.get(position)
+        return None if digest is None else self.get_batch(digest)
+
     def is_on_chain(self, position: Position, digest: Digest) -> bool:
         """Return whether the batch is on the chain, which implies that its unfinalized ancestors are held."""
         return self.chain.get(position) == digest

@@ -387,12 +387,9 @@ class Lanes:
     def _push(self) -> None:
         if self.own is None or self._own_index is None:
             return
-        lane = self._state.lanes[self._own_index]
-        for peer, position in self.own.poll_pushes():
-            batch = lane.get_batch(lane.chain[position]) if position in lane.chain else None
-            if batch is not None:
-                self.counters.batches_pushed += 1
-                self._state.effects.append(Send(peer, batch))
+        for peer, batch in self.own.poll_pushes(self._state.lanes[self._own_index]):
+            self.counters.batches_pushed += 1
+            self._state.effects.append(Send(peer, batch))
 
     def _find_missing(self, lane: ValidatorIndex, tip: Tip, floor: Position) -> Tip | None:
         return self._state.lanes[lane].find_missing(tip, floor)

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from sequencer.ordering.lanes.lane import Lane
 from sequencer.protocol.chain.batch import Batch, BatchHeader, compute_payload_hash, encode_payload
 from sequencer.protocol.crypto.signatures import Signer
 from sequencer.protocol.errors import LocalError
@@ -210,17 +211,21 @@ class OwnLane:
         if receiver.pushed < self.top.position:
             self._dirty[peer] = None
 
-    def poll_pushes(self) -> list[tuple[ValidatorIndex, Position]]:
-        """Return the (peer, position) pairs to send now, in order and within each peer's window (L2, L2b, L3)."""
+    def poll_pushes(self, lane: Lane) -> list[tuple[ValidatorIndex, Batch]]:
+        """Return the (peer, batch) pairs to send now, in order and within each peer's window (L2, L2b, L3)."""
         if not self._dirty:
             return []
-        pushes: list[tuple[ValidatorIndex, Position]] = []
+        pushes: list[tuple[ValidatorIndex, Batch]] = []
         for peer in sorted(self._dirty):
             receiver = self._receivers[peer]
             # mutant: lane_window_ignored.2
             last = min(self.top.position, receiver.delivered + self._parameters.lane_window)
             # mutant: pushed_newest_first
-            pushes.extend((peer, position) for position in range(receiver.pushed + 1, last + 1))
-            receiver.pushed = max(receiver.pushed, last)
-        self._dirty.clear()
+            for position in range(max(receiver.pushed, lane.floor.position) + 1, last + 1):
+                if (batch := lane.get_batch_at(position)) is None:
+                    break  # The disk has lost it. Pushing continues once it is fetched or finalized.
+                pushes.append((peer, batch))
+                receiver.pushed = position
+            else:
+                del self._dirty[peer]
         return pushes

@@ -293,3 +293,14 @@ def test_L1_next_batch_skips_the_interval_once_the_previous_one_is_finalized() -
     assert get_batches(node.add(b"b")) == []
     node.lanes.on_finalized(set_tip(ROOT_CUT, 0, node.lanes.own.top), at(0))
     assert len(get_batches(node.step())) == 1
+
+
+def test_L2b_batches_above_one_that_the_disk_lost_are_pushed_once_they_can_be_in_order() -> None:
+    before = LanesHarness().build(3)
+    first, lost, last = (get_own_batch(before, position) for position in (1, 2, 3))
+    node = LanesHarness(own_top=tip(last))
+    node.lanes.restore([first, last])
+    assert node.hello(1, have_entry(lost)).pushed(1) == [3]
+    assert node.hello(2).pushed(2) == [1]
+    node.lanes.add_verified([lost], at(0))
+    assert (node.step().pushed(2), node.pushed(1)) == ([2, 3], [])
