@@ -40,7 +40,7 @@ class EvmChecker(Observer):
         self._unexplained: set[SystemTransaction] = set()
         """The system transactions of the current height whose legs have not been found."""
         self.last_full_us = 0
-        """When a spent budget last caused a rejection."""
+        """When a budget was last overdrawn or caused a rejection."""
         self.counts: Counter[str] = Counter(seeds=1)
 
     def on_executed(self, node: SimulatedNode, block: ExecutedBlock) -> None:
@@ -75,8 +75,12 @@ class EvmChecker(Observer):
         if self._unexplained:
             self._history.report_shared("A46", self._height, "a system transaction belongs to no committed leg")
             self._unexplained.clear()
-        if block.decisions and node.replica is not None and node.replica.engine.height == self._height:
-            self._check_state(node.replica.engine)
+        if node.replica is not None and (engine := node.replica.engine).height == self._height:
+            # One item can overdraw a budget for half a minute, during which mempools give blocks nothing to reject.
+            if min(map(engine.meters.get_available_gas, engine.meters.rules)) <= 0:
+                self.last_full_us = self._history.now_us
+            if block.decisions:
+                self._check_state(engine)
 
     def _refill(self, time_ms: int) -> None:
         refill = self._history.genesis.parameters.evm_gas_per_second * (time_ms - self._time_ms)

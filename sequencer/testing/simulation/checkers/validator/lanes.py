@@ -75,10 +75,16 @@ class LaneMonitor(DecisionMonitor):
         elif isinstance(event, MessageReceived) and isinstance(event.message, Hello):
             self._check_resent(node, model, event.peer, effects)
 
+    def _list_own_tips(self, node: SimulatedNode) -> list[Tip]:
+        """Return the batches of the validator's own lane that its disk has."""
+        headers, lane = (
+            (batch.header for batch in node.store.durable.batches.values()),
+            (self._history.number, node.index),
+        )
+        return [Tip(each.position, each.digest) for each in headers if (each.epoch, each.lane) == lane]
+
     def _find_own_tip(self, node: SimulatedNode) -> Tip:
-        durable, epoch = node.store.durable, self._history.number
-        own = (b for b in durable.batches.values() if (b.header.epoch, b.header.lane) == (epoch, node.index))
-        tips = [Tip(batch.header.position, batch.digest) for batch in own]
+        durable, epoch, tips = node.store.durable, self._history.number, self._list_own_tips(node)
         tips += [block.header.cut[node.index] for block in durable.blocks.values() if block.header.epoch == epoch]
         return max(tips, default=self._history.base.cut[node.index])
 
@@ -143,12 +149,15 @@ class LaneMonitor(DecisionMonitor):
         self._connected[node.index].add(peer)
         if model.is_installing:
             return  # The hello is queued until the snapshot is durable.
+        if node.store.durable.epoch > self._history.number:
+            return  # It has lost blocks and repeats this epoch without a lane (E6).
         if (
             peer in self._history.faulty
             or tip is None
             or not is_new
             or not self._get_floor(model, node.index) < following <= tip.position
             or following > delivered + self._parameters.lane_window  # The peer's window is full (L2).
+            or (node.store.is_corrupted and all(each.position != following for each in self._list_own_tips(node)))
         ):
             return
         sent = [effect.message for effect in effects if isinstance(effect, Send) and effect.peer == peer]
