@@ -30,7 +30,6 @@ from sequencer.testing.simulation.byzantine.paying_attacker import PayingAttacke
 from sequencer.testing.simulation.byzantine.registry import draw_behaviours, get_behaviour
 from sequencer.testing.simulation.checkers.agreement import CertificateChecker, OrderChecker, PrefixChecker
 from sequencer.testing.simulation.checkers.amplification import AmplificationChecker
-from sequencer.testing.simulation.checkers.assets import AssetChecker
 from sequencer.testing.simulation.checkers.bounds import BoundsChecker
 from sequencer.testing.simulation.checkers.commitments import CommitmentChecker, SignedHeightChecker
 from sequencer.testing.simulation.checkers.encryption import DecryptionChecker, SecrecyChecker
@@ -38,10 +37,13 @@ from sequencer.testing.simulation.checkers.epoch_history import EpochHistory
 from sequencer.testing.simulation.checkers.epoch_router import EpochRouter
 from sequencer.testing.simulation.checkers.epochs import EpochChecker
 from sequencer.testing.simulation.checkers.evidence import EquivocationChecker, EvidenceChecker
-from sequencer.testing.simulation.checkers.execution import AtomicityChecker, ExecutionChecker
+from sequencer.testing.simulation.checkers.execution.assets import AssetChecker
+from sequencer.testing.simulation.checkers.execution.atomicity import AtomicityChecker, ExecutionChecker
+from sequencer.testing.simulation.checkers.execution.inbox import InboxChecker
+from sequencer.testing.simulation.checkers.execution.isolation import BYSTANDER, IsolationChecker
+from sequencer.testing.simulation.checkers.execution.staking import StakingChecker
+from sequencer.testing.simulation.checkers.execution.waiting import WaitChecker
 from sequencer.testing.simulation.checkers.history import RunHistory, Violation
-from sequencer.testing.simulation.checkers.inbox import InboxChecker
-from sequencer.testing.simulation.checkers.isolation import BYSTANDER, IsolationChecker
 from sequencer.testing.simulation.checkers.light_client import LightClientChecker
 from sequencer.testing.simulation.checkers.progress import (
     BanChecker,
@@ -49,14 +51,10 @@ from sequencer.testing.simulation.checkers.progress import (
     NodeHealthChecker,
     ProgressChecker,
 )
-from sequencer.testing.simulation.checkers.staking import StakingChecker
 from sequencer.testing.simulation.checkers.submissions import SubmissionChecker
 from sequencer.testing.simulation.checkers.validator.availability import AvailabilityChecker, HaveChecker
 from sequencer.testing.simulation.checkers.validator.monitors import make_monitors
 from sequencer.testing.simulation.checkers.votes import DoubleSignChecker, VotingRulesChecker
-from sequencer.testing.simulation.checkers.waiting import WaitChecker
-from sequencer.testing.simulation.clients import STOP_US, Clients
-from sequencer.testing.simulation.encryption import EncryptingClients, make_decryption_key
 from sequencer.testing.simulation.evm.checkers import EvmBlockChecker, EvmChecker
 from sequencer.testing.simulation.evm.clients import EvmClients
 from sequencer.testing.simulation.evm.wrappers import WrapperClients
@@ -72,7 +70,6 @@ from sequencer.testing.simulation.faults.plan import plan_faults
 from sequencer.testing.simulation.faults.roles import draw_roles
 from sequencer.testing.simulation.genesis import make_genesis
 from sequencer.testing.simulation.l1 import SimulatedL1, make_l1_key
-from sequencer.testing.simulation.operators import Operators
 from sequencer.testing.simulation.optimistic.allocation import OPTIMISTIC_ROLLUP, WATCHER
 from sequencer.testing.simulation.optimistic.behaviours import SEAT_BEHAVIOURS, draw_seat_behaviour
 from sequencer.testing.simulation.optimistic.checkers import FinalityChecker
@@ -90,11 +87,14 @@ from sequencer.testing.simulation.runtime.scheduler import HEAL_US, MILLISECOND,
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme, SimulatedSigner
 from sequencer.testing.simulation.trace import Recorder, Trace
 from sequencer.testing.simulation.upgrades import Upgrades
+from sequencer.testing.simulation.users.clients import STOP_US, Clients
+from sequencer.testing.simulation.users.encryption import EncryptingClients, make_decryption_key
+from sequencer.testing.simulation.users.operators import Operators
+from sequencer.testing.simulation.users.workload import Workload
 from sequencer.testing.simulation.validity.allocation import RHO, draw_validity_behaviour
 from sequencer.testing.simulation.validity.checkers import ValidityChecker
 from sequencer.testing.simulation.validity.clients import ValidityClients
 from sequencer.testing.simulation.vms import VMS, replay
-from sequencer.testing.simulation.workload import Workload
 
 PROGRESS_US = 10 * SECOND
 """The network must make progress within this time after the faults end (I12)."""

@@ -22,7 +22,7 @@ from sequencer.protocol.items.outcome import ItemResult
 from sequencer.protocol.primitives import Address, RollupId
 from sequencer.protocol.security.records import Progress, StepStatus, read_progress, read_segment, read_step_status
 from sequencer.protocol.security.uploads import Challenge, UploadContent, make_upload_legs
-from sequencer.testing.simulation.checkers.log import list_deliveries
+from sequencer.testing.simulation.checkers.execution.log import list_deliveries
 from sequencer.vm.steps import StepVM
 from tests.support.core.committee import PARAMETERS, TOKEN_SCHEME, make_genesis, make_payer
 from tests.support.core.executors import ALPHA, GAMMA, LogHarness, make_executor_signer, make_executors, sign_votes

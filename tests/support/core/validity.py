@@ -14,7 +14,7 @@ from sequencer.protocol.security.payments import Backlog, read_backlog
 from sequencer.protocol.security.uploads import ValidityProof, make_upload_legs
 from sequencer.protocol.validity.ledger import Ledger
 from sequencer.testing.simulated_proofs import SimulatedCircuits
-from sequencer.testing.simulation.checkers.log import list_deliveries
+from sequencer.testing.simulation.checkers.execution.log import list_deliveries
 from sequencer.vm.steps.payments import count_balances, iterate_balances
 from tests.support.core.execution import ALICE, CAROL, make_leg
 from tests.support.core.external_rollups import DELTA, EPSILON, EXTERNAL_GENESIS, ExternalHarness, Item

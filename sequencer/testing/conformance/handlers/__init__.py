@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from importlib import import_module
-from pkgutil import iter_modules
+from pkgutil import walk_packages
 
 from sequencer.testing.conformance.vectors import Json
 
 
 def find_handlers() -> dict[str, Callable[[Json], Json]]:
     """Return all handlers by name."""
-    modules = [import_module(f"{__name__}.{module.name}") for module in iter_modules(__path__)]
+    modules = [import_module(module.name) for module in walk_packages(__path__, f"{__name__}.")]
     return {name: handler for module in modules for name, handler in getattr(module, "HANDLERS", {}).items()}

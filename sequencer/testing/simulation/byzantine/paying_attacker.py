@@ -14,13 +14,13 @@ from sequencer.protocol.ethereum.transaction import Transaction, get_address, si
 from sequencer.protocol.items.bundle import AccessMode, Leg, Operation
 from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS, compute_extra, make_legs
 from sequencer.protocol.primitives import Address, RollupId
-from sequencer.testing.simulation.checkers.isolation import BYSTANDER
+from sequencer.testing.simulation.checkers.execution.isolation import BYSTANDER
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.runtime.node import SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import SECOND, Scheduler
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
-from sequencer.testing.simulation.senders import Draft, Senders
-from sequencer.testing.simulation.workload import FOREVER
+from sequencer.testing.simulation.users.senders import Draft, Senders
+from sequencer.testing.simulation.users.workload import FOREVER
 
 ATTACKER = "paying attacker"
 """The name of its account."""

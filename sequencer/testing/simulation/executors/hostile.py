@@ -29,13 +29,13 @@ from sequencer.protocol.items.bundle import BOND, REGISTER, RENEW, SET_EXECUTOR,
 from sequencer.protocol.items.steps import Applied, Void
 from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address, Signature
-from sequencer.testing.simulation.checkers.isolation import BYSTANDER
+from sequencer.testing.simulation.checkers.execution.isolation import BYSTANDER
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.runtime.node import SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import SECOND, Scheduler
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
-from sequencer.testing.simulation.senders import Draft, Senders
-from sequencer.testing.simulation.workload import ASSETS
+from sequencer.testing.simulation.users.senders import Draft, Senders
+from sequencer.testing.simulation.users.workload import ASSETS
 
 HOSTILE = "hostile"
 """The name of its account, and the start of its rollups' names."""

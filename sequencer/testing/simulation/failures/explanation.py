@@ -18,8 +18,8 @@ from sequencer.protocol.primitives import SYSTEM_NAME, Digest, Epoch, RollupId, 
 from sequencer.protocol.results.block_layout import list_block_items
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.reports.model import Finding, Message, NodeHistory, Report, Span, Value
+from sequencer.testing.simulation.checkers.execution.log import list_deliveries
 from sequencer.testing.simulation.checkers.history import Violation, format_value
-from sequencer.testing.simulation.checkers.log import list_deliveries
 from sequencer.testing.simulation.executors.behaviours import Executor
 from sequencer.testing.simulation.failures.attribution import find_suspect, index_items
 from sequencer.testing.simulation.failures.transcript import ConsensusMessage, Transcript, get_view

@@ -17,8 +17,8 @@ from sequencer.protocol.results.claims import WITHDRAWALS_ADDRESS
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.protocol.security.records import Progress, read_progress, read_segment
 from sequencer.testing.invariants import sum_fees
+from sequencer.testing.simulation.checkers.execution.secured import SecuredChecker
 from sequencer.testing.simulation.checkers.history import RunHistory
-from sequencer.testing.simulation.checkers.secured import SecuredChecker
 from sequencer.testing.simulation.executors.behaviours import Executor
 from sequencer.testing.simulation.log_fuzzer.challenges import find_lie, list_open_assertions
 from sequencer.testing.simulation.optimistic.allocation import OPTIMISTIC_ROLLUP, PAYEE

@@ -11,8 +11,8 @@ from sequencer.protocol.items.item import CheckedItem
 from sequencer.protocol.primitives import Digest, RollupId, StateValue
 from sequencer.protocol.security.payments import read_validity
 from sequencer.protocol.security.records import make_void_key, read_progress
+from sequencer.testing.simulation.checkers.execution.secured import SecuredChecker
 from sequencer.testing.simulation.checkers.history import RunHistory
-from sequencer.testing.simulation.checkers.secured import SecuredChecker
 from sequencer.testing.simulation.executors.behaviours import Executor
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.validity.allocation import SEAT_COUNTS

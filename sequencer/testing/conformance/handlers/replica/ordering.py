@@ -23,7 +23,7 @@ from sequencer.protocol.parameters import MAX_LANE_ADVANCE
 from sequencer.protocol.results.executed import ExecutedBlock, NamespaceList
 from sequencer.replica.certification.certifier import CommitmentCertifier
 from sequencer.replica.pipeline import classify_items
-from sequencer.testing.conformance.handlers.validator_steps import read_message
+from sequencer.testing.conformance.handlers.replica.validator_steps import read_message
 from sequencer.testing.conformance.vectors import Json, from_hex
 
 

@@ -16,7 +16,7 @@ from sequencer.protocol.items.assets import make_size_key
 from sequencer.protocol.items.evm_bundle import ENCRYPTED_BUDGET
 from sequencer.protocol.items.item import check_item
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE
-from sequencer.testing.conformance.handlers.execution import finish_block
+from sequencer.testing.conformance.handlers.execution.blocks import finish_block
 from sequencer.testing.conformance.vectors import Json, from_hex
 
 

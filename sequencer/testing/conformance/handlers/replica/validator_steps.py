@@ -24,7 +24,7 @@ from sequencer.protocol.primitives import Digest, Instant, TableBounds
 from sequencer.protocol.private_keys import PrivateKeys
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.replica import Replica
-from sequencer.testing.conformance.handlers.replica_driver import CLOCK_ORIGIN_MS, ReplicaDriver
+from sequencer.testing.conformance.handlers.replica.driver import CLOCK_ORIGIN_MS, ReplicaDriver
 from sequencer.testing.conformance.vectors import Json, from_hex
 from sequencer.testing.simulation.runtime.store import SimulatedStore
 

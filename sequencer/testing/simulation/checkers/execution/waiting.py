@@ -14,8 +14,8 @@ from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.testing.simulation.checkers.execution.log import LogObserver
 from sequencer.testing.simulation.checkers.history import RunHistory
-from sequencer.testing.simulation.checkers.log import LogObserver
 from sequencer.testing.simulation.reference import ReferenceInterpreter, translate
 from sequencer_spec.execution.access import Access, read_access
 from sequencer_spec.execution.block import compute_clock_delay

@@ -45,9 +45,9 @@ from sequencer.protocol.state.storage import MAX_INLINE_STATE_BYTES, SplitSnapsh
 from sequencer.replica.attestation.attester import ExecutorIdentity
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.replica import Replica
-from sequencer.testing.conformance.handlers.replica_driver import CLOCK_ORIGIN_MS, ReplicaDriver
-from sequencer.testing.conformance.handlers.scripted_client import ScriptedClient
-from sequencer.testing.conformance.handlers.validator_steps import (
+from sequencer.testing.conformance.handlers.replica.driver import CLOCK_ORIGIN_MS, ReplicaDriver
+from sequencer.testing.conformance.handlers.replica.scripted_client import ScriptedClient
+from sequencer.testing.conformance.handlers.replica.validator_steps import (
     list_exceeded,
     make_first_hello,
     read_message,

@@ -22,7 +22,7 @@ from sequencer.protocol.host.effects import PersistBatch
 from sequencer.protocol.host.recovery import RecordKind
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import Cut, Digest, Instant, Tip
-from sequencer.testing.conformance.handlers.validator_steps import list_exceeded
+from sequencer.testing.conformance.handlers.replica.validator_steps import list_exceeded
 from sequencer.testing.conformance.vectors import Json
 
 

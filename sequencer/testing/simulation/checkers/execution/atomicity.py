@@ -27,7 +27,7 @@ from sequencer.protocol.items.item import CheckedItem
 from sequencer.protocol.items.outcome import ItemResult, Status
 from sequencer.protocol.primitives import Digest, Height
 from sequencer.protocol.results.executed import ExecutedBlock
-from sequencer.testing.simulation.checkers.assets import AssetChecker
+from sequencer.testing.simulation.checkers.execution.assets import AssetChecker
 from sequencer.testing.simulation.checkers.history import RunHistory, format_value
 from sequencer.testing.simulation.log_fuzzer.checks import find_markers
 from sequencer.testing.simulation.reference import ReferenceInterpreter, translate_back

@@ -11,7 +11,7 @@ from sequencer.protocol.codec import encode
 from sequencer.protocol.errors import LocalError, UnknownEpochError
 from sequencer.protocol.items.attestation import HeartbeatAttestation
 from sequencer.protocol.primitives import RollupId
-from sequencer.testing.conformance.handlers.execution import Chain, run_until
+from sequencer.testing.conformance.handlers.execution.blocks import Chain, run_until
 from sequencer.testing.conformance.vectors import Json, from_hex
 from sequencer.vm.evm.execution import run_to_end
 from sequencer.vm.steps import StepVM, replay_step

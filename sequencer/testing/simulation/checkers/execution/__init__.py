@@ -1,0 +1,1 @@
+"""Checkers of what the ordered log does to balances, stakes and rollups."""

@@ -1,0 +1,1 @@
+"""The simulated accounts that submit bundles: ordinary clients, those that encrypt, and validators' operators."""
