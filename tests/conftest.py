@@ -12,6 +12,8 @@ import signal
 import sys
 from collections import Counter
 from collections.abc import Generator, Iterator
+from contextlib import closing
+from pathlib import Path
 
 import pytest
 from hypothesis import HealthCheck, settings
@@ -20,6 +22,9 @@ from sequencer.api import keys
 from sequencer.protocol.native import FAILURE, LOAD_ERROR
 from sequencer.testing.devnet.l1.anvil import Anvil, run_l1_anvil
 from tests.support.clock import run_test
+from tests.support.guides import list_steps
+from tests.support.repository import ROOT
+from tests.support.terminal import Terminal
 from tests.support.tools import SHARED_IS_MISSING, TOOL_PATH
 
 RECURSION_LIMIT = sys.getrecursionlimit()
@@ -63,6 +68,16 @@ def pytest_runtest_makereport(call: pytest.CallInfo[None]) -> Generator[None, py
     report = yield
     _apply_skip_rules(report, str(call.excinfo.value) if call.excinfo else "")
     return report
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call(item: pytest.Function) -> Generator[None, None, None]:
+    """Fail a test that would pass without having run all the commands that its `guide` markers name."""
+    yield
+    if item.get_closest_marker("guide"):
+        used = item.funcargs["terminal"]
+        assert isinstance(used, Terminal)
+        used.check_finished()
 
 
 def _apply_skip_rules(report: pytest.CollectReport | pytest.TestReport, error: str = "") -> None:
@@ -117,3 +132,22 @@ def no_retry_delays(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("MIN_RETRY_SECONDS", "MIN_RATE_LIMIT_SECONDS"):
         monkeypatch.setattr(f"sequencer.sdk.bridge.l1.{name}", 0)
     monkeypatch.setattr("sequencer.sdk.bridge.l1.MAX_CALL_SECONDS", float("inf"))
+
+
+@pytest.fixture
+def terminal(
+    request: pytest.FixtureRequest,
+    tmp_path: Path,
+    tmp_path_factory: pytest.TempPathFactory,
+    monkeypatch: pytest.MonkeyPatch,
+) -> Iterator[Terminal]:
+    """A terminal with the commands of the test's `guide` markers. The working directory is `tmp_path`."""
+    markers, scratch = reversed(list(request.node.iter_markers("guide"))), tmp_path_factory.mktemp("terminal")
+    (tmp_path / "docs").symlink_to(ROOT / "docs")
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("PATH", f"{Path(sys.executable).parent}{os.pathsep}{TOOL_PATH}")
+    monkeypatch.setenv("NO_COLOR", "1")
+    monkeypatch.setenv("XDG_RUNTIME_DIR", str(scratch))
+    monkeypatch.setenv("SEQUENCER_KEYRING", str(scratch / "keys"))
+    with closing(Terminal([step for each in markers for step in list_steps(*each.args)], scratch)) as opened:
+        yield opened

@@ -17,7 +17,9 @@ import pytest
 from sequencer.cli.main import main
 from sequencer.testing.conformance.comparison import find_difference
 from sequencer.testing.conformance.vectors import read_vectors
+from tests.support.guides import read_blocks
 from tests.support.repository import ROOT
+from tests.support.terminal import Terminal
 from tests.support.tools import needs_engine
 
 PYTHON = shlex.quote(sys.executable)
@@ -77,11 +79,11 @@ def test_node_passes_a_case_of_every_handler_directly_and_as_an_adapter(
     assert (code, get_counts(json.loads(capsys.readouterr().out))) == (0, (len(read_vectors()), 0, 1))
 
 
-def test_adapter_in_the_guide_passes(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    (source,) = re.findall(r"```python\n(.*?)```", (ROOT / "docs/guides/conformance.md").read_text(), re.DOTALL)
-    (tmp_path / "adapter.py").write_text(source)
-    code = main(["conformance", "--json", "--command", f"{PYTHON} {shlex.quote(str(tmp_path / 'adapter.py'))}"])
-    assert (code, json.loads(capsys.readouterr().out)["failed"]) == (0, 0)
+@pytest.mark.guide("conformance", "The adapter protocol")
+def test_adapter_in_the_guide_passes(terminal: Terminal) -> None:
+    (source,) = read_blocks("conformance", "The adapter protocol", "python")
+    Path("adapter.py").write_text(source)
+    assert terminal.run("--command", "--json").result["passed"] > 0
 
 
 @pytest.mark.parametrize(

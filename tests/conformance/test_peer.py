@@ -16,6 +16,7 @@ import pytest
 from sequencer.cli.main import main
 from sequencer.testing.conformance.peer.cases import CASES
 from tests.support.repository import ROOT
+from tests.support.terminal import Terminal
 from tests.support.tools import needs_node
 
 pytestmark = pytest.mark.slow
@@ -44,9 +45,9 @@ def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureF
     assert not list(tmp_path.glob("sequencer-peer-*"))
 
 
-def test_this_node_passes_with_the_command_in_the_guide(run: Run) -> None:
-    (argument,) = re.findall(r"\$ sequencer conformance --peer (.*)", (ROOT / "docs/guides/conformance.md").read_text())
-    report = run(shlex.split(shlex.split(argument)[0]), "--timeout", "60")
+@pytest.mark.guide("conformance", "Testing a validator")
+def test_this_node_passes_with_the_command_in_the_guide(terminal: Terminal) -> None:
+    report = terminal.run("--peer", "--timeout 60 --json").result
     assert (report["failures"], report["passed"]) == ([], len(CASES))
 
 

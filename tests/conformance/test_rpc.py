@@ -16,6 +16,7 @@ from sequencer.cli.main import main
 from sequencer.testing.conformance.rpc.checks import GROUPS
 from sequencer_spec.generators.coverage import read_coverage
 from tests.support.devnet import start_devnet
+from tests.support.terminal import Terminal
 
 
 @pytest.fixture(scope="module")
@@ -71,9 +72,10 @@ def flip_last_digit(text: str) -> str:
     return text[:-1] + ("1" if text[-1] == "0" else "0")
 
 
-def test_devnet_passes_every_check(url: str, capsys: pytest.CaptureFixture[str]) -> None:
-    code, result = check(capsys, url)
-    assert (result["failures"], result["skipped"], code) == ([], 0, 0)
+@pytest.mark.guide("conformance", "Checking a running node")
+def test_devnet_passes_every_check(url: str, terminal: Terminal) -> None:
+    result = terminal.run("--rpc", "--json", {"http://127.0.0.1:8600": url}).result
+    assert (result["failures"], result["skipped"]) == ([], 0)
 
 
 @pytest.mark.parametrize(

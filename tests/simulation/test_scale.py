@@ -10,6 +10,8 @@ import pytest
 from scripts.benchmarks.report import Session, run_sections
 from scripts.benchmarks.scale import simulate
 from scripts.benchmarks.tables import format_table
+from tests.support.repository import ROOT
+from tests.support.terminal import Terminal
 
 
 def test_each_block_costs_a_validator_two_votes_from_each_peer_and_three_quorums_of_verifications() -> None:
@@ -33,6 +35,16 @@ def test_failed_section_is_reported_and_keeps_the_tables_of_the_others(tmp_path:
     assert "peak.txt" in problem
     assert (tmp_path / "report.md").read_text() == "an earlier table\n\n" + (tmp_path / "simulation.md").read_text()
     assert len(ElementTree.parse(tmp_path / "cost-validators.svg").findall("{*}circle")) == 2 * 4
+
+
+@pytest.mark.slow
+@pytest.mark.guide("benchmarking", "The whole report", "Simulating large networks")
+def test_scripts_of_the_guide_make_their_tables(terminal: Terminal) -> None:
+    terminal.enter(f"export PYTHONPATH='{ROOT}'")
+    assert "Verifications" in terminal.run("benchmarks.scale", "--seconds 1", {"4 16 50 100": "2 4"}).output
+    # The other sections need an idle machine for ten minutes.
+    terminal.run("benchmarks.report", "simulation --simulated-sizes 2 --output . --plots .")
+    assert "Verifications" in Path("report.md").read_text()
 
 
 def test_table_rounds_numbers_and_leaves_missing_cells_empty() -> None:

@@ -98,9 +98,8 @@ class NodeCluster:
         self._full_node = NodeConfig("full", P2pConfig(peers=get_public_addresses(configs)), storage=configs[0].storage)
         self.genesis = network.genesis
         self.accounts = {account.name: Account(account.seed, account.name) for account in network.accounts}
-        self.stake_accounts = {
-            name: Account(each.seed) for name, each in zip(names, network.stake_accounts, strict=True)
-        }
+        self.stake_seeds = {name: each.seed for name, each in zip(names, network.stake_accounts, strict=True)}
+        self.stake_accounts = {name: Account(seed) for name, seed in self.stake_seeds.items()}
         self.names = names
         self.hub = MemoryHub()
         self._make_network = make_network or self.hub.create

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shutil
 from pathlib import Path
 
 import pytest
@@ -12,66 +13,53 @@ from sequencer.node.home.home import Home, read_home
 from sequencer.protocol.chain.evidence import SignedDigest, encode_evidence, find_equivocation
 from sequencer.protocol.signing import SignatureKind, compute_signing_bytes
 from sequencer.testing.devnet.api import wait_until
-from tests.support.devnet import start_devnet
+from tests.support.cli import JsonCli
+from tests.support.terminal import WAIT_SECONDS, Terminal
 
 
 @pytest.mark.slow
-def test_stake_commands_bond_unbond_rotate_and_slash_a_running_validator(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+@pytest.mark.guide("staking", "Joining", "Leaving", "Rotating keys", "Keeping the stake key elsewhere")
+@pytest.mark.guide("staking", "Returning after a lost disk", "Slashing")
+def test_validators_join_rotate_leave_return_and_are_slashed_as_in_the_guide(
+    terminal: Terminal, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    with start_devnet(tmp_path, "--validators", "1", "--rollups", "alpha", "--epoch-seconds", "0.5") as devnet:
-        home, url = Path(devnet.ready["validators"][0]["home"]), devnet.ready["rpc"]
-        owner = str(home.parent / "accounts" / "val0-stake.pem")
-
-        def stake(*arguments: str) -> int:
-            capsys.readouterr()
-            return main(["stake", *arguments, "--rpc", url, "--json"])
-
-        assert stake("bond", "1", "--key", "alice") == 1
-        assert "BELOW_MINIMUM" in json.loads(capsys.readouterr().out)["reason"]
-        assert stake("bond", "3000000", "--key", "alice") == stake("unbond", "1000000", "--key", "alice") == 0
-        assert stake("list", "alice") == 0
-        (listed,) = json.loads(capsys.readouterr().out)["stakes"]
-        assert (listed["bonded"], listed["unbonding"]) == ("2000000", "1000000")
-
-        assert stake("set-keys", "--home", str(home), "--key", "alice") == 1
-        assert stake("set-keys", "--home", str(home), "--key", owner, "--rotate") == 0
-        key = f"0x{read_home(home).keys.key_sets[1].public_key.hex()}"
-        wait_until(lambda: devnet.call(url, "seq_validators")["validators"][0]["public_key"] == key, 60, "the new key")
-        assert stake("bond", "1", "--key", owner) == 0
-        assert stake("unjail", "--key", owner) == 1
-        assert "NOT_JAILED" in json.loads(capsys.readouterr().out)["reason"]
-
-        signed, address = (
-            str(tmp_path / "registration"),
-            f"0x{read_home(home).genesis.committee.validators[0].account.hex()}",
-        )
-        assert (
-            main(
-                [
-                    "stake",
-                    "export-registration",
-                    f"--home={home}",
-                    f"--account={address}",
-                    "--rotate",
-                    f"--out={signed}",
-                ]
-            )
-            == 0
-        )
-        assert stake("set-keys", "--registration", signed, "--key", "alice") == 2
-        assert stake("set-keys", "--registration", owner, "--key", owner) == 2
-        assert stake("set-keys", "--registration", signed, "--key", owner) == 0
-        key = f"0x{read_home(home).keys.key_sets[2].public_key.hex()}"
+    def wait_for_newest_keys(*homes: str) -> None:
+        keys = {f"0x{read_home(Path(home)).keys.key_sets[-1].public_key.hex()}" for home in homes}
         wait_until(
-            lambda: devnet.call(url, "seq_validators")["validators"][0]["public_key"] == key, 60, "the third key"
+            lambda: keys <= {each["public_key"] for each in terminal.call("seq_validators")["validators"]},
+            WAIT_SECONDS,
+            f"the keys of {homes}",
         )
 
-        node, file = read_home(home), tmp_path / "evidence.json"
-        file.write_text(json.dumps([{"bytes": f"0x{make_evidence(node, view).hex()}"} for view in (1, 2)]))
-        assert stake("accuse", str(file), "--key", "alice") == 0
-        assert stake("accuse", str(file), "--key", "alice") == 1
-        assert "SLASHED" in json.loads(capsys.readouterr().out)["reason"]
+    cli, owner = JsonCli(capsys), "net/accounts/val0-stake.pem"
+    # A validator that gets little CPU must not be jailed.
+    terminal.run("devnet", "--rollups alpha --param jail_min_views=10000", {"--epoch-seconds 5": "--epoch-seconds 1"})
+    assert "BELOW_MINIMUM" in cli("stake", "bond", 1, "--key", "alice", code=1)["reason"]
+    assert "NOT_JAILED" in cli("stake", "unjail", "--key", owner, code=1)["reason"]
+    cli("stake", "set-keys", "--home", "net/val0", "--key", "alice", code=1)
+    terminal.follow("Joining", "Rotating keys")
+
+    shutil.copy("net/accounts/alice.pem", "stake.pem")
+    terminal.run("export-registration", replace={"0xADDRESS": terminal.devnet["accounts"][0]["address"]})
+    for file in ("eve.registration", owner):
+        cli("stake", "set-keys", "--registration", file, "--key", owner, code=2)
+    terminal.run("--registration", replace={"https://rpc.example.org": terminal.devnet["rpc"]})
+    wait_for_newest_keys("net/val0", "eve")
+
+    terminal.follow("Leaving")
+    (listed,) = cli("stake", "list", "alice")["stakes"]
+    assert (listed["bonded"], listed["unbonding"]) == ("0", "1000000")
+
+    cli("fault", "kill", "val1")
+    terminal.follow("Returning after a lost disk")
+    wait_for_newest_keys("val1-new")
+
+    evidence = [make_evidence(read_home(Path("net/val0")), view) for view in (1, 2)]
+    Path("evidence.bin").write_bytes(evidence[0])
+    Path("evidence.json").write_text(json.dumps([{"bytes": f"0x{each.hex()}"} for each in evidence]))
+    terminal.follow("Slashing")
+    again = ("evidence.json", "--key", "alice", "--rpc", terminal.devnet["validators"][2]["rpc"])
+    assert "SLASHED" in cli("stake", "accuse", *again, code=1)["reason"]
 
 
 def make_evidence(home: Home, view: int) -> bytes:

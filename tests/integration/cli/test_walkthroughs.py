@@ -1,91 +1,115 @@
-"""The commands of the README's quick start and of the guides print what those documents show."""
+"""Follow the README's quick start and the guides. Other parts of the guides are beside the tests of their subjects."""
 
 from __future__ import annotations
 
 import os
 import re
-import shlex
 import shutil
-import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
-from sequencer.cli.common import DEFAULT_RPC_URL
-from tests.support.devnet import COMMAND_TIMEOUT_SECONDS, DevnetProcess, start_devnet
+from sequencer.testing.devnet.api import wait_until
+from sequencer.testing.rpc import call
 from tests.support.repository import ROOT
-from tests.support.tools import SOLC, TOOL_PATH, needs_foundry, needs_node
-
-SCRIPTS = Path(sys.executable).parent
-
-
-def list_steps(text: str) -> list[tuple[str, list[str]]]:
-    """Return each command in a document's console blocks with its lines of output."""
-    blocks = re.findall(r"```console\n(.*?)```", text, re.DOTALL)
-    steps = [step.splitlines() for step in re.split(r"(?m)^\$ ", "".join(blocks).replace("\\\n", ""))[1:]]
-    return [(command, output) for command, *output in steps]
+from tests.support.terminal import WAIT_SECONDS, Terminal
+from tests.support.tools import SOLC, needs_engine, needs_foundry, needs_node
 
 
-def run_steps(
-    steps: list[tuple[str, list[str]]], devnet: DevnetProcess, directory: Path, variables: dict[str, str]
-) -> None:
-    """Run the commands in bash, and compare their output. An ellipsis stands for any text."""
-    environment = devnet.environment | variables
-    for command, expected in steps:
-        script = command.replace(DEFAULT_RPC_URL, devnet.ready["rpc"]).removeprefix("uv run ")
-        is_export = command.startswith("export ")
-        result = subprocess.run(
-            ["bash", "-c", f"{script}\nenv -0" if is_export else script],
-            cwd=directory,
-            env=environment,
-            capture_output=True,
-            text=True,
-            timeout=COMMAND_TIMEOUT_SECONDS,
-            check=False,
-        )
-        is_abort = any(line.startswith("status  aborted") for line in expected)
-        assert result.returncode == is_abort, f"{command}\n{result.stdout}{result.stderr}"
-        for line in expected:
-            pattern = ".*".join(map(re.escape, line.split("…")))
-            assert re.search(f"(?m)^{pattern}$", result.stdout), f"{command}\n{result.stdout}"
-        if is_export:
-            environment = dict(entry.partition("=")[::2] for entry in result.stdout.split("\0") if entry)
-        elif match := re.search(r"(?m)^id +(0x\w+)$", result.stdout):
-            environment["BUNDLE"] = environment["ID"] = match[1]
+@needs_engine
+@pytest.mark.guide("README", "Quick start")
+def test_quick_start_prints_what_the_readme_shows_without_foundry(terminal: Terminal) -> None:
+    terminal.enter(f"PATH='{Path(sys.executable).parent}{os.pathsep}{os.defpath}'")
+    terminal.follow()
 
 
-def test_quick_start_prints_what_the_readme_shows_without_foundry(tmp_path: Path) -> None:
-    section = (ROOT / "README.md").read_text().partition("## Quick start")[2].partition("\n## ")[0]
-    (start, _), *steps = list_steps(section)
-    assert start == "uv run sequencer devnet"
-    assert sum("bundle send" in command for command, _ in steps) == 3
-    with start_devnet(tmp_path) as devnet:
-        run_steps(steps, devnet, tmp_path, {"PATH": f"{SCRIPTS}{os.pathsep}{os.defpath}"})
+@pytest.mark.slow
+@needs_engine
+@needs_node
+@needs_foundry
+@pytest.mark.guide("evm")
+@pytest.mark.guide("encrypted-bundles", "--leg")
+@pytest.mark.guide("light-client", "Proving a cross-chain transaction")
+def test_commands_print_what_the_evm_guide_shows(terminal: Terminal) -> None:
+    shutil.copytree(ROOT / "sequencer/api/contracts/src", "sequencer/api/contracts/src")
+    shutil.copy(ROOT / "foundry.toml", ".")
+    terminal.run("sequencer devnet", "--validators 1")
+    shutil.copy(terminal.devnet["genesis"], ".")
+    terminal.enter(f"export FOUNDRY_SOLC='{SOLC}' GENESIS=genesis.bin")
+    terminal.follow(before="proof get effects")
+    transfer = "$GOLD 'transferCrossChain(uint256,address,uint256)' 902 $BOB 5"
+    sent = terminal.enter(f"cast send {transfer} --private-key $KEY --rpc-url $RPC/evm/evm-a")
+    terminal.enter(f"HASH={sent['transactionHash']}")
+    assert terminal.follow().has_printed("VALID  swap.proof", "…evm-b…")
+
+
+@pytest.mark.slow
+@pytest.mark.guide("bundles")
+@pytest.mark.guide("encrypted-bundles", "bundle.json")
+@pytest.mark.guide("light-client", "Verifying offline")
+@pytest.mark.guide("accounts")
+def test_commands_of_the_guides_to_bundles_and_accounts_succeed(terminal: Terminal) -> None:
+    terminal.run("sequencer devnet", "--validators 1")
+    for file in ("docs/examples/bundles/bundle.json", "demo/genesis.bin"):
+        shutil.copy(file, ".")
+    assert terminal.follow()["status"].startswith("committed")
+
+
+@pytest.mark.slow
+@pytest.mark.guide("data-rollups")
+def test_follower_prints_the_published_entries(terminal: Terminal) -> None:
+    terminal.run("sequencer devnet", "--validators 1")
+    terminal.run("bundle publish")
+    terminal.run("bundle follow", replace={"12.": "….", "0x5b1c09e2": terminal.devnet["accounts"][0]["address"][:10]})
+
+
+@pytest.mark.slow
+@pytest.mark.guide("light-client", "Proof of solvency")
+def test_solvency_proof_of_a_devnet_account_verifies(terminal: Terminal) -> None:
+    terminal.run("sequencer devnet", "--validators 1", {"--epoch-seconds 10": "--epoch-seconds 1"})
+    address = terminal.run("account balance")["address"]
+    wait_until(lambda: terminal.call("seq_status")["epoch"] > 0, WAIT_SECONDS, "the end of an epoch")
+    terminal.run("proof get", replace={"0x...": address})
+    assert terminal.follow().has_printed("VALID  alice.proof")
+
+
+@pytest.mark.slow
+@needs_engine
+@needs_foundry
+@pytest.mark.guide("migration", "Start from a working project", "Existing contracts", "Test controls")
+def test_devnet_starts_from_the_state_of_anvil_and_obeys_its_controls(terminal: Terminal) -> None:
+    terminal.run("sequencer new")
+    assert Path("my-app/foundry.toml").exists()
+    anvil, contract = terminal.run("anvil --dump-state", "--port 0"), "0x" + "77" * 20
+    (address,) = re.findall("Listening on (.*)", anvil.output)
+    call(f"http://{address}", "anvil_setCode", contract, "0x5f00")
+    terminal.stop(anvil)
+    terminal.run("sequencer devnet", "--validators 1")
+    assert terminal.follow("Test controls").has_printed("true")
+    assert call(f"{terminal.devnet['rpc']}/evm/evm-b", "eth_getCode", contract, "latest") == "0x5f00"
+
+
+@pytest.mark.slow
+@pytest.mark.guide("operations", "A local devnet")
+@pytest.mark.guide("fault-injection", "Inject faults by hand")
+def test_local_devnet_takes_faults_and_keeps_its_home(terminal: Terminal) -> None:
+    devnet = terminal.run("sequencer devnet")
+    terminal.run("fault partition")
+    assert "partition" in terminal.run("fault list").output
+    terminal.run("fault heal")
+    terminal.stop(devnet)
+    devnet = terminal.run("--ready-file", "--validators 1")
+    assert Path("ready.json").exists()
+    terminal.stop(devnet)
+    assert (Path("ready.json").exists(), Path("devnet-data/full0").exists()) == (False, True)
 
 
 @pytest.mark.slow
 @needs_node
-@needs_foundry
-def test_commands_print_what_the_evm_guide_shows(tmp_path: Path) -> None:
-    checkout = tmp_path / "checkout"
-    shutil.copytree(ROOT / "sequencer/api/contracts/src", checkout / "sequencer/api/contracts/src")
-    shutil.copy(ROOT / "foundry.toml", checkout)
-    (checkout / "docs").symlink_to(ROOT / "docs")
-    steps = list_steps((ROOT / "docs/guides/evm.md").read_text())
-    assert len(steps) > 15
-    with start_devnet(tmp_path, "--validators", "1") as devnet:
-        tools = {"PATH": f"{SCRIPTS}{os.pathsep}{TOOL_PATH}", "FOUNDRY_SOLC": str(SOLC)}
-        run_steps(steps, devnet, checkout, tools | {"GENESIS": devnet.ready["genesis"]})
-
-
-@pytest.mark.slow
-def test_commands_of_the_guides_to_bundles_and_accounts_succeed(tmp_path: Path) -> None:
-    (start, _), *steps = list_steps((ROOT / "docs/guides/bundles.md").read_text())
-    steps += list_steps((ROOT / "docs/guides/accounts.md").read_text().partition("\n## ")[0])
-    assert len(steps) >= 10
-    shutil.copy(ROOT / "docs/examples/bundles/bundle.json", tmp_path)
-    with start_devnet(tmp_path, "--validators", "1", "--rollups", shlex.split(start)[-1]) as devnet:
-        (tmp_path / "demo").symlink_to(Path(devnet.ready["genesis"]).parent)
-        variables = {"PATH": f"{SCRIPTS}{os.pathsep}{os.defpath}", "SEQUENCER_KEYRING": str(tmp_path / "keys")}
-        run_steps(steps, devnet, tmp_path, variables)
+@pytest.mark.guide("fault-injection", "Run Byzantine validators", "Run your own node")
+def test_devnets_with_byzantine_and_foreign_nodes_execute_blocks(terminal: Terminal) -> None:
+    terminal.stop(terminal.run("equivocating_leader"))
+    terminal.stop(terminal.run("false-attestations", "--validators 1"))
+    terminal.run("--node", replace={"tests/": f"{ROOT}/tests/"})
+    wait_until(lambda: terminal.call("seq_status")["peers"] == 3, WAIT_SECONDS, "the program to connect")

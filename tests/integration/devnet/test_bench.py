@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 import platform
 import subprocess
 import sys
@@ -23,16 +22,19 @@ from sequencer.testing.devnet.traffic.legs import Legs
 from sequencer.testing.load.generator import Phase
 from sequencer.testing.load.mixed import run_mixed_load, wait_for_height
 from sequencer.testing.rpc import call
+from tests.support.terminal import Terminal
 
 pytestmark = pytest.mark.slow
 
 
 @pytest.mark.parametrize(("workload", "rate"), [("transfer", 20), ("bundle", 20), ("data", 1_001), ("erc20", 20)])
-def test_bench_accounts_for_every_transaction_and_removes_its_data(workload: str, rate: int, tmp_path: Path) -> None:
-    arguments = f"bench --workload {workload} --rate {rate} --seconds 1 --accounts 8 --validators 1 --json".split()
-    environment = {**os.environ, "TMPDIR": str(tmp_path)}
-    output = subprocess.check_output([sys.executable, "-m", "sequencer", *arguments], env=environment)
-    result = json.loads(output)
+@pytest.mark.guide("benchmarking", "--workload transfer")
+def test_bench_accounts_for_every_transaction_and_removes_its_data(
+    workload: str, rate: int, terminal: Terminal
+) -> None:
+    terminal.enter("export TMPDIR=$PWD/data; mkdir data")
+    changes = {"transfer": workload, "1500": rate, "--seconds 60": "--seconds 1"}
+    result = terminal.run("bench", "--accounts 8 --validators 1", changes).result
     assert result["sent"] == result["final"] + result["rejected"] == rate
     assert (result["unknown"], result["duplicates_pct"]) == (0, 0)
     assert result["final_per_s"] <= result["final"]
@@ -40,7 +42,13 @@ def test_bench_accounts_for_every_transaction_and_removes_its_data(workload: str
     assert platform.python_version() in result["interpreter"]
     assert all(result[name] > 0 for name in ("cpu_v_per_block", "syncs_per_block"))
     assert (result.get("bare_vm_ratio", 0) > 0) == (workload == "erc20")
-    assert list(tmp_path.iterdir()) == []
+    assert list(Path("data").iterdir()) == []
+
+
+@pytest.mark.guide("benchmarking", "--sweep")
+def test_sweep_finds_a_peak_and_draws_its_chart(terminal: Terminal) -> None:
+    assert terminal.run("bench", "--rate 10 --seconds 0.2 --accounts 8 --validators 1")["peak_per_s"] != "-"
+    assert "<svg" in Path("data.svg").read_text()
 
 
 def test_bench_compares_encrypted_and_plain_transfers_in_one_run() -> None:

@@ -1,4 +1,4 @@
-"""The bridge example and commands, with real nodes and a real anvil. The tests share one devnet and run in order."""
+"""The bridge under faults, with real nodes and a real anvil. The tests share one devnet."""
 
 from __future__ import annotations
 
@@ -6,50 +6,41 @@ import os
 import signal
 from collections.abc import Iterator
 from contextlib import aclosing
-from pathlib import Path
 
 import pytest
 import trio
 
-from examples.bridge import ONE_ETHER, WAIT_SECONDS, Story, connect, make_devnet
+from examples.bridge import ONE_ETHER, WAIT_SECONDS, connect, make_devnet
 from sequencer.api.mnemonic import derive_key
-from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.items.inbox import WEI_PER_GWEI
 from sequencer.sdk.bridge.client import Bridge
 from sequencer.sdk.bridge.transactions import broadcast, wait_for_receipt
 from sequencer.sdk.errors import UnreachableError
 from sequencer.sdk.evm import EvmClient
+from sequencer.testing.devnet.api import Devnet
 from tests.support.cli import JsonCli
-from tests.support.repository import ROOT
 from tests.support.tools import TOOL_PATH, needs_foundry
 
 pytestmark = [needs_foundry, pytest.mark.slow, pytest.mark.timeout(300)]
 
 
 @pytest.fixture(scope="module")
-def story(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Story]:
+def devnet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Devnet]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("PATH", TOOL_PATH)
         patch.setenv("XDG_RUNTIME_DIR", str(tmp_path_factory.mktemp("bridge")))
         patch.setenv("XDG_STATE_HOME", str(tmp_path_factory.mktemp("state")))
-        with make_devnet() as devnet:
-            yield Story(devnet, print)
+        with make_devnet() as running:
+            yield running
 
 
 @pytest.fixture
-def cli(story: Story, capsys: pytest.CaptureFixture[str]) -> JsonCli:
+def cli(devnet: Devnet, capsys: pytest.CaptureFixture[str]) -> JsonCli:
     return JsonCli(capsys)
 
 
-def test_example_deposits_trades_forces_and_withdraws(story: Story) -> None:
-    trio.run(story.use_bridge)
-    assert story.checks == dict.fromkeys(
-        ("deposited", "registered", "traded", "forced", "withdrawn", "paid_once"), True
-    )
-
-
-async def test_B7_outage_and_reorganization_neither_stop_ordering_nor_credit_a_deposit(story: Story) -> None:
-    devnet, key, victim = story.devnet, derive_key(2), bytes(range(20))
+async def test_B7_outage_and_reorganization_neither_stop_ordering_nor_credit_a_deposit(devnet: Devnet) -> None:
+    key, victim = derive_key(2), bytes(range(20))
     async with connect(devnet, "val0") as bridge:
         l1 = bridge.contract.l1
 
@@ -82,18 +73,8 @@ async def test_B7_outage_and_reorganization_neither_stop_ordering_nor_credit_a_d
                     break
 
 
-def test_commands_deposit_force_and_withdraw(cli: JsonCli) -> None:
-    assert cli("bridge", "deposit", "alpha", "2ether", "--to", "alice")["status"] == "committed"
-    assert cli("bridge", "force", ROOT / "docs/examples/bundles/swap.json")["status"] == "committed"
-    assert cli("bridge", "withdraw", "alpha", "0.5ether", "--from", "alice", "--no-collect")["status"] == "pending"
-    assert cli("bridge", "withdraw", "alpha", "1ether", "--from", "alice")["ether"] == "1.5"
-    assert cli("bridge", "withdraw")["status"] == "nothing_due"
-    assert cli("bridge", "exit", code=2)["error"] == "NotFrozen"
-    assert cli("bridge", "freeze", code=2)["error"] == "FreezeTooEarly"
-
-
-def test_deposit_and_withdrawal_pass_through_a_faulty_provider(story: Story, cli: JsonCli) -> None:
-    devnet, l1 = story.devnet, ("--l1", story.devnet.ready["l1"]["provider"])
+def test_deposit_and_withdrawal_pass_through_a_faulty_provider(devnet: Devnet, cli: JsonCli) -> None:
+    l1 = ("--l1", devnet.ready["l1"]["provider"])
     try:
         devnet.l1_errors(0.05)
         devnet.l1_log_limit(2)
@@ -118,19 +99,3 @@ def test_repeating_an_interrupted_withdrawal_withdraws_once(
         (sent,) = cli("bridge", "withdraw", *source, code=3)["transactions"]
     result = cli("bridge", "withdraw", *source, "--wait", WAIT_SECONDS)
     assert (result["ether"], result["transactions"][0]) == ("0.000000003", sent)
-
-
-def test_B10_users_exit_from_a_full_node_a_home_and_a_proof_file(story: Story, cli: JsonCli, tmp_path: Path) -> None:
-    trio.run(story.exit_dead_network)
-    assert (story.checks["not_early"], story.checks["exited"]) == (True, True)
-
-    status, saved, (by_file, by_home) = cli("bridge", "status"), tmp_path / "proof", map(derive_key, (4, 5))
-    assert status["frozen"]
-    payee = "0x" + get_address(by_file).hex()
-    source = ("--rpc", story.devnet.get_url("full0"), "--epoch", status["anchored_epochs"] - 1)
-    cli("proof", "get", "solvency", "--address", payee, "--asset", "eth", "--out", saved, *source)
-    story.devnet.kill("full0")
-    assert cli("bridge", "exit", "--to", payee, "--proof", saved)["ether"] == "20000"
-    arguments = ("bridge", "exit", "--private-key", by_home.hex(), "--home", story.devnet.get_home("full0"))
-    assert cli(*arguments)["ether"] == "20000"
-    assert cli(*arguments)["status"] == "nothing_due"

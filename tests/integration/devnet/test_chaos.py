@@ -20,19 +20,18 @@ from sequencer.testing.chaos.schedule import Episode, Network, draw_schedule
 from sequencer.testing.devnet import Devnet
 from sequencer.testing.devnet.api import wait_until
 from sequencer.testing.rpc import call
+from tests.support.geth import needs_geth
+from tests.support.terminal import Terminal
 from tests.support.tools import TOOL_PATH, needs_engine, needs_foundry
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 SEED, MINUTES = 1, 0.15
 
 
-def test_short_chaos_run_injects_its_schedule_without_violations(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
-    report = tmp_path / "report.html"
-    status = main(["chaos", "--minutes", str(MINUTES), "--seed", str(SEED), "--report", str(report), "--json"])
-    result = json.loads(capsys.readouterr().out)
-    assert (status, result["violations"]) == (0, [])
+@pytest.mark.guide("fault-injection", "--report chaos.html")
+def test_short_chaos_run_injects_its_schedule_without_violations(terminal: Terminal) -> None:
+    result = terminal.run("chaos", "--json", {"--minutes 2 --seed 7": f"--minutes {MINUTES} --seed {SEED}"}).result
+    assert result["violations"] == []
     kinds = [
         fault.kind
         for episode in draw_schedule(SEED, 60 * MINUTES, Network(4, DEFAULT_ROLLUPS))
@@ -43,7 +42,15 @@ def test_short_chaos_run_injects_its_schedule_without_violations(
     assert result.keys() >= {"epochs", "joins", "departures", "rotations", "jailings"}
     assert not {"pending", "BAD_CIPHERTEXT", "BAD_PLAINTEXT", "WRONG_RECIPIENTS"} & result["bundles"].keys()
     for text in ("no violations", "Latency on alpha+gamma", "Latency on evm-a+evm-b", "Jailings", "val3"):
-        assert text in report.read_text()
+        assert text in Path("chaos.html").read_text()
+
+
+@needs_foundry
+@needs_geth
+@pytest.mark.guide("fault-injection", "--l1")
+def test_short_chaos_run_with_an_l1_geth_and_an_optimistic_rollup_has_no_violations(terminal: Terminal) -> None:
+    result = terminal.run("chaos", f"--seed {SEED} --json", {"--minutes 10": f"--minutes {MINUTES}"}).result
+    assert (result["violations"], result["bundles"]["committed"] > 0) == ([], True)
 
 
 def test_chaos_fails_when_nodes_apply_half_a_bundle(

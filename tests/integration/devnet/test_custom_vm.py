@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import json
+import shutil
 import signal
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -12,6 +14,7 @@ import pytest
 from tests.support.devnet import DevnetProcess, start_devnet
 from tests.support.plugins import EXAMPLE, install_example
 from tests.support.repository import ROOT
+from tests.support.terminal import Terminal
 
 
 @pytest.fixture(scope="module")
@@ -68,18 +71,27 @@ def test_bundle_across_a_plugin_and_a_builtin_rollup_commits_or_aborts_as_a_whol
 
 
 @pytest.mark.slow
-def test_plugin_state_survives_a_crash_and_a_clean_restart(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.skipif(shutil.which("uv") is None, reason="needs uv")
+@pytest.mark.guide("custom-vm")
+def test_plugin_state_from_the_guide_survives_a_crash_and_a_clean_restart(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, terminal: Terminal
+) -> None:
+    terminal.enter(f"export UV_NO_SYNC=1 UV_PROJECT='{ROOT}' UV_PROJECT_ENVIRONMENT='{sys.prefix}'")
+    first = terminal.run("sequencer devnet")
+    terminal.run("bundle simulate")
+    terminal.run("bundle send")
+    assert "limit reached" in terminal.run("bundle send", code=1)["reason"]
+    assert terminal.follow()["value"] == "700"
+    terminal.enter("sequencer fault kill val0")
+    terminal.stop(first)
+
     install_example(tmp_path / "site")
     monkeypatch.setenv("PYTHONPATH", str(tmp_path / "site"))
-    home, draft = ("--home", str(tmp_path / "net")), str(EXAMPLE / "bundle.json")
+    home, draft = ("--home", "counter-demo"), str(EXAMPLE / "bundle.json")
 
     def read_counter(devnet: DevnetProcess) -> int:
         return int(devnet.call(devnet.ready["rpc"], "seq_getState", rollup="mine", key="counter/visits")["value"])
 
-    with start_devnet(tmp_path, "--validators", "1", "--rollups", "alpha,mine:counter", *home) as first:
-        assert first.run_json("bundle", "send", draft)["status"] == "committed"
-        first.nodes[0].kill()
-    assert not first.wait_for_orphans()
     with start_devnet(tmp_path, *home) as second:
         # Only the restored counter makes the same bundle exceed the limit.
         assert "limit reached" in second.run("bundle", "send", draft).stdout

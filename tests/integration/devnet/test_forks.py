@@ -54,7 +54,7 @@ from sequencer.testing.devnet.ports import find_free_addresses
 from sequencer.testing.rpc import CallError, call_batch
 from tests.support.devnet import start_devnet
 from tests.support.geth import needs_geth
-from tests.support.repository import ROOT
+from tests.support.terminal import Terminal
 from tests.support.tools import TOOL_PATH, needs_engine, needs_foundry
 
 pytestmark = [needs_engine, needs_foundry, pytest.mark.slow]
@@ -265,11 +265,15 @@ def test_genesis_hides_the_predeploys_but_keeps_multicall_and_nonces(b: Chain) -
     assert transact(b.url, None, b"")["contractAddress"] not in b.exchange.tokens
 
 
-def test_commands_of_the_guide_spend_a_holders_tokens_from_the_other_chain(network: Devnet, b: Chain) -> None:
-    (script,) = re.findall(r"(?s)```sh\n(A=.*?)```", (ROOT / "docs/guides/migration.md").read_text())
-    script = f"TOKEN={b.exchange.tokens[0]} HOLDER={HOLDER}\n{script}"
-    command = ["sh", "-ec", script.replace("http://127.0.0.1:8600", network.get_url("val0"))]
-    assert subprocess.check_output(command, text=True, timeout=MAX_SECONDS).splitlines()[-1] == "1000"
+@pytest.mark.guide("migration", "Fork live chains")
+def test_commands_of_the_guide_spend_a_holders_tokens_from_the_other_chain(
+    upstreams: list[Chain], terminal: Terminal
+) -> None:
+    a, b = upstreams
+    terminal.enter("export XDG_CACHE_HOME=$PWD/cache")
+    terminal.enter(f"OP_URL='{a.proxy.url}' BASE_URL='{b.proxy.url}' TOKEN={b.exchange.tokens[0]} HOLDER={HOLDER}")
+    terminal.run("sequencer devnet", "--validators 1", {"30000000": b.pin})
+    assert terminal.follow().has_printed("1000")
 
 
 async def test_encrypted_bundle_of_an_upstream_account_reads_cold_values(network: Devnet, a: Chain, b: Chain) -> None:

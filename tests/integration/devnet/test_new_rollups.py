@@ -20,6 +20,8 @@ from sequencer.sdk.evm import Call, SyncEvmClient
 from sequencer.testing.devnet.api import wait_until
 from tests.support.devnet import STOP_TIMEOUT_SECONDS, DevnetProcess, start_devnet
 from tests.support.geth import needs_geth
+from tests.support.terminal import Terminal
+from tests.support.tools import needs_foundry
 
 pytestmark = pytest.mark.slow
 
@@ -83,14 +85,50 @@ def wait_for_keys(client: SyncClient) -> int:
     raise AssertionError("the epoch does not end")
 
 
-def pay_ether(url: str) -> int:
+def pay_ether(url: str, rollup: str) -> int:
     """Send one wei through an executor, and return the recipient's balance."""
     with SyncEvmClient(url) as evm:
-        evm.transact(Call("chain", RECIPIENT, key=KEY, value=1))
-        return int(evm.get_balance("chain", RECIPIENT))
+        evm.transact(Call(rollup, RECIPIENT, key=KEY, value=1))
+        return int(evm.get_balance(rollup, RECIPIENT))
 
 
 @needs_geth
+@needs_foundry
+@pytest.mark.guide("external-executors")
+def test_A53_geth_rollup_of_the_guide_registers_and_moves_to_an_operators_geth_and_a_new_key(
+    terminal: Terminal,
+) -> None:
+    def wait_for_executor(port: int) -> None:
+        with (
+            SyncClient(terminal.devnet["rpc"]) as validator,
+            SyncClient(f"http://{terminal.get_address(port)}") as node,
+        ):
+            wait_for_height(node, wait_for_keys(validator))
+        terminal.wait_until_healthy(port)
+
+    terminal.enter(f"KEY=0x{KEY.hex()} RECIPIENT=0x{RECIPIENT.hex()}")
+    terminal.run("sequencer devnet", "--epoch-seconds 1", {"executors=3": "executors=1"})
+    assert terminal.follow("Start two external rollups")["status"] == "1 (success)"
+
+    terminal.run("rollup register")
+    terminal.run("set-executor", f"--listen {terminal.get_address(8700)}")
+    executor = terminal.follow("Register a rollup", before="export")
+    wait_for_executor(8700)
+    assert float(terminal.follow("Register a rollup").output) == 1
+    terminal.stop(executor)
+
+    terminal.follow("Use geth", before="--authrpc")
+    ports = f"--http.port {terminal.get_port(8545)} --authrpc.port {terminal.get_port(8551)} --port 0"
+    terminal.run("--authrpc", f"{ports} --nat none --ipcdisable")
+    terminal.follow("Use geth")
+    wait_for_executor(8700)
+    assert float(terminal.run("cast balance").output) == 1
+
+    terminal.follow("Replace a key")
+    wait_for_executor(8701)
+    assert pay_ether(f"http://{terminal.get_address(8701)}", "mychain") == 1
+
+
 def test_A53_rollups_register_and_get_a_new_executor_after_pruning(tmp_path: Path) -> None:
     with start_devnet(tmp_path, *OPTIONS) as devnet, ExitStack() as stack, ExitStack() as first:
         genesis = read_genesis(Path(devnet.ready["genesis"]))
@@ -99,17 +137,12 @@ def test_A53_rollups_register_and_get_a_new_executor_after_pruning(tmp_path: Pat
         for name, *options in (
             ("news", "--vm", "data"),
             ("ledger", "--vm", "transfer", "--executors", "1"),
-            ("chain", "--vm", "geth", "--executors", "1", "--fund", "0x" + get_address(KEY).hex()),
         ):
             devnet.run_json("rollup", "register", name, *options, "--key", "alice")
         ledger = first.enter_context(run_executor(devnet, "ledger", tmp_path / "ledger"))
-        chain = stack.enter_context(run_executor(devnet, "chain", tmp_path / "chain"))
-        height = wait_for_keys(client)
-        for url in (ledger, chain):
-            wait_for_height(stack.enter_context(SyncClient(url)), height)
+        wait_for_height(stack.enter_context(SyncClient(ledger)), wait_for_keys(client))
         client.sync_rollups()
         move_gold(client, alice, "alpha", "ledger", 7)
-        assert pay_ether(chain) == 1
 
         wait_for_height(client, client.get_status().height, is_pruned=True)
         successor = stack.enter_context(run_executor(devnet, "ledger", tmp_path / "successor", "--peer", ledger))
@@ -140,7 +173,7 @@ def test_A53_embedded_and_secured_rollups_register_and_a_seat_is_transferred(tmp
             "renew chain --wait",
         ):
             devnet.run_json("rollup", *command.split(), "--key", "bob")
-        assert pay_ether(url) == 1
+        assert pay_ether(url, "chain") == 1
         quotas = {each.state_quota for each in client.sync_rollups().rollups if each.vm == "evm"}
         assert quotas == {4 << 30}
         with SyncEvmClient(url) as evm:

@@ -1,4 +1,4 @@
-"""Optimistic rollups on a devnet: the example and the dashboard."""
+"""Optimistic rollups on a devnet: the example, the guide and the dashboard."""
 
 from __future__ import annotations
 
@@ -8,20 +8,34 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import trio
 
-from examples import fraud
 from sequencer.protocol.security.records import StepStatus
 from sequencer.sdk import Account, BundleBuilder, Client, operation
 from sequencer.testing.devnet.api import Devnet
-from tests.support.tools import TOOL_PATH, needs_chromium, needs_foundry
+from tests.support.repository import ROOT
+from tests.support.terminal import Terminal
+from tests.support.tools import needs_chromium, needs_foundry
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 
 
 @needs_foundry
-def test_example_fraud_stops_the_theft_only_with_a_watcher(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("PATH", TOOL_PATH)
-    monkeypatch.setattr(fraud, "WINDOW_SECONDS", 12)  # The watcher may get little CPU beside other tests.
-    assert fraud.main(is_json=True) == 0
+@pytest.mark.guide("secured-rollups", "example fraud")
+def test_example_fraud_stops_the_theft_only_with_a_watcher(terminal: Terminal) -> None:
+    # The window is longer, because the watcher may get little CPU beside other tests.
+    program = "from examples import fraud; fraud.WINDOW_SECONDS = 12; from sequencer.cli.main import main; exit(main())"
+    terminal.run("example fraud", replace={"sequencer": f"env PYTHONPATH='{ROOT}' python -c '{program}'"})
+
+
+@pytest.mark.guide("secured-rollups", "Start one", "Run a watcher")
+def test_step_of_the_guide_commits_and_its_watcher_becomes_healthy(terminal: Terminal) -> None:
+    terminal.run("sequencer devnet", "--validators 1")
+    terminal.follow(before="bundle trace")
+    terminal.run("bundle trace", replace={"ID": "$ID"})
+    terminal.run("sequencer status")
+    created = terminal.run("init", f"--rpc {terminal.get_address(8700)}", {"GENESIS": terminal.devnet["genesis"]})
+    terminal.run("account pay", replace={"ACCOUNT": created["account"]})
+    terminal.follow()
+    terminal.wait_until_healthy(8700)
 
 
 async def escape(url: str, amount: int) -> str:

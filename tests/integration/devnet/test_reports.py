@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import re
 import shutil
 import subprocess
@@ -22,10 +21,11 @@ from sequencer.testing.simulation.mutants.catalogue import MUTANTS
 from sequencer.testing.simulation.options import SimulationOptions
 from sequencer.testing.simulation.runner import run_seed
 from sequencer.vm.journal_vm import JournalVM
+from tests.support.guides import read_blocks
+from tests.support.terminal import Terminal
 from tests.support.tools import needs_chromium, needs_engine
 
 pytestmark = pytest.mark.slow
-GUIDE = Path(__file__).parents[3] / "docs/guides/fault-injection.md"
 
 
 @pytest.fixture(autouse=True)
@@ -63,14 +63,19 @@ def test_fixture_keeps_the_devnet_of_a_failed_test_and_of_no_other(tmp_path: Pat
     assert "Failed: &lt;b&gt;" in (kept / "report.html").read_text()
 
 
-def test_behaviour_of_the_guide_runs_in_the_simulator_and_on_a_devnet(tmp_path: Path) -> None:
-    section = GUIDE.read_text().partition("## Write a behaviour")[2].partition("\n## ")[0]
-    behaviour, scenario = re.findall(r"```python\n(.*?)```", section, re.DOTALL)
+@pytest.mark.guide("fault-injection", "Simulate, replay and shrink")
+def test_behaviour_of_the_guide_runs_in_the_simulator_and_on_a_devnet(
+    tmp_path: Path, terminal: Terminal, failures: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    behaviour, scenario = read_blocks("fault-injection", "Write a behaviour", "python")
     (project := tmp_path / "project").mkdir()
     (project / "slow_voter.py").write_text(behaviour)
     (project / "scenario.py").write_text(scenario)
+    monkeypatch.chdir(project)
+    assert terminal.run("--byzantine", "--json", {"0:10": "0:1"}).result["fired"]["slow_voter:SlowVoter"]
+    terminal.run("--mutant", "--shrink-seconds 0 --workers 1", code=1)
+    assert {"replay.json", "report.html"} <= {path.name for path in failures.glob("*/*")}
     command = ["-m", "sequencer", "simulate", "--seeds", "0:1", "--byzantine", "1", "--json", "--behaviours"]
-    assert json.loads(run_python(project, *command, "slow_voter:SlowVoter").stdout)["fired"]["slow_voter:SlowVoter"]
     for name, remedy in (("slow_voter:Send", "subclass"), ("missing:Class", "PYTHONPATH")):
         refused = run_python(project, *command, name)
         assert (refused.returncode, remedy in refused.stdout + refused.stderr) == (2, True)

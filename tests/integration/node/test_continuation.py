@@ -32,6 +32,7 @@ from sequencer.sdk.evm import Call, EvmClient
 from sequencer.testing.devnet.l1.anvil import Anvil
 from tests.support.cli import JsonCli
 from tests.support.node_cluster import NAMES, NodeCluster
+from tests.support.terminal import Terminal
 from tests.support.tools import needs_foundry
 from tests.support.waiting import wait_until
 
@@ -67,8 +68,9 @@ async def wait_for_stop(cluster: NodeCluster, *names: str) -> None:
                     await trio.lowlevel.checkpoint()
 
 
+@pytest.mark.guide("upgrades", "init --home a ")
 async def test_U2_network_that_lost_its_quorum_continues_with_keys_that_each_operator_generated(
-    tmp_path: Path, nursery: trio.Nursery, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, nursery: trio.Nursery, capsys: pytest.CaptureFixture[str], terminal: Terminal
 ) -> None:
     old, new, net, cli = tmp_path / "old", tmp_path / "new", tmp_path / "net", Commands(capsys)
     cluster = NodeCluster(old, nursery)
@@ -99,7 +101,8 @@ async def test_U2_network_that_lost_its_quorum_continues_with_keys_that_each_ope
     for name in ("forged", "stale"):
         await cli(*join, "--export", tmp_path / name, "--predecessor", old / "val0", code=1)
     await cli(*join, code=2)
-    await cli(*join, *source, old / "val0")
+    paths = {"--home a": "--home new/val0", "new/genesis": "net/genesis", "a.export": "export", "old/a": "old/val0"}
+    terminal.run("init", replace=paths)
     await cli("init", "--home", new / "eve", "--genesis", net / "genesis.bin", *source, old / "val0" / "genesis.bin")
     await cli("init", "--home", new / "full", "--full-node", "--genesis", net / "genesis.bin")
 
@@ -216,8 +219,13 @@ async def test_U1_nodes_stop_after_their_last_epoch_and_an_external_rollup_conti
 
 
 @pytest.mark.slow
+@pytest.mark.guide("upgrades", "node upgrade")
 async def test_U4_clients_of_a_continuation_find_a_waiting_bundle_and_the_head_of_an_external_evm_rollup(
-    tmp_path: Path, nursery: trio.Nursery, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path,
+    nursery: trio.Nursery,
+    capsys: pytest.CaptureFixture[str],
+    monkeypatch: pytest.MonkeyPatch,
+    terminal: Terminal,
 ) -> None:
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
     old, new, cli = tmp_path / "old", tmp_path / "new", Commands(capsys)
@@ -243,7 +251,7 @@ async def test_U4_clients_of_a_continuation_find_a_waiting_bundle_and_the_head_o
     assert (await cli("node", "export", "--home", old / "far-0", "--output", tmp_path / "export"))["height"] > height
     source = ("--export", tmp_path / "export", "--predecessor", old / "val0" / "genesis.bin")
     await cli("init", "--home", new, "--validators", "val0=127.0.0.1:21000", *source, "--param", "idle_ms=50")
-    await cli("node", "upgrade", "--home", old / "far-0", "--genesis", new / "genesis.bin", "--output", new / "far-0")
+    terminal.run("node upgrade", replace={"/x": "/far-0"})
     old_genesis = cluster.genesis
 
     await start_continuation(cluster, new, "val0", "far-0")
@@ -276,12 +284,14 @@ WAIT_SECONDS = 120
 @pytest.mark.slow
 @needs_foundry
 @pytest.mark.timeout(400)
+@pytest.mark.guide("upgrades", "1. Stop", "2. Export", "init --home new", "5. Hand over the contract", "6. Start")
 async def test_U5_continuation_keeps_contracts_and_takes_over_the_bridge_with_a_quorums_approval(
     tmp_path: Path,
     nursery: trio.Nursery,
     capsys: pytest.CaptureFixture[str],
     monkeypatch: pytest.MonkeyPatch,
     l1_anvil: Anvil,
+    terminal: Terminal,
 ) -> None:
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
     old, new, cli, names = tmp_path / "old", tmp_path / "new", Commands(capsys), ("a", "b")
@@ -319,23 +329,28 @@ async def test_U5_continuation_keeps_contracts_and_takes_over_the_bridge_with_a_
         last_epoch = max(EpochChangeStore(old / name / "epochs", Disk()).end for name in names) + 1
         change_setting(old / "a", "l1.relayer_key_file", '""')  # The hand-over has to post the last checkpoints.
         for name in names:
-            change_setting(old / name, "upgrade.last_epoch", str(last_epoch))
+            terminal.run("1. Stop", replace={"old/a": f"old/{name}", "240": last_epoch})
         await cluster.start()
         await wait_for_stop(cluster, *names)
         await cluster.kill()
         waiting = await bridge.contract.deposit(key, 1, address, 2 * ETHER)
 
-    await cli("node", "export", "--home", old / "a", "--output", tmp_path / "export")
-    export, genesis = ("--export", tmp_path / "export"), ("--genesis", new / "genesis.bin")
-    source = (*export, "--predecessor", old / "genesis.bin")
-    await cli("init", "--home", new, *validators, *source, *l1, "--param", "evm_gas_burst=20000000")
-    approvals = [
-        (await cli("bridge", "approve", "--home", old / name, *genesis, *export))["approval"] for name in names
-    ]
+    terminal.enter(f"export L1_URL={l1_anvil.url} KEY=0x{payer.hex()}")
+    terminal.follow("2. Export")
+    hosts = {
+        "a.example.org:21000": terminal.get_address(21000),
+        "b.example.org:21000": terminal.get_address(21010),
+        ",c=c.example.org:21000,e=e.example.org:21000": "",
+    }
+    terminal.run("init", "--l1 $L1_URL --param evm_gas_burst=20000000", hosts)
+    approvals = [terminal.run("bridge approve", replace={"old/a": f"old/{name}"})["approval"] for name in names]
+    genesis, source = ("--genesis", new / "genesis.bin"), ("--export", "a.export", "--predecessor", old / "genesis.bin")
     await cli("bridge", "hand-over", approvals[0], *genesis, *source, *paying, code=1)
-    assert len((await cli("bridge", "hand-over", *approvals, *genesis, *source, *paying))["transactions"]) > 1
+    handed = terminal.run("hand-over", "--json", {"0xAPPROVAL_A 0xAPPROVAL_B 0xAPPROVAL_C": " ".join(approvals)})
+    assert len(handed.result["transactions"]) > 1
     assert not (await cli("bridge", "hand-over", *approvals, *genesis, *source, *paying))["transactions"]
 
+    terminal.stop(terminal.follow("6. Start"))
     await start(new)
     async with cluster.nodes["a"].client as client, L1Client(l1_anvil.url) as endpoint:
         bridge, evm = await Bridge.connect(client, endpoint), EvmClient(client)

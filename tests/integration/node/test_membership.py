@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 import trio
 
+from sequencer.api.keys import write_key
 from sequencer.cli.main import main
 from sequencer.node.genesis.network import make_validator_keys
 from sequencer.node.home.config import NodeConfig
@@ -18,6 +19,7 @@ from sequencer.node.home.key_sets import KEY_SET_FILES
 from sequencer.node.home.registration import make_home_registration, rotate_keys
 from sequencer.protocol.items.outcome import Status
 from tests.support.node_cluster import NodeCluster
+from tests.support.terminal import Terminal
 from tests.support.waiting import wait_until
 
 EPOCH_MS = 500
@@ -166,9 +168,12 @@ async def test_D1_validator_that_gets_its_key_back_within_an_epoch_continues_its
 
 
 @pytest.mark.slow
-async def test_K5_jailed_validator_says_so_and_serves_again_after_unjail(nursery: trio.Nursery, tmp_path: Path) -> None:
+@pytest.mark.guide("staking", "Jailing")
+async def test_K5_jailed_validator_says_so_and_serves_again_after_unjail(
+    nursery: trio.Nursery, tmp_path: Path, terminal: Terminal
+) -> None:
     names = ("val0", "val1", "val2", "val3", "val4")
-    cluster = NodeCluster(tmp_path, nursery, names, epoch_ms=2 * EPOCH_MS, parameters={"jail_min_views": 8})
+    cluster = NodeCluster(tmp_path / "net", nursery, names, epoch_ms=2 * EPOCH_MS, parameters={"jail_min_views": 8})
     await cluster.start(*names[:4])
     owner = cluster.stake_accounts["val4"]
     async with cluster.nodes["val0"].client as client:
@@ -177,7 +182,9 @@ async def test_K5_jailed_validator_says_so_and_serves_again_after_unjail(nursery
                 await cluster.wait_for_height(await cluster.get_height("val0") + 1, "val0", seconds=MAX_SECONDS)
         await cluster.start("val4")
         await wait_for_problem(cluster, "val4", "jailed")
-        assert (await client.unjail(owner)).status is Status.COMMIT
+        write_key(tmp_path / "val4-stake.pem", cluster.stake_seeds["val4"])
+        options = f"--rpc {client.endpoint.url}"
+        await trio.to_thread.run_sync(terminal.run, "unjail", options, {"net/accounts/val0": "val4"})
     await wait_for_problem(cluster, "val4", "jailed", is_present=False)
     await wait_until_serving(cluster, "val0", [cluster.nodes["val4"].home])
     nursery.cancel_scope.cancel()

@@ -1,13 +1,15 @@
-"""Follow docs/operations.md on separate hosts, using the commands and files in the document itself.
+"""Follow docs/operations.md, using the commands and files in the document itself.
 
-The test runs this module as a script in new user, mount, network and pid namespaces. The script gives each host its own
-network namespace on a bridge. When it exits, the kernel removes all its processes, interfaces and mounts.
+The test with several hosts runs this module as a script in new user, mount, network and pid namespaces. The script
+gives each host its own network namespace on a bridge. When it exits, the kernel removes all its processes, interfaces
+and mounts.
 """
 
 from __future__ import annotations
 
 import json
 import os
+import pickle
 import re
 import shlex
 import shutil
@@ -19,49 +21,71 @@ from typing import Any
 import pytest
 
 from sequencer.testing.devnet.api import wait_until
+from tests.support.cli import JsonCli
+from tests.support.guides import Step, read_blocks
+from tests.support.repository import ROOT
+from tests.support.terminal import Job, Terminal
 
-GUIDE = Path(__file__).parents[3] / "docs" / "operations.md"
 UNSHARE = shlex.split("unshare --map-root-user --mount --net --pid --fork --kill-child --mount-proc")
 TIMEOUT_SECONDS = 120
 
 
 @pytest.mark.slow
+@pytest.mark.guide("operations", "1. Each operator generates keys", "2. The coordinator assembles the genesis")
+@pytest.mark.guide("operations", "3. Each operator completes their home")
+def test_validator_starts_from_an_assembled_genesis(terminal: Terminal, capsys: pytest.CaptureFixture[str]) -> None:
+    cli, account = JsonCli(capsys), {"0xADDRESS": terminal.run("account new")["address"]}
+    terminal.run("--keys a=", replace={"a.example.org:21000": terminal.get_address(21000), **account})
+    terminal.run("--keys x=")
+    for name, port in zip("bcd", (21010, 21020, 21030), strict=True):
+        owner = cli("account", "new", f"{name}-stake")["address"]
+        cli("init", "--home", name, "--keys", f"{name}={terminal.get_address(port)}", "--stake-account", owner)
+    for name in "abcdx":
+        shutil.copy(f"{name}/member.json", f"{name}.json")
+    assembled = terminal.run("--member", replace={"0xADDRESS": cli("account", "new", "user")["address"]})
+    assert terminal.run("--genesis")["genesis_hash"] == assembled["genesis_hash"]
+    terminal.follow()
+
+
+@pytest.mark.slow
+@pytest.mark.guide("operations", "Keys and passphrases")
+def test_validator_runs_with_encrypted_keys(terminal: Terminal) -> None:
+    terminal.follow()
+    assert "ENCRYPTED" in Path("encrypted/a/keys/consensus.pem").read_text()
+    terminal.wait_until_healthy(22003)
+
+
+@pytest.mark.slow
+@pytest.mark.guide("operations", "Validators on several hosts", "Configuration", "Behind nginx", "Full nodes")
+@pytest.mark.guide("operations", "Sending a bundle through the proxy", "Moving a validator", "Metrics and logs")
 @pytest.mark.timeout(600)
-def test_validators_set_up_from_the_guide_finalize_bundles_before_and_after_moving(tmp_path: Path) -> None:
-    tools = ("unshare", "nsenter", "ip", "nginx", "openssl")
+def test_validators_set_up_from_the_guide_finalize_bundles_before_and_after_moving(terminal: Terminal) -> None:
+    tools = ("unshare", "nsenter", "ip", "nginx", "openssl", "curl")
     if not all(map(shutil.which, tools)) or not any(Path("/etc/nginx/modules-enabled").glob("*stream*")):
         pytest.skip(f"requires {', '.join(tools)} and nginx's stream module")
     if subprocess.run([*UNSHARE, "true"], check=False).returncode:
         pytest.skip("requires permission to create namespaces")
     environment = {name: value for name, value in os.environ.items() if not name.lower().endswith("_proxy")}
-    environment["SSL_CERT_FILE"] = str(tmp_path / "d.example.org.crt")
-    subprocess.run([*UNSHARE, sys.executable, __file__], cwd=tmp_path, env=environment, check=True, timeout=580)
+    environment |= {"SSL_CERT_FILE": os.path.abspath("d.example.org.crt"), "PYTHONPATH": str(ROOT)}
+    steps, terminal.pending = pickle.dumps(terminal.pending), []  # The script checks that it has run them all.
+    subprocess.run([*UNSHARE, sys.executable, __file__], input=steps, env=environment, check=True, timeout=580)
 
 
 def run(command: str) -> str:
     return subprocess.check_output(shlex.split(command), text=True, timeout=TIMEOUT_SECONDS)
 
 
-def read_blocks(heading: str, language: str) -> str:
-    """Return the code blocks of one language under a heading of the guide."""
-    section = GUIDE.read_text().split(f"# {heading}\n")[1].split("\n##")[0]
-    blocks = re.findall(rf"```{language}\n(.*?)```", section, re.DOTALL)
-    assert blocks
-    return "".join(blocks)
-
-
 def on(host: str, command: str) -> str:
     """Wrap a command so that it runs in a host's network namespace."""
-    python = f"{shlex.quote(sys.executable)} -m " if command.startswith("sequencer") else ""
-    return f"nsenter --net=/run/netns/{host} {python}{command}"
+    return f"nsenter --net=/run/netns/{host} {command}"
 
 
-class Hosts:
+class Hosts(Terminal):
     """Hosts on one bridge that share a working directory and /etc/hosts. Each runs at most one node."""
 
-    def __init__(self, *names: str) -> None:
-        self._nodes: dict[str, subprocess.Popen[bytes]] = {}
-        self._urls: dict[str, str] = {}
+    def __init__(self, steps: list[Step], *names: str) -> None:
+        super().__init__(steps, Path.cwd())
+        self.nodes: dict[str, Job] = {}
         self._records: dict[str, str] = {}
         Path("hosts").touch()
         run("mount --bind hosts /etc/hosts")
@@ -84,30 +108,21 @@ class Hosts:
         self._records[name] = ipv6 if host == "b" else ipv4
         Path("hosts").write_text("".join(f"{address} {name}\n" for name, address in self._records.items()))
 
-    def follow(self, heading: str) -> str:
-        """Run each command of a section on the host in its prompt, and return the last output."""
-        output = ""
-        for line in read_blocks(heading, "console").splitlines():
-            print(line, flush=True)
-            host, command = line.split("$ ", 1)
-            if command.startswith("sequencer node --home"):
-                self.start(host, command)
-            else:
-                output = run(on(host, command))
-        return output
+    def get_shell(self, host: str) -> list[str]:
+        return [*on(host or "a", "").split(), *super().get_shell(host)]
 
-    def start(self, host: str, command: str) -> None:
-        node = self._nodes[host] = subprocess.Popen(shlex.split(on(host, f"{command} --json")), stdout=subprocess.PIPE)
-        assert node.stdout is not None
-        self._urls[host] = json.loads(node.stdout.readline())["rpc"]
+    def get_port(self, documented: int) -> int:
+        return documented
 
-    def stop(self, host: str) -> None:
-        node = self._nodes.pop(host)
-        node.terminate()
-        assert node.wait(TIMEOUT_SECONDS) == 0
+    def enter(self, command: str, host: str = "", code: int = 0) -> Job:
+        job = super().enter(command, host, code)
+        if command.startswith("sequencer node --home"):
+            self.nodes[host] = job
+        return job
 
     def query(self, host: str, command: str) -> Any:
-        return json.loads(run(on(host, f"sequencer {command} --rpc {self._urls[host]} --json")))
+        (url,) = re.findall(r"is listening: RPC (\S+),", self.nodes[host].output)
+        return json.loads(run(on(host, f"sequencer {command} --rpc {url} --json")))
 
     def wait_for(self, host: str, field: str, minimum: int) -> None:
         wait_until(lambda: self.query(host, "status")[field] >= minimum, TIMEOUT_SECONDS, f"{field} on {host}")
@@ -117,36 +132,43 @@ class Hosts:
         for host in "abcd":
             self.wait_for(host, "peers", 3)
         self.wait_for("d", "height", self.query("a", "status")["height"] + 1)
-        result = json.loads(self.follow("Sending a bundle through the proxy").splitlines()[-1])
+        result = self.run("Sending a bundle through the proxy").result
         assert result["status"] == "committed"
         self.wait_for("full", "certified_height", result["height"])
         assert self.query("full", f"bundle trace {result['id']}")["is_final"]
 
 
 def follow_guide() -> None:
-    hosts = Hosts("a", "b", "c", "d", "full", "admin")
-    Path("nginx.conf").write_text(read_blocks("Behind nginx", "nginx"))
-    Path("swap.json").write_text(read_blocks("Sending a bundle through the proxy", "json"))
+    hosts = Hosts(pickle.load(sys.stdin.buffer), "a", "b", "c", "d", "full", "admin")
+    Path("nginx.conf").write_text(read_blocks("operations", "Behind nginx", "nginx")[0])
+    Path("swap.json").write_text(read_blocks("operations", "Sending a bundle through the proxy", "json")[0])
     run(
         "openssl req -x509 -newkey ed25519 -nodes -subj /CN=d -addext subjectAltName=DNS:d.example.org "
         "-keyout d.example.org.key -out d.example.org.crt"
     )
     hosts.follow("Validators on several hosts")
     hosts.follow("Configuration")
-    hosts.stop("d")
+    hosts.stop(hosts.nodes["d"])
     hosts.follow("Behind nginx")
     # The user namespace has no other user for worker processes.
     run(on("d", f"nginx -c {shlex.quote(os.path.abspath('nginx.conf'))} -g 'user root; master_process off;'"))
-    hosts.follow("Full nodes")
+    hosts.follow("Full nodes", before="--seeds")
     hosts.finalize_bundle()
 
     hosts.assign("d", 40, "d.example.org")  # The full node follows only d, so it must resolve the name again.
-    hosts.stop("c")
+    hosts.stop(hosts.nodes["c"])
     hosts.assign("c", 30, "c2.example.org")  # The running validators know only the old name.
     run(on("c", "sequencer node config set --home net/c rpc.listen [::1]:21003"))
     hosts.follow("Moving a validator")
     hosts.finalize_bundle()
     assert hosts.query("c", "query validators")["validators"][2]["open"]["address"] == "/dns/c2.example.org/tcp/21002"
+
+    seed = hosts.query("a", "query validators")["validators"][0]["open"]["peer_id"]
+    hosts.run("--seeds", replace={"--home full": "--home late", "12D3Koo...@e.": f"{seed}@a."})
+    assert "healthy" in hosts.run("/health").output
+    assert "sequencer_finalized_height" in hosts.run("/metrics").output
+    hosts.follow("Metrics and logs")
+    hosts.check_finished()
 
 
 if __name__ == "__main__":

@@ -1,15 +1,25 @@
-"""The example, which runs `sequencer prove` against a devnet."""
+"""The example and the guide, which run `sequencer prove` against a devnet."""
 
 from __future__ import annotations
 
 import pytest
 
-from examples import validity
+from tests.support.terminal import Terminal
 from tests.support.tools import needs_prover
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(1_200)
 @needs_prover
-def test_example_validity_releases_only_the_honest_export_and_ends_with_one_proof() -> None:
-    assert validity.main(is_json=True) == 0
+@pytest.mark.guide("secured-rollups", "example validity")
+def test_example_validity_releases_only_the_honest_export_and_ends_with_one_proof(terminal: Terminal) -> None:
+    terminal.follow()
+
+
+@pytest.mark.slow
+@needs_prover
+@pytest.mark.guide("secured-rollups", "Run a prover")
+def test_prover_without_once_waits_for_steps(terminal: Terminal) -> None:
+    terminal.enter("sequencer devnet --validators 1 --rollups vault:transfer:executors=1:security=validity")
+    urls = {"NODE_URL": terminal.devnet["rpc"], "EXECUTOR_URL": terminal.devnet["executors"][0]["rpc"]}
+    assert terminal.run("prove", replace={"ACCOUNT": "carol", **urls}).has_printed("Waiting for steps on vault.")

@@ -1,0 +1,67 @@
+"""The example and the commands of docs/guides/bridge.md, with real nodes and a real anvil."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from sequencer.api.mnemonic import derive_key
+from sequencer.protocol.ethereum.transaction import get_address
+from sequencer.testing.devnet.l1.anvil import Anvil
+from tests.support.cli import JsonCli
+from tests.support.terminal import Terminal
+from tests.support.tools import needs_engine, needs_foundry
+
+pytestmark = [needs_engine, needs_foundry, pytest.mark.slow]
+KEY, BOB = f"0x{derive_key(0).hex()}", f"0x{get_address(derive_key(1)).hex()}"
+
+
+@pytest.mark.guide("bridge", "example bridge")
+def test_B10_example_deposits_trades_forces_withdraws_and_exits_through_a_full_node(terminal: Terminal) -> None:
+    checks = "deposited", "registered", "traded", "forced", "withdrawn", "paid_once", "not_early", "exited"
+    assert terminal.run("example", "--json").result["checks"] == dict.fromkeys(checks, True)
+
+
+@pytest.mark.guide("bridge", "Start a devnet with an L1", "Deposit", "Withdraw", "Force a transaction")
+@pytest.mark.guide("bridge", "Freeze and exit")
+def test_B10_commands_deposit_withdraw_force_and_exit_from_a_home_and_a_proof_file(
+    terminal: Terminal, capsys: pytest.CaptureFixture[str]
+) -> None:
+    cli = JsonCli(capsys)
+    terminal.run("sequencer devnet", "--epoch-seconds 2")
+    terminal.enter(f"RPC={terminal.devnet['rpc']} L1_URL={terminal.devnet['l1']['rpc']} KEY={KEY} BOB={BOB}")
+    assert terminal.follow("Deposit")["status"].startswith("committed")
+    assert cli("bridge", "withdraw", "alpha", "0.5ether", "--from", "alice", "--no-collect")["status"] == "pending"
+    assert [terminal.run(f"withdraw {rollup}")["ether"] for rollup in ("alpha", "evm-a")] == ["1.5", "1"]
+    assert cli("bridge", "withdraw")["status"] == "nothing_due"
+    assert terminal.follow("Force a transaction")["status"].startswith("committed")
+    assert cli("bridge", "exit", code=2)["error"] == "NotFrozen"
+    assert cli("bridge", "freeze", code=2)["error"] == "FreezeTooEarly"
+
+    assert terminal.follow("Freeze and exit")["status"] == "paid"
+    by_home = ("bridge", "exit", "--private-key", derive_key(5).hex(), "--home", "bridge-demo/val3")
+    assert cli(*by_home)["ether"] == "20000"
+    assert cli(*by_home)["status"] == "nothing_due"
+
+    cli("fault", "restart", "val3")
+    status, payee = cli("bridge", "status"), f"0x{get_address(derive_key(4)).hex()}"
+    assert status["frozen"]
+    source = ("--rpc", terminal.devnet["validators"][3]["rpc"], "--epoch", status["anchored_epochs"] - 1)
+    cli("proof", "get", "solvency", "--address", payee, "--asset", "eth", "--out", "proof", *source)
+    cli("fault", "kill", "val3")
+    assert cli("bridge", "exit", "--to", payee, "--proof", "proof")["ether"] == "20000"
+
+
+@pytest.mark.guide("bridge", "Use an existing chain", "Relay checkpoints")
+def test_networks_deploy_to_an_existing_chain_and_a_relayer_anchors_an_epoch(
+    terminal: Terminal, l1_anvil: Anvil
+) -> None:
+    terminal.enter(f"L1_URL={l1_anvil.url} KEY={KEY} ADDRESS={BOB} RELAYER_KEY=0x{derive_key(2).hex()}")
+    terminal.enter(f"VALIDATORS=a={terminal.get_address(21000)} RPC=http://{terminal.get_address(21003)}")
+    terminal.stop(terminal.run("sequencer devnet", "--validators 1", {"http://127.0.0.1:8545": l1_anvil.url}))
+    terminal.run("sequencer init", "--param epoch_ms=1000")
+    terminal.enter("sequencer node --home net/a")
+    terminal.run("bridge relay", "--interval 0.2")
+    Path("net/a/keys/relayer.hex").write_text(derive_key(3).hex())
+    terminal.follow("Relay checkpoints")
