@@ -98,6 +98,7 @@ def on_changes(node: Node, peer: int, response: EpochChanges) -> None:
 
 
 def list_connections(node: Node) -> list[int]:
-    """Return the ids of the members of the previous, the current and the next committee (E6)."""
+    """Return the ids of the members of the previous, current, next and newest verified committees (p2p.md)."""
     epochs = range(max(node.epoch.number - 1, 0), node.epoch.number + 2)
-    return sorted({each.id for epoch in epochs for each in node.ledger.get_committee(epoch).validators})
+    committees = [*map(node.ledger.get_committee, epochs), node.committees[-1]]
+    return sorted({each.id for committee in committees for each in committee.validators})

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 
 from sequencer.api.encoding import to_hex
+from sequencer.execution.atomicity.meters import Meters, make_meter_rules
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import decode
 from sequencer.protocol.crypto.signatures import verify_ed25519, verify_ed25519_batch
@@ -22,7 +23,9 @@ from sequencer.protocol.items.item import (
     get_item_kind,
 )
 from sequencer.protocol.items.outcome import Rejection
-from sequencer.protocol.pricing import Resource, make_price_rule
+from sequencer.protocol.pricing import Resource
+from sequencer.protocol.state.journal import Journal
+from sequencer.protocol.state.state_tree import StateTree
 from sequencer.testing.conformance.vectors import Json, from_hex
 
 
@@ -81,9 +84,10 @@ def _measure(given: Json) -> Json:
 
 def _price_state(given: Json) -> Json:
     genesis = Genesis.from_bytes(from_hex(given["genesis"]))
-    rule = make_price_rule(Resource.STATE, genesis.parameters, genesis.state_quotas[given["rollup"]])
-    excess = rule.limit_excess(given["bytes"]) - rule.target * given["elapsed_ms"] // 1_000
-    return {"price": str(rule.compute_price(excess))}
+    rules, system = make_meter_rules(genesis), Journal(StateTree())
+    Meters(rules, system, genesis.time_ms).add(given["rollup"], Resource.STATE, given["bytes"])
+    later = Meters(rules, system, genesis.time_ms + given["elapsed_ms"])
+    return {"price": str(later.get_price(given["rollup"], Resource.STATE))}
 
 
 HANDLERS = {

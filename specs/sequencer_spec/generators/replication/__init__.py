@@ -14,6 +14,7 @@ from sequencer_spec.generators.replication import (
     members,
     relays,
     restarts,
+    submissions,
     watchers,
 )
 from sequencer_spec.generators.replication.scenario import collect_cases
@@ -28,6 +29,7 @@ HANDLERS = [
     _make_handler("sync_steps", DESCRIPTION, followers, catch_up, downloads),
     _make_handler("member_steps", DESCRIPTION, members, evidence, restarts),
     _make_handler("relay_steps", DESCRIPTION, relays),
+    _make_handler("submission_steps", DESCRIPTION, submissions),
     _make_handler("executor_steps", DESCRIPTION + EXECUTOR_DESCRIPTION, executors, watchers, geth),
     _make_handler("flood_steps", DESCRIPTION + EXECUTOR_DESCRIPTION, bounds),
 ]

@@ -18,7 +18,7 @@ ROUND = "get_snapshot to 0 1 2"
 
 def list_rows() -> Rows:
     """Yield the cases."""
-    for group in (_start_rounds, _download):
+    for group in (_start_rounds, _download, _limit_rounds):
         yield from group()
 
 
@@ -203,3 +203,19 @@ def _download() -> Rows:
     offer, chunk = n.take_snapshot()
     s.hello((0, 2), finalized_height=9).receive(PEERS, offer).receive(0, chunk).receive((0, 1), NO_OFFER)
     yield "A second snapshot keeps the connections that were made after the first", "R2", s.expect_after(3_000, ROUND)
+
+
+def _limit_rounds() -> Rows:
+    n, (_, (offer, _), _) = _make_chain()
+    s = Scenario(n, OBSERVED, offline=[1, 2, 3]).wait(1_000)
+    for minutes in (1, 2, 4, 8, 16, 32, 60):
+        s.receive(0, replace(offer, manifest=n.make_manifest(b"x", 2, (0, 1)))).wait(60_000 * minutes - 100)
+        s.step(connect=0).respond(0, oldest=2).expect_after(100, "get_snapshot to 0")
+    yield "The exclusion of a peer doubles up to an hour", "R2", s
+
+    first = bytes(262_144)
+    chunks = tuple(hash_tagged(Tag.SNAPSHOT_CHUNK, each) for each in (first, b"x"))
+    s = _fall_behind().receive((1, 2), NO_OFFER)
+    s.receive(0, replace(offer, manifest=replace(n.make_manifest(first + b"x", 2), chunks=chunks)))
+    s.wait(5_000).receive(0, SnapshotChunk(2, 0, first)).wait(4_000).expect("get_snapshot_chunk 2 1 to 0")
+    yield "A chunk resets its provider's timeouts and extends the deadline", "R2", s.expect_after(2_500, ROUND)

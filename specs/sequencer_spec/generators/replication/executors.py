@@ -13,6 +13,7 @@ from sequencer_spec.generators.replication.scenario import Rows, strip_batches
 from sequencer_spec.generators.samples import ALICE, BOB, CAROL, fill
 from sequencer_spec.peer_messages import Batches, EpochChanges
 from sequencer_spec.types.attestation import HeartbeatAttestation, Verdict, VerdictAttestation, compute_assumption
+from sequencer_spec.types.batch import decode_payload
 from sequencer_spec.types.bundle import Argument, Leg
 from sequencer_spec.types.directory import RollupRequest
 
@@ -262,6 +263,18 @@ def _publish() -> Rows:
         s.deliver(s.extend(), observe=["roots"]).expect_published(f"roots {height}")
     yield "The roots of a registered rollup are signed at each height after its start", "A13.8", s
 
+    s = _register()
+    bundle, block = s.add(put(NEW)), s.extend()
+    s.deliver(block).block().block(decode_payload(block.batches[0].payload)[-1]).expect_verdicts(no=[bundle])
+    yield "An item that is ordered again is checked with the directory of its new epoch", "A50.1", s
+
+    s = RollupScenario("verdict roots", max_delivery_lag=2, snapshot_interval_heights=1)
+    bundle, block = s.add(fail(OWN)), s.extend()
+    false = s.extend(replace(s.predict(bundle), verdict=Verdict.YES, reason=""))
+    s.network.grow(2)
+    s.deliver(block, certified=4).deliver(false).expect_published().step(restart=True).is_negative = True
+    yield "An executor that freezes while it catches up does not sign the roots that were due", "A12.2", s
+
 
 def _register() -> RollupScenario:
     s = RollupScenario("verdict", key="new-a", executes=NEW, epoch_ms=2_000, rollup_rent=1_000)
@@ -324,3 +337,9 @@ def _recover() -> Rows:
         "A49",
         s.install_snapshot().expect(height=1),
     )
+
+    s = RollupScenario("").wait(2_000)
+    s.add(leg(ALPHA, op("send", OWN, "usd", BOB, 1)), within=0)
+    block = s.extend()
+    s.install_snapshot().respond(0, block).expect(height=1).send_state().block().expect(height=2)
+    yield "An executor that overtakes a snapshot during the download of its rollup resumes block sync", "A49 R2", s

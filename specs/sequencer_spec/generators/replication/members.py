@@ -69,6 +69,12 @@ def _change_epochs() -> Rows:
     s.finalize(blocks[2]).expect("commitment_vote 3 *").is_negative = True
     yield "A validator neither greets nor signs in an epoch that had ended when it entered", "E6.2 E6.8", s
 
+    s = start_member(n, "get_epoch_changes").hello(1, newest_epoch=1).hello(1, newest_epoch=2)
+    s.receive(1, messages.EpochChanges(()), wait=500).expect("get_epoch_changes 0 to 1")
+    s.receive(1, messages.EpochChanges((n.end_epoch(0),)), wait=500).expect("get_epoch_changes 1 to 1")
+    s.receive(1, messages.SnapshotOffer(1, 1, n.make_manifest(b"x", 1)), wait=500).expect("get_epoch_changes 1 to 1")
+    yield "Requests for epoch changes outlast an outdated response, a partial one and an older offer", "E6.4", s
+
 
 def _sign_for_l1() -> Rows:
     n = Network(has_l1=True, epoch_ms=2_000)

@@ -109,6 +109,11 @@ def _count_votes() -> Rows:
     s, yes = _start(1)
     yield "A certificate that the log has is not added", "A14.13", s.gossip(yes).block(yes).block().expect_lane()
 
+    s, yes = _start(is_final=False)
+    s.gossip(*(vote for byte in range(16) for vote in s.sign(replace(yes, assumption=fill(byte)), 1)))
+    s.block(s.predict(s.state.entries[0].item_id)).gossip(yes).expect_lane(s.certify(yes))
+    yield "A vote with the final assumption counts after 16 speculative ones", "A14.9", s
+
 
 def _take_turns() -> Rows:
     for rank in (1, 3):
@@ -194,6 +199,12 @@ def _take_turns() -> Rows:
         "A14.9",
         s.gossip(yes).expect_lane(s.certify(yes)),
     )
+
+    s, yes = _start(1)
+    first = s.network.make_batch(s.genesis.header, [b"item"], lane=1)
+    second = s.network.make_batch(s.network.make_block(s.genesis.header, first).header, [s.certify(yes)], lane=1)
+    s.receive(1, second).receive(1, first).gossip(yes).idle(8).expect_lane(s.certify(yes))
+    yield "A certificate in the second batch of another lane delays a validator too", "A14.10", s
 
 
 def _vote_on_range(s: Scenario, entries: Sequence[bytes], *peers: int) -> Scenario:

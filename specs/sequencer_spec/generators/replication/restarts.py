@@ -286,6 +286,17 @@ def _change_committee() -> Rows:
     s = start_follower(n, "").respond(0, *n.grow(2)).receive(0, n.certify_height(2))
     yield "A full node drops the messages of members", "E6.1", s.expect(epoch=0)
 
+    n = Network(size=5, epoch_ms=1_000)
+    for sequence, name in enumerate(("unbond", "bond")):
+        n.extend(n.make_item(make_leg(0, Operation(name, (2 * STAKE_UNIT,))), sequence=sequence))
+        n.grow(2 - sequence)
+    s = start_member(n, "connections")
+    for height in (1, 2, 3):
+        s.finalize(n.blocks[height - 1]).receive(1, n.certify_height(height))
+    s.expect(connections=[1, 2, 3, 4]).receive(1, EpochChanges((n.end_epoch(3), n.end_epoch(4))))
+    s.expect(connections=[0, 1, 2, 3, 4], epoch=3)
+    yield "The membership includes the newest verified committee", "p2p#membership.1", s
+
 
 def _outlast_members() -> Rows:
     n = Network(size=5, epoch_ms=1_000)

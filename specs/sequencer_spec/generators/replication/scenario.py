@@ -45,7 +45,7 @@ class Scenario:
         return self
 
     def receive(self, peers: int | Sequence[int], message: Any, **options: Any) -> Self:
-        text = re.sub("0{2048,}", lambda run: f"<{len(run[0]) // 2}>" + "0" * (len(run[0]) % 2), write_message(message))
+        text = abbreviate(write_message(message))
         senders = [peers] if isinstance(peers, int) else list(peers)
         return self.step(comment=type(message).__name__, message=text, **{"from": senders}, **options)
 
@@ -110,6 +110,11 @@ class Scenario:
     def expect_after(self, duration_ms: int, *sent: str) -> Self:
         """Check that messages are sent after exactly this time."""
         return self.wait(duration_ms - 1).expect().wait(1).expect(*sent)
+
+
+def abbreviate(digits: str) -> str:
+    """Replace each long run of N zero bytes in hex digits with <N>."""
+    return re.sub("0{2048,}", lambda run: f"<{len(run[0]) // 2}>" + "0" * (len(run[0]) % 2), digits)
 
 
 def start_member(network: Network, observe: str = "", **options: Any) -> Scenario:

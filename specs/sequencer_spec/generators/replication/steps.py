@@ -54,7 +54,9 @@ DESCRIPTION = """
     last block's finalization and then the headers.
     - {l1}: the node reads these finalized L1 blocks, each {first_index, previous_hash, entries} (B4).
     - {l1_changed}: the node sees a finalized L1 block change (B7).
-    - {submit}: a client submits these items, in each of `repeat` requests if the step has that field.
+    - {submit}: a client submits these items, in each of `repeat` requests if the step has that field. They can
+    contain <N> too.
+    - {gossip}: one gossip message brings these items.
     - {votes}: one gossip message brings these encoded ExecutorVotes.
     - {flood}: {rollup, seat, secret_key, bundles, count, outputs}. For each of the bundle ids and each i below `count`,
     a gossip message brings the seat's YES whose assumption is i as 32 big-endian bytes. It has `outputs` outputs, of
@@ -83,10 +85,13 @@ DESCRIPTION = """
     The following fields appear only if `observe` names them. HASH is the first 8 bytes of SHA-256, in hex.
     - `lane`: "KIND HASH" for each item in the node's batches that it has sent for the first time, sorted. A certificate
     has the first votes that reached its threshold, and an accusation the first evidence.
+    - `batched`: how many items of the latest {submit} are in the batches that the node has sent in its epoch.
+    - `gossiped`: the number of items that the node has published since the case began. Only cases in which it must
+    publish none observe this.
     - `exceeded`: the tables that are larger than their bounds (I11).
     - `responses`: the number of submission requests that the node has answered since the case began (O5).
     - `voting`: whether the node has sent a vote in the view after that of its last block or base header.
-    - `connections`: the ascending ids of the validators that it must stay connected to, including its own (E6).
+    - `connections`: the ascending ids of the validators in its membership, including its own (p2p.md).
     """
 
 EXECUTOR_DESCRIPTION = """
@@ -126,11 +131,7 @@ def _read_settings(given: Json) -> Settings:
 
 @cache
 def _decode(text: str, layout: Any) -> Any:
-    return (
-        read_message(re.sub(r"<(\d+)>", lambda run: "00" * int(run[1]), text))
-        if layout is None
-        else decode(from_hex(text), layout)
-    )
+    return read_message(to_hex(_expand(text))) if layout is None else decode(from_hex(text), layout)
 
 
 class Run:
@@ -140,7 +141,7 @@ class Run:
         genesis, self._settings = _decode(given["genesis"], Genesis), _read_settings(given)
         settings = replace(self._settings, secret_key=b"") if given.get("late_keys") else self._settings
         self.node = Node(genesis, settings, genesis.time_ms + given["start_ms"])
-        self._requests = 0
+        self._requests, self._submitted = 0, list[bytes]()
         self._observed, self._reported_items, self._reported_evidence = given["observe"], 0, 0
         for peer in sorted(set(range(genesis.committee.size)) - {given.get("validator"), *given.get("offline", ())}):
             events.connect(self.node, peer)
@@ -176,9 +177,9 @@ class Run:
         match step:
             case {"submit": items}:
                 self._requests += step.get("repeat", 1)
-                genesis = node.ledger.state.genesis
+                genesis, self._submitted = node.ledger.state.genesis, [*map(_expand, items)]
                 node.submitted += (
-                    each for each in map(from_hex, items) if not isinstance(check_item(each, genesis), Rejection)
+                    each for each in self._submitted if not isinstance(check_item(each, genesis), Rejection)
                 )
             case {"l1_changed": _}:
                 inbox.stop_bridge(node)
@@ -221,6 +222,8 @@ class Run:
         named = {
             "lane": sorted(describe_item(item) for _, item in node.lane[self._reported_items :]),
             "exceeded": [],
+            "batched": sum((node.epoch.number, item) in node.lane for item in self._submitted),
+            "gossiped": 0,
             "responses": self._requests,
             "voting": node.may_sign and not node.is_paused,
             "connections": "connections" in observed and epochs.list_connections(node),
@@ -236,6 +239,10 @@ class Run:
             **{name: value for name, value in named.items() if name in observed},
             "sent": {name: sorted(peers) for name, peers in sorted(sent.items())},
         }
+
+
+def _expand(text: str) -> bytes:
+    return from_hex(re.sub(r"<(\d+)>", lambda run: "00" * int(run[1]), text))
 
 
 def _hash(data: bytes) -> str:

@@ -87,6 +87,10 @@ class _Driver(ReplicaDriver):
         self._evidence: list[str] = []
         self._published: set[str] = set()
         self._own_batches: set[Digest] = set()
+        self._lanes: defaultdict[int, set[bytes]] = defaultdict(set)
+        """The items of those batches, by epoch."""
+        self._submitted: tuple[bytes, ...] = ()
+        self._gossiped = 0
         self._voted: set[tuple[int, int]] = set()
         """The epoch and view of each vote that the node has sent."""
         self._admitted: defaultdict[Digest, set[int]] = defaultdict(set)
@@ -127,8 +131,7 @@ class _Driver(ReplicaDriver):
         """Perform a step and return its result, if it has one."""
         result = {}
         for peer in step.get("from", ()):
-            data = from_hex(re.sub(r"<(\d+)>", lambda run: "00" * int(run[1]), step["message"]))
-            self._handle(events.MessageReceived(peer, read_message(data)))
+            self._handle(events.MessageReceived(peer, read_message(_expand(step["message"]))))
         if (peer := step.get("disconnect", step.get("connect"))) is not None:
             self._peers.discard(peer)
             self._handle(events.PeerDisconnected(peer))
@@ -155,9 +158,12 @@ class _Driver(ReplicaDriver):
             case {"l1_changed": _}:
                 self._handle(events.L1FinalityViolated("the case changes a finalized L1 block"))
             case {"submit": items}:
+                self._submitted = tuple(map(_expand, items))
                 for _ in range(step.get("repeat", 1)):
                     self._requests += 1
-                    self._handle(events.ItemsSubmitted(self._requests, tuple(map(from_hex, items))))
+                    self._handle(events.ItemsSubmitted(self._requests, self._submitted))
+            case {"gossip": items}:
+                self._handle(events.ItemsGossiped(tuple(map(from_hex, items))))
             case {"votes": votes}:
                 self._handle(
                     events.ExecutorVotesReceived(tuple(decode(from_hex(each), ExecutorVote, "votes") for each in votes))
@@ -219,6 +225,8 @@ class _Driver(ReplicaDriver):
                 for checked in check_items(items, self._replica.engine.genesis.item_rules, verify_ed25519):
                     assert isinstance(checked, SignedBundle)
                     self._published.add(_describe_entry(checked.bundle))
+            case out.PublishItems(items):
+                self._gossiped += len(items)
             case out.RespondToSubmission():
                 self._responses += 1
             case out.UpdateMembership(membership):
@@ -289,10 +297,13 @@ class _Driver(ReplicaDriver):
             elif isinstance(message, Batch) and message.digest not in self._own_batches:
                 self._own_batches.add(message.digest)
                 items += decode_payload(message.payload)
+                self._lanes[message.header.epoch].update(decode_payload(message.payload))
         head, epoch = replica.engine.header, replica.committee.epoch
         named = {
             "lane": sorted(f"{item[1]} {_hash(item)}" for item in items),
             "exceeded": "exceeded" in observed and list_exceeded(replica.get_bounds(self._now)),
+            "batched": sum(item in self._lanes[epoch] for item in self._submitted),
+            "gossiped": self._gossiped,
             "responses": self._responses,
             "voting": (epoch, head.view + 1 if head.epoch == epoch else 1) in self._voted,
             "connections": [each.id for each in self._membership.validators],
@@ -314,6 +325,10 @@ class _Driver(ReplicaDriver):
             **{name: value for name, value in named.items() if name in observed},
             "sent": {name: sorted(peers) for name, peers in sent.items()},
         }
+
+
+def _expand(text: str) -> bytes:
+    return from_hex(re.sub(r"<(\d+)>", lambda run: "00" * int(run[1]), text))
 
 
 def _hash(data: bytes) -> str:
@@ -389,4 +404,4 @@ def _run_steps(given: Json) -> Json:
     return {"start": driver.step({}), "steps": [*filter(None, map(driver.step, given["steps"]))]}
 
 
-HANDLERS = {f"{area}_steps": _run_steps for area in ("executor", "flood", "member", "relay", "sync")}
+HANDLERS = {f"{area}_steps": _run_steps for area in ("executor", "flood", "member", "relay", "submission", "sync")}

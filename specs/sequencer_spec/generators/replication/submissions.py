@@ -1,0 +1,167 @@
+"""Cases for what binds every mempool: resent items are ordered, tables stay bounded, and gossip is not repeated.
+
+A node may hold, reject or batch an item that is not admissible yet. The cases therefore look for an item in the lane
+only after its client has resent it at a height at which it is admissible (I13).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Any
+
+from sequencer_spec.encoding import encode
+from sequencer_spec.ethereum import EvmTerms
+from sequencer_spec.generators.case import to_hex
+from sequencer_spec.generators.execution.scenario import leg
+from sequencer_spec.generators.inbox import certify, deposit
+from sequencer_spec.generators.replication.members import send_shares
+from sequencer_spec.generators.replication.network import ME, Network
+from sequencer_spec.generators.replication.rollups import OWN
+from sequencer_spec.generators.replication.scenario import Rows, Scenario, abbreviate, start_follower, start_member
+from sequencer_spec.generators.samples import (
+    ALICE,
+    BOB,
+    CAROL,
+    bind,
+    make_transaction,
+    sign_as_sender,
+)
+from sequencer_spec.hashing import ZERO_DIGEST
+from sequencer_spec.types.batch import decode_payload
+from sequencer_spec.types.genesis import Rollup, RollupKind
+from sequencer_spec.types.inbox import InboxBody
+
+RULE = "I13.2"
+
+
+def list_rows() -> Rows:
+    """Yield the cases."""
+    for group in (_resend_bundles, _resend_transactions, _fill, _gossip):
+        yield from group()
+
+
+def _start(n: Network) -> Scenario:
+    return start_member(n, "exceeded responses")
+
+
+def _submit(s: Scenario, *items: bytes, **options: Any) -> Scenario:
+    return s.step(submit=[abbreviate(to_hex(item)) for item in items], wait=1_000, **options)
+
+
+def _order(s: Scenario, *items: bytes, lane: int = 0) -> Scenario:
+    """Finalize and certify a block."""
+    block = s.network.extend(*items, lane=lane)
+    for batch in block.batches if lane != ME else ():
+        s.receive(lane, batch, merge=True)
+    s.finalize(block if lane == ME else replace(block, batches=()))
+    return s.receive(0, s.network.certify_height(block.header.height)).expect(height=block.header.height)
+
+
+def _resend(s: Scenario, items: Sequence[bytes]) -> Scenario:
+    """Submit each item, require it in the lane, and order it."""
+    for item in items:
+        _order(_submit(s, item, observe=["batched"]).expect(batched=1), item)
+        assert s.network.ledger.state.decisions, "the item must be admissible"
+    return s
+
+
+def _resend_bundles() -> Rows:
+    n = Network()
+    items = [n.make_item(sequence=number) for number in range(4)]
+    s = _submit(_start(n), items[3], items[1], n.make_item(sequence=99), b"item", n.make_item(payer=CAROL))
+    _resend(_order(_resend(s, items[:2]), items[2]), items[3:])
+    yield "Bundles that arrive out of order are batched once their predecessors have run", RULE, _submit(s, *items)
+
+    n = Network()
+    old, new, other = ([n.make_item(sequence=i, valid_until=2**32 - k) for i in range(3)] for k in (1, 2, 3))
+    s = _submit(_submit(_start(n), *old[1:], new[1]), old[0], new[0], other[0])
+    yield (
+        "A bundle is batched after others have replaced its predecessors",
+        RULE,
+        _resend(_order(s, *other[:2]), old[2:]),
+    )
+
+    n = Network()
+    short = [n.make_item(sequence=number, valid_until=n.genesis.time_ms // 1_000 + 1) for number in (0, 3)]
+    items = [n.make_item(sequence=number, valid_from=5 if number == 0 else 1) for number in range(3)]
+    s = _submit(_submit(_submit(_start(n), short[0]), items[1]), short[1])
+    _order(_order(_order(_order(s)), short[0], lane=ME), items[1], lane=ME)
+    yield "Bundles are batched after their predecessor has expired in the lane", RULE, _resend(s, items)
+
+    n = Network(funds={ALICE: 3_000}, fee_per_byte=0, fee_per_state_byte=0)
+    items = [n.make_item(nonce_key=1), n.make_item(), n.make_item(sequence=1)]
+    s = _submit(_resend(_start(n), items[:1]), items[2])
+    yield "A payer can spend its whole fee balance", RULE, _resend(s, items[1:])
+
+    n = Network()
+    block = n.extend_encrypted()
+    (encrypted,), plain = decode_payload(block.batches[0].payload), n.make_item(nonce_key=1, sequence=1)
+    s = _submit(_submit(_start(n), encrypted, observe=["batched"]).expect(batched=1), plain)
+    send_shares(s.finalize(block), n, 1, 0, 1)
+    yield "An encrypted bundle and its plain successor are batched", RULE, _resend(s, [plain])
+
+    n = Network(epoch_ms=1_000)
+    item = n.make_item()
+    s = _order(_submit(_submit(_start(n), item), n.make_item(sequence=2))).wait(100)
+    yield (
+        "A bundle that is resent in the next epoch enters the new lane",
+        f"{RULE} E5.15",
+        _submit(s.greet(0, 1), item, observe=["batched"]),
+    )
+
+
+def _resend_transactions() -> Rows:
+    def start() -> Scenario:
+        n = Network(has_l1=True, rollups=[Rollup(OWN, "own", "evm", RollupKind.EMBEDDED, (), (), chain_id=901)])
+        entries = tuple(deposit(OWN, make_transaction(name).sender, 10**12) for name in ("alice", "bob"))
+        return _order(_start(n), certify(n.genesis.hash, InboxBody(0, 0, ZERO_DIGEST, entries, ()), ("v0", "v1", "v2")))
+
+    def pay(sender: str, nonce: int, **changes: Any) -> bytes:
+        return encode((7, EvmTerms(0), [sign_as_sender(make_transaction(sender, nonce=nonce, **changes)).raw]))
+
+    s, terms = start(), EvmTerms(2**32 - 1)
+    legs = bind(terms, make_transaction(nonce=1), make_transaction("bob", nonce=1), network_id=s.genesis.network_id)
+    items = [pay("alice", 0), pay("bob", 0), encode((7, terms, [each.raw for each in legs])), pay("bob", 2)]
+    _submit(s, *reversed(items[1:]), pay("bob", 0, value=8))
+    yield "An Ethereum bundle is batched after the predecessors of all its legs", RULE, _resend(s, items)
+
+
+def _fill() -> Rows:
+    def publish(n: Network, payer: bytes, nonce_key: int, sequence: int) -> bytes:
+        data = leg(OWN, signer=payer, entries=[bytes(30_000)] * 2)
+        return n.make_item(data, payer=payer, nonce_key=nonce_key, sequence=sequence)
+
+    rollups = [Rollup(OWN, "own", "data", RollupKind.EMBEDDED, (), ())]
+    s = _start(n := Network(rollups=rollups))
+    for sequence in range(3):
+        items = [publish(n, ALICE, key, sequence) for key in range(8)]
+        _order(_submit(s, *items), *items)
+    yield "Bundles that have run leave room for further ones", RULE, _resend(s, [n.make_item(sequence=3)])
+
+    s = _start(n := Network(rollups=rollups))
+    for payer in (ALICE, BOB):
+        for key in range(2):
+            _submit(s, *(publish(n, payer, key, sequence) for sequence in range(1, 16)))
+    name = "Bundles behind gaps stay within their bound and leave room for others"
+    yield name, f"{RULE} I11.1", _resend(s, [n.make_item(nonce_key=2)])
+
+
+def _gossip() -> Rows:
+    n = Network()
+    items = [n.make_item(sequence=number) for number in range(2)]
+    s = start_follower(n, "gossiped exceeded")
+    s.step(gossip=[to_hex(items[1])], wait=100).step(gossip=[*map(to_hex, items)], wait=4_000)
+    s.respond(s.node.block_sync.last, n.extend(*items)).expect(height=1).is_negative = True
+    yield "A full node does not publish gossiped bundles again", "p2p#items.7", s
+
+    s = start_member(Network(), "gossiped exceeded").step(gossip=[*map(to_hex, [*items, *items, b"item"])])
+    yield "A gossiped bundle is batched once a client submits it", f"{RULE} p2p#items.7", _resend(s, items)
+
+    s = start_member(n := Network(), "gossiped")
+    items = [n.make_item(sequence=number) for number in range(6)]
+    for item in items:
+        _submit(s, item)
+    for item in items:
+        _order(s, item, lane=ME).wait(1_000).is_negative = True
+    yield "A validator does not gossip the bundles of a lane that advances", "p2p#items.1", s
