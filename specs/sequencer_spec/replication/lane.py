@@ -87,7 +87,8 @@ def add_items(node: Node) -> None:
             epoch.added[each.id] = each.subject, height
             epoch.queued.append(each.item)
     for item in node.submitted:
-        if item not in epoch.queued and not (item[1] == ETHEREUM_KIND and inbox.is_lagging(node)):
+        is_new = item not in epoch.queued and (epoch.number, item) not in node.lane  # O5
+        if is_new and not (item[1] == ETHEREUM_KIND and inbox.is_lagging(node)):
             epoch.queued.append(item)
     if node.is_lane_confirmed:
         node.lane += [(epoch.number, item) for item in epoch.queued[epoch.batched :]]

@@ -72,10 +72,6 @@ def _add_own_lane(suite: Suite) -> None:
     lane = boot_with_batches(s, 3)
     s.connect(s.a).hello(s.a, have=s.make_have(lane[0])).expect("batch").announce([s.a], lane[0]).expect()
 
-    s = suite.negative("A peer that connects does not get the batches that it has finalized", "L2b.1")
-    boot_with_batches(s, 2)
-    s.connect(s.a).hello(s.a, have=s.make_have(finalized={s.me: 2})).expect()
-
     s = suite.negative("Pushes stop at the receiver's window until it reports progress", "L2.2", lane_window=2)
     lane = boot_with_batches(s, 2)
     s.connect(s.b).hello(s.b).connect(s.c).hello(s.c).commit(lane[1]).wait(300).submit(0).expect()

@@ -89,7 +89,8 @@ DESCRIPTION = """
     - `gossiped`: the number of items that the node has published since the case began. Only cases in which it must
     publish none observe this.
     - `exceeded`: the tables that are larger than their bounds (I11).
-    - `responses`: the number of submission requests that the node has answered since the case began (O5).
+    - `responses`: the number of submission requests that the node has answered since the case began, with one
+    status for each item (O5).
     - `voting`: whether the node has sent a vote in the view after that of its last block or base header.
     - `connections`: the ascending ids of the validators in its membership, including its own (p2p.md).
     """

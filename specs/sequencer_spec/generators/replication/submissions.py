@@ -23,11 +23,14 @@ from sequencer_spec.generators.samples import (
     ALICE,
     BOB,
     CAROL,
+    authorize,
     bind,
+    make_delegation,
     make_transaction,
     sign_as_sender,
 )
 from sequencer_spec.hashing import ZERO_DIGEST
+from sequencer_spec.peer_messages import Have
 from sequencer_spec.types.batch import decode_payload
 from sequencer_spec.types.genesis import Rollup, RollupKind
 from sequencer_spec.types.inbox import InboxBody
@@ -91,8 +94,7 @@ def _resend_bundles() -> Rows:
 
     n = Network(funds={ALICE: 3_000}, fee_per_byte=0, fee_per_state_byte=0)
     items = [n.make_item(nonce_key=1), n.make_item(), n.make_item(sequence=1)]
-    s = _submit(_resend(_start(n), items[:1]), items[2])
-    yield "A payer can spend its whole fee balance", RULE, _resend(s, items[1:])
+    yield "A payer can spend its whole fee balance", RULE, _resend(_start(n), items)
 
     n = Network()
     block = n.extend_encrypted()
@@ -110,10 +112,20 @@ def _resend_bundles() -> Rows:
         _submit(s.greet(0, 1), item, observe=["batched"]),
     )
 
+    n = Network(lane_window=1)
+    first, second = n.make_item(valid_until=n.genesis.time_ms // 1_000 + 1), n.make_item(sequence=1)
+    s = _submit(_submit(start_member(n), first), second).wait(1_000)
+    _order(s, first, lane=ME).receive(0, Have((), (0, 0, 0, 1), ()))
+    yield "A bundle that has found the lane full is batched later", RULE, _resend(s, [second])
+
 
 def _resend_transactions() -> Rows:
     def start() -> Scenario:
-        n = Network(has_l1=True, rollups=[Rollup(OWN, "own", "evm", RollupKind.EMBEDDED, (), (), chain_id=901)])
+        n = Network(
+            has_l1=True,
+            rollups=[Rollup(OWN, "own", "evm", RollupKind.EMBEDDED, (), (), chain_id=901)],
+            evm_gas_burst=300_000,
+        )
         entries = tuple(deposit(OWN, make_transaction(name).sender, 10**12) for name in ("alice", "bob"))
         return _order(_start(n), certify(n.genesis.hash, InboxBody(0, 0, ZERO_DIGEST, entries, ()), ("v0", "v1", "v2")))
 
@@ -126,6 +138,19 @@ def _resend_transactions() -> Rows:
     _submit(s, *reversed(items[1:]), pay("bob", 0, value=8))
     yield "An Ethereum bundle is batched after the predecessors of all its legs", RULE, _resend(s, items)
 
+    s, delegation = start(), sign_as_sender(make_delegation(authorize()))
+    items = [encode((7, EvmTerms(0), [delegation.raw])), pay("bob", 1)]
+    yield "A delegation and the next transaction of its account are batched", RULE, _resend(s, items)
+
+    s, dearer = start(), pay("alice", 0, value=6 * 10**20)
+    _order(
+        _order(_submit(_submit(s, pay("alice", 0)), later := pay("alice", 1, value=6 * 10**20)), dearer),
+        pay("alice", 0),
+        lane=ME,
+    )
+    _order(s, later, lane=ME)
+    yield "A transaction is batched after its nonce was ordered without funds", RULE, _resend(s, [pay("alice", 1)])
+
 
 def _fill() -> Rows:
     def publish(n: Network, payer: bytes, nonce_key: int, sequence: int) -> bytes:
@@ -134,10 +159,10 @@ def _fill() -> Rows:
 
     rollups = [Rollup(OWN, "own", "data", RollupKind.EMBEDDED, (), ())]
     s = _start(n := Network(rollups=rollups))
-    for sequence in range(3):
-        items = [publish(n, ALICE, key, sequence) for key in range(8)]
-        _order(_submit(s, *items), *items)
-    yield "Bundles that have run leave room for further ones", RULE, _resend(s, [n.make_item(sequence=3)])
+    for numbers in (range(20), range(20, 30)):
+        _submit(s, *(publish(n, ALICE, 0, number) for number in numbers))
+        _order(s, *(n.make_item(sequence=number) for number in numbers))
+    yield "Bundles whose sequence numbers are used leave room for others", RULE, _resend(s, [n.make_item(sequence=30)])
 
     s = _start(n := Network(rollups=rollups))
     for payer in (ALICE, BOB):
@@ -157,6 +182,17 @@ def _gossip() -> Rows:
 
     s = start_member(Network(), "gossiped exceeded").step(gossip=[*map(to_hex, [*items, *items, b"item"])])
     yield "A gossiped bundle is batched once a client submits it", f"{RULE} p2p#items.7", _resend(s, items)
+
+    s = start_member(Network(), "lane").step(gossip=[to_hex(items[0])], wait=5_000, observe=[])
+    _submit(s, items[0], observe=[]).step(gossip=[to_hex(items[0])], wait=5_000).expect_lane()
+    _submit(s.step(restart=True).greet(0, 1).expect_lane(), items[0]).expect_lane().is_negative = True
+    yield "Neither gossip nor a restart makes a resent bundle enter the lane twice", "O5.2", s
+
+    s = _start(n := Network())
+    _submit(s.step(gossip=[to_hex(n.make_item(nonce_key=1))]), items[0])
+    for _ in range(4):
+        _order(s).wait(1_000)
+    yield "A validator whose lane is left out keeps batching", RULE, _resend(s, items)
 
     s = start_member(n := Network(), "gossiped")
     items = [n.make_item(sequence=number) for number in range(6)]

@@ -89,7 +89,9 @@ class _Driver(ReplicaDriver):
         self._own_batches: set[Digest] = set()
         self._lanes: defaultdict[int, set[bytes]] = defaultdict(set)
         """The items of those batches, by epoch."""
-        self._submitted: tuple[bytes, ...] = ()
+        self._requests: list[tuple[bytes, ...]] = [()]
+        """The items of each submission by its number, which counts from 1."""
+        self._item_ids: set[Digest] = set()
         self._gossiped = 0
         self._voted: set[tuple[int, int]] = set()
         """The epoch and view of each vote that the node has sent."""
@@ -97,7 +99,7 @@ class _Driver(ReplicaDriver):
         self._alarm: str | None = None
         self._needed_state: Json = None
         self._is_installing, self._responses = False, 0
-        self._client, self._keys, self._requests = ScriptedClient(), config.keys, 0
+        self._client, self._keys = ScriptedClient(), config.keys
         self._boot(replace(config, keys=()) if given.get("late_keys") else config)
         for peer in sorted(
             set(range(config.genesis.committee.size)) - {given.get("validator"), *given.get("offline", ())}
@@ -158,10 +160,9 @@ class _Driver(ReplicaDriver):
             case {"l1_changed": _}:
                 self._handle(events.L1FinalityViolated("the case changes a finalized L1 block"))
             case {"submit": items}:
-                self._submitted = tuple(map(_expand, items))
                 for _ in range(step.get("repeat", 1)):
-                    self._requests += 1
-                    self._handle(events.ItemsSubmitted(self._requests, self._submitted))
+                    self._requests.append(tuple(map(_expand, items)))
+                    self._handle(events.ItemsSubmitted(len(self._requests) - 1, self._requests[-1]))
             case {"gossip": items}:
                 self._handle(events.ItemsGossiped(tuple(map(from_hex, items))))
             case {"votes": votes}:
@@ -227,8 +228,9 @@ class _Driver(ReplicaDriver):
                     self._published.add(_describe_entry(checked.bundle))
             case out.PublishItems(items):
                 self._gossiped += len(items)
-            case out.RespondToSubmission():
+            case out.RespondToSubmission(request, results) if len(results) == len(self._requests[request]):
                 self._responses += 1
+                self._item_ids.update(each.item_id for each in results)
             case out.UpdateMembership(membership):
                 self._membership = membership
             case out.FetchRollupState(needed):
@@ -286,6 +288,14 @@ class _Driver(ReplicaDriver):
                 return events.LoadedForPeer(peer, request, load_requested(self._store, request))
         return None
 
+    def _list_exceeded(self) -> list[str]:
+        """Count the gapped items afresh, because a mempool that overlooked them would also report too few."""
+        replica, bounds = self._replica, dict(self._replica.get_bounds(self._now))
+        held = filter(None, map(replica.get_held, self._item_ids))
+        gapped = (each for each in held if any(n > replica.get_pending_sequence(*key) for key, n in each.nonces))
+        bounds["gapped_bytes"] = sum(each.decoded_bytes for each in gapped), bounds["gapped_bytes"][1]
+        return list_exceeded(bounds)
+
     def _report(self, observed: list[str]) -> Json:
         replica, sent, items = self._replica, dict[str, set[int]](), list[bytes]()
         for peer, message in self._sent:
@@ -301,8 +311,8 @@ class _Driver(ReplicaDriver):
         head, epoch = replica.engine.header, replica.committee.epoch
         named = {
             "lane": sorted(f"{item[1]} {_hash(item)}" for item in items),
-            "exceeded": "exceeded" in observed and list_exceeded(replica.get_bounds(self._now)),
-            "batched": sum(item in self._lanes[epoch] for item in self._submitted),
+            "exceeded": "exceeded" in observed and self._list_exceeded(),
+            "batched": sum(item in self._lanes[epoch] for item in self._requests[-1]),
             "gossiped": self._gossiped,
             "responses": self._responses,
             "voting": (epoch, head.view + 1 if head.epoch == epoch else 1) in self._voted,
