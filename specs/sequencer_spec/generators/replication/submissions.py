@@ -13,11 +13,11 @@ from typing import Any
 from sequencer_spec.encoding import encode
 from sequencer_spec.ethereum import EvmTerms
 from sequencer_spec.generators.case import to_hex
-from sequencer_spec.generators.execution.scenario import leg
+from sequencer_spec.generators.execution.scenario import leg, put
 from sequencer_spec.generators.inbox import certify, deposit
 from sequencer_spec.generators.replication.members import send_shares
 from sequencer_spec.generators.replication.network import ME, Network
-from sequencer_spec.generators.replication.rollups import OWN
+from sequencer_spec.generators.replication.rollups import OPTIMISTIC, OWN, make_external
 from sequencer_spec.generators.replication.scenario import Rows, Scenario, abbreviate, start_follower, start_member
 from sequencer_spec.generators.samples import (
     ALICE,
@@ -103,9 +103,9 @@ def _resend_bundles() -> Rows:
     send_shares(s.finalize(block), n, 1, 0, 1)
     yield "An encrypted bundle and its plain successor are batched", RULE, _resend(s, [plain])
 
-    n = Network(epoch_ms=1_000)
-    item = n.make_item()
-    s = _order(_submit(_submit(_start(n), item), n.make_item(sequence=2))).wait(100)
+    n = Network(epoch_ms=1_000, lane_window=1)
+    first, item = n.make_item(nonce_key=1), n.make_item()
+    s = _order(_submit(_submit(start_member(n), first), item, n.make_item(sequence=2)), first).wait(100)
     yield (
         "A bundle that is resent in the next epoch enters the new lane",
         f"{RULE} E5.15",
@@ -117,6 +117,10 @@ def _resend_bundles() -> Rows:
     s = _submit(_submit(start_member(n), first), second).wait(1_000)
     _order(s, first, lane=ME).receive(0, Have((), (0, 0, 0, 1), ()))
     yield "A bundle that has found the lane full is batched later", RULE, _resend(s, [second])
+
+    n = Network(rollups=[make_external(OWN, "own", 1, **OPTIMISTIC)])
+    s = _order(start_member(n).step(submit=[to_hex(n.make_item())]), n.make_item())
+    yield "An escape is batched after a bundle that ran at once", RULE, _resend(s, [n.make_item(put(OWN), sequence=1)])
 
 
 def _resend_transactions() -> Rows:
@@ -159,17 +163,19 @@ def _fill() -> Rows:
 
     rollups = [Rollup(OWN, "own", "data", RollupKind.EMBEDDED, (), ())]
     s = _start(n := Network(rollups=rollups))
-    for numbers in (range(20), range(20, 30)):
-        _submit(s, *(publish(n, ALICE, 0, number) for number in numbers))
-        _order(s, *(n.make_item(sequence=number) for number in numbers))
-    yield "Bundles whose sequence numbers are used leave room for others", RULE, _resend(s, [n.make_item(sequence=30)])
+    _submit(s, *(publish(n, ALICE, 0, number) for number in range(20)))
+    s.finalize(n.extend(*(n.make_item(sequence=number) for number in range(20))))
+    s.wait(10_000).receive(0, n.certify_height(1))
+    yield "Bundles whose sequence numbers are used leave room for others", RULE, _resend(s, [n.make_item(sequence=20)])
 
-    s = _start(n := Network(rollups=rollups))
+    s = _start(n := Network(rollups=rollups)).step(restart=True)  # Nothing enters the lane until the HELLOs (D3).
+    short = n.make_item(nonce_key=3, valid_until=n.genesis.time_ms // 1_000)
+    _submit(s, short, publish(n, ALICE, 3, 1), publish(n, ALICE, 3, 2))
     for payer in (ALICE, BOB):
         for key in range(2):
             _submit(s, *(publish(n, payer, key, sequence) for sequence in range(1, 16)))
     name = "Bundles behind gaps stay within their bound and leave room for others"
-    yield name, f"{RULE} I11.1", _resend(s, [n.make_item(nonce_key=2)])
+    yield name, f"{RULE} I11.1", _resend(_order(s).greet(0, 1), [n.make_item(nonce_key=2)])
 
 
 def _gossip() -> Rows:

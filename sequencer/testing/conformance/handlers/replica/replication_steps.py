@@ -164,7 +164,7 @@ class _Driver(ReplicaDriver):
                     self._requests.append(tuple(map(_expand, items)))
                     self._handle(events.ItemsSubmitted(len(self._requests) - 1, self._requests[-1]))
             case {"gossip": items}:
-                self._handle(events.ItemsGossiped(tuple(map(from_hex, items))))
+                self._gossip(map(from_hex, items))
             case {"votes": votes}:
                 self._handle(
                     events.ExecutorVotesReceived(tuple(decode(from_hex(each), ExecutorVote, "votes") for each in votes))
@@ -181,6 +181,12 @@ class _Driver(ReplicaDriver):
                 self._handle(events.RollupStateFetched("the case offers no state" if state is None else state))
             case {"client": status} if response := self._client.set_status(status):
                 self._handle(response)
+
+    def _gossip(self, items: Iterable[bytes]) -> None:
+        """Validate a message as a running node does. Whether it would be forwarded is not observed."""
+        wanted = tuple(filter(self._replica.wants_gossiped_item, items))
+        self._replica.is_worth_gossiping(check_items(wanted, self._replica.engine.genesis.item_rules, verify_ed25519))
+        self._handle(events.ItemsGossiped(wanted))
 
     def _flood(self, flood: Json) -> None:
         signer = Ed25519Signer(from_hex(flood["secret_key"]))
