@@ -297,7 +297,7 @@ class _Driver(ReplicaDriver):
     def _list_exceeded(self) -> list[str]:
         """Count the gapped items afresh, because a mempool that overlooked them would also report too few."""
         replica, bounds = self._replica, dict(self._replica.get_bounds(self._now))
-        held = filter(None, map(replica.get_held, self._item_ids))
+        held = (each for each in map(replica.get_held, self._item_ids) if each is not None)
         gapped = (each for each in held if any(n > replica.get_pending_sequence(*key) for key, n in each.nonces))
         bounds["gapped_bytes"] = sum(each.decoded_bytes for each in gapped), bounds["gapped_bytes"][1]
         return list_exceeded(bounds)
