@@ -115,6 +115,7 @@ def test_random_logs_detect_the_mutant(name: str, monkeypatch: pytest.MonkeyPatc
         check_logs(CONTROL_SEEDS)
 
 
+@pytest.mark.slow
 def test_A16_engine_and_reference_expire_the_same_outcomes(monkeypatch: pytest.MonkeyPatch) -> None:
     assert decisions.DEPENDENCY_OUTCOMES == dependencies.LOOK_BACK_OUTCOMES
     monkeypatch.setattr(decisions, "DEPENDENCY_OUTCOMES", 3)

@@ -29,7 +29,7 @@ READER = bytes.fromhex("5f35315f5260205ff3")
 @pytest.fixture
 async def http(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[httpx.AsyncClient]:
     monkeypatch.setattr("sequencer.node.node.MAINTENANCE_SECONDS", 0.05)
-    async with httpx.AsyncClient(timeout=60) as client:
+    async with httpx.AsyncClient(verify=False, timeout=60) as client:
         yield client
 
 
@@ -94,6 +94,7 @@ async def test_node_that_becomes_an_archive_serves_every_old_state_and_trace_acr
     assert caught.value.field == "storage.archive"
 
 
+@pytest.mark.slow
 async def test_R2_executor_and_new_archive_that_need_pruned_blocks_catch_up_from_an_archive(
     nursery: trio.Nursery, tmp_path: Path, http: httpx.AsyncClient
 ) -> None:
@@ -143,6 +144,7 @@ async def test_archive_on_a_pruned_home_says_where_its_history_starts(
     nursery.cancel_scope.cancel()
 
 
+@pytest.mark.slow
 async def test_L7_executor_catches_up_after_an_outage_of_many_more_empty_blocks_than_the_retention(
     nursery: trio.Nursery, tmp_path: Path, http: httpx.AsyncClient
 ) -> None:

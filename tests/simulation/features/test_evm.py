@@ -48,6 +48,7 @@ def test_I15_seed_with_evm_rollups_repeats_its_trace() -> None:
     assert run_seed(1, options).trace_hash == run_seed(1, options).trace_hash
 
 
+@pytest.mark.slow
 def test_command_without_the_engine_says_so_and_refuses_only_an_explicit_request(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

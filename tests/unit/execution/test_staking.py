@@ -36,6 +36,7 @@ from tests.support.core.staking import (
     make_seed,
     make_staking_genesis,
 )
+from tests.support.seeds import with_seeds
 
 GENESIS = make_staking_genesis()
 FOUR = {"v0": 1, "v1": 1, "v2": 1, "v3": 1}
@@ -269,7 +270,7 @@ def test_K4_stake_stays_slashable_until_its_last_epoch_is_anchored_or_the_bridge
     assert chain.accuse(make_offence(chain.genesis, "v0", 1)) == ""
 
 
-@pytest.mark.parametrize("seed", range(3))
+@with_seeds(3, default=1)
 def test_K1_random_operations_conserve_fee_units_and_match_the_specification(seed: int) -> None:
     rng = random.Random(seed)
     chain = StakingChain(make_staking_genesis((1, 1, 1, 1, 1, 2, 1), jail_min_views=2))

@@ -27,6 +27,7 @@ from tests.support.core.committee import VERIFY, at
 from tests.support.core.executor_cluster import EXECUTOR, ExecutorCluster
 from tests.support.core.executors import ALPHA, DELTA, GAMMA, GENESIS, put
 from tests.support.core.replicas import get_commitments
+from tests.support.seeds import with_seeds
 
 
 def sign_pairs(cluster: ExecutorCluster, count: int, *conditions: AtLeast) -> list[SignedBundle]:
@@ -139,6 +140,7 @@ def test_A13_rollup_is_suspended_after_a_timeout_and_resumes_when_its_executors_
     assert cluster.run_until_decided(third, until_ms=cluster.now_ms + 20_000)[0].status is Status.COMMIT
 
 
+@pytest.mark.slow
 def test_A55_fast_blocks_do_not_time_out_distant_executors(cluster: ExecutorCluster) -> None:
     """Correct executors that are 100 ms away meet the shortest deadline."""
     post = cluster._post
@@ -209,7 +211,7 @@ def test_R1_pending_bundles_commit_after_all_executors_restart(cluster: Executor
     assert {d.status for d in cluster.run_until_decided(*before, *after)} == {Status.COMMIT}
 
 
-@pytest.mark.parametrize("seed", range(4))
+@with_seeds(4, default=1)
 def test_A8_bundles_stay_atomic_under_lost_votes_and_executor_crashes(cluster: ExecutorCluster, seed: int) -> None:
     random, network = Random(seed), Random(seed + 1_000)
     for index in range(3):

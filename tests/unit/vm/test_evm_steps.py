@@ -274,6 +274,7 @@ def draw_value(random: Random, key: str, value: StateValue | None) -> StateValue
     return draw_bytes(random, random.randint(1, 32))
 
 
+@pytest.mark.slow
 def test_W9_hostile_states_give_one_result_on_executors_and_validators() -> None:
     evm, random, kinds = CheckedEvm(CONTRACTS), Random(0), Counter[type]()
     deposit = Step(None, Transfer(0, SECURED, "eth", SIGNER, bytes(12) + SENDER, 2**64 - 1, SIGNER, 0, 0))
@@ -292,6 +293,7 @@ def test_W9_hostile_states_give_one_result_on_executors_and_validators() -> None
     assert evm.state.get(SLOT_KEY) == b"\1"
 
 
+@pytest.mark.slow
 def test_W9_mutated_witness_gives_no_result_or_the_true_one(evm: CheckedEvm) -> None:
     step, random, refused = evm.make_call(CONTRACT), Random(0), 0
     witness = make_witness(evm.vm, evm.state, step)

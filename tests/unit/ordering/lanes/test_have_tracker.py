@@ -14,6 +14,7 @@ from sequencer.protocol.host.peer_messages import HaveEntry
 from sequencer.protocol.primitives import Tip
 from tests.support.core.committee import name_digest, tip
 from tests.support.core.lanes import ROOT_CUT, SIGNERS, LanesHarness, have_entry
+from tests.support.seeds import with_seeds
 
 CHAIN = SIGNERS.chain(1, 12)
 LIMITS = (4, 4, 4, 4)
@@ -167,7 +168,7 @@ def make_weighted_committee(powers: list[int]) -> Committee:
     return Committee(0, tuple(Validator("", bytes(32), power) for power in powers), bytes(32))
 
 
-@pytest.mark.parametrize("seed", range(20))
+@with_seeds(20, default=4)
 def test_L5_tracker_agrees_with_a_recount_and_reports_every_change(seed: int) -> None:
     rng, lane = Random(seed), Lane(ROOT_CUT[1])
     committee = make_weighted_committee([rng.randint(1, 4) for _ in range(7)])

@@ -33,6 +33,7 @@ def repeat_subtree(depth: int) -> tuple[bytes, list[bytes]]:
     return digest, nodes
 
 
+@pytest.mark.slow
 def test_W9_random_updates_give_the_root_of_the_full_tree() -> None:
     random, tree, collapses = Random(0), StateTree(), 0
     # With this many keys, the root or its children are often about to split or to collapse.
