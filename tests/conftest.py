@@ -29,9 +29,20 @@ from tests.support.tools import SHARED_IS_MISSING, TOOL_PATH
 
 RECURSION_LIMIT = sys.getrecursionlimit()
 
+# Every worker and subprocess would otherwise compile the same modules again.
+sys.dont_write_bytecode = False
+os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
+
 # A busy machine must not fail a test, and a failure must be reproducible.
 settings.register_profile("tests", deadline=None, suppress_health_check=[HealthCheck.too_slow], derandomize=True)
 settings.load_profile("tests")
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_xdist_auto_num_workers(config: pytest.Config) -> Generator[None, int, int]:
+    """Add a worker for the time in which default tests wait. Slow tests keep all cores busy with their own nodes."""
+    workers = yield
+    return workers + 1 if config.option.markexpr == "not slow" else workers
 
 
 @pytest.hookimpl(wrapper=True)
@@ -44,6 +55,11 @@ def pytest_collection() -> Generator[None, object, object]:
         gc.freeze()
         gc.set_threshold(10_000)
         gc.enable()
+
+
+def pytest_sessionfinish() -> None:
+    gc.collect()
+    gc.freeze()  # pytest and the interpreter would scan the survivors several more times.
 
 
 @pytest.hookimpl(trylast=True)

@@ -42,7 +42,10 @@ def run_proxy(url: str, method: str, alter: Callable[[Any], object]) -> Iterator
         def log_message(self, *_: Any, **__: Any) -> None:
             pass
 
-    with httpx.Client(trust_env=False) as upstream, ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+    with (
+        httpx.Client(verify=False, trust_env=False) as upstream,
+        ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server,
+    ):
         threading.Thread(target=server.serve_forever, args=(0.01,)).start()
         try:
             yield f"http://127.0.0.1:{server.server_port}"

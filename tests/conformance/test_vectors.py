@@ -7,7 +7,7 @@ import json
 import pytest
 
 from sequencer.testing.conformance.handlers import find_handlers
-from sequencer.testing.conformance.vectors import DEFAULT_DIRECTORY, VectorCase, read_vectors
+from sequencer.testing.conformance.vectors import DEFAULT_DIRECTORY, VectorFile, read_vectors
 from sequencer_spec.generators import discovery
 from sequencer_spec.generators.case import render_vectors
 
@@ -16,9 +16,11 @@ CASES = [(file.handler, case) for file in FILES for case in file.cases]
 NODE_HANDLERS, SPEC_HANDLERS = find_handlers(), discovery.find_handlers()
 
 
-@pytest.mark.parametrize(("handler", "case"), CASES, ids=[f"{handler}: {case.name}" for handler, case in CASES])
-def test_node_computes_the_expected_output(handler: str, case: VectorCase) -> None:
-    assert json.loads(json.dumps(NODE_HANDLERS[handler](case.input))) == case.expected
+@pytest.mark.parametrize("file", FILES, ids=lambda file: file.handler)
+def test_node_computes_the_expected_outputs(file: VectorFile) -> None:
+    """`sequencer conformance` lists all failing cases. A test for each would cost more than most cases do."""
+    for case in file.cases:
+        assert json.loads(json.dumps(NODE_HANDLERS[file.handler](case.input))) == case.expected, case.name
 
 
 @pytest.mark.slow

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from functools import cache
 from pathlib import Path
 
 import msgspec
@@ -19,8 +20,12 @@ from sequencer.testing.simulation.runtime.scheduler import HEAL_US
 from sequencer.testing.simulation.simulator import SeedResult
 
 PLAN = tuple(Fault("crash", number, number, number + 1, (number % 4,)) for number in range(20))
-CLEAN = replace(run_seed(3, SimulationOptions(plan=())), submissions=0)
 VIOLATION = Violation("I1", 1, 0, 1, "example")
+
+
+@cache
+def get_clean_result() -> SeedResult:
+    return replace(run_seed(3, SimulationOptions(plan=())), submissions=0)
 
 
 def shrink(failure: SeedResult, options: SimulationOptions, run: Run) -> Shrinker:
@@ -33,7 +38,9 @@ def test_shrinker_keeps_only_the_feature_the_behaviour_and_the_traffic_that_the_
     def run(seed: int, options: SimulationOptions) -> SeedResult:
         count = 40 if options.max_submissions is None else options.max_submissions
         fails = options.encrypted == "always" and "twins" in options.behaviours and count >= 7
-        return replace(CLEAN, behaviours=options.behaviours, submissions=count, violations=(VIOLATION,) * fails)
+        return replace(
+            get_clean_result(), behaviours=options.behaviours, submissions=count, violations=(VIOLATION,) * fails
+        )
 
     options = SimulationOptions(byzantine=1, behaviours=("silent_leader", "twins"), epochs="always", encrypted="always")
     found = shrink(run(3, options), options, run)
@@ -42,24 +49,26 @@ def test_shrinker_keeps_only_the_feature_the_behaviour_and_the_traffic_that_the_
 
 @pytest.mark.parametrize("needed", [(), (7,), (0, 19), (3, 4, 11)])
 def test_shrinker_keeps_exactly_the_faults_that_the_failure_needs(needed: tuple[int, ...]) -> None:
-    failure = replace(CLEAN, faults=PLAN, violations=(VIOLATION,))
+    failure = replace(get_clean_result(), faults=PLAN, violations=(VIOLATION,))
 
     def run(seed: int, options: SimulationOptions) -> SeedResult:
         plan = options.plan or ()
         fails = set(needed) <= {fault.number for fault in plan}
-        return replace(CLEAN, faults=plan, violations=(VIOLATION,) if fails else ())
+        return replace(get_clean_result(), faults=plan, violations=(VIOLATION,) if fails else ())
 
     found = shrink(failure, SimulationOptions(), run)
     assert {fault.number for fault in found.options.plan or ()} == set(needed)
 
 
 def test_shrinker_rejects_a_smaller_plan_that_violates_a_different_rule() -> None:
-    failure = replace(CLEAN, faults=PLAN, violations=(VIOLATION,))
+    failure = replace(get_clean_result(), faults=PLAN, violations=(VIOLATION,))
 
     def run(seed: int, options: SimulationOptions) -> SeedResult:
         plan = options.plan or ()
         is_same = 7 in {fault.number for fault in plan}
-        return replace(CLEAN, faults=plan, violations=(VIOLATION if is_same else replace(VIOLATION, rule="I12"),))
+        return replace(
+            get_clean_result(), faults=plan, violations=(VIOLATION if is_same else replace(VIOLATION, rule="I12"),)
+        )
 
     found = shrink(failure, SimulationOptions(), run)
     assert ([fault.number for fault in found.result.faults], found.result.violations) == ([7], (VIOLATION,))

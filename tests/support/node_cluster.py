@@ -195,7 +195,7 @@ class NodeCluster:
         """Return the values of a node's metric samples whose line contains `text`."""
         addresses = self.nodes[name].addresses
         assert addresses is not None
-        async with httpx.AsyncClient() as client:
+        async with httpx.AsyncClient(verify=False) as client:
             lines = (await client.get(f"{addresses.rpc}/metrics")).raise_for_status().text.splitlines()
         return [float(line.rpartition(" ")[2]) for line in lines if text in line and not line.startswith("#")]
 

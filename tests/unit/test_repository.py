@@ -24,7 +24,7 @@ IMPURE_BUILTINS = {"open", "print", "input", "exec", "eval", "breakpoint", "__im
 """`hash` and `id` are listed because their results differ between processes."""
 
 LOCAL_TEXT = re.compile(
-    r"(^|[^\w.])/(work|farm|root|home|Users)/[\w.]"
+    r"/(?<![\w.]/)(work|farm|root|home|Users)/[\w.]"
     r"|pythonhosted\.org|pypi\.org/simple|index[-_]url\s*=|\[\[tool\.uv\.index\]\]|https?://\S+/simple\b"
     r"|-----BEGIN [A-Z ]*PRIVATE KEY-----\s+\w"
 )

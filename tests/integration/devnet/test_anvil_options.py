@@ -61,7 +61,7 @@ def test_accounts_are_funded_on_every_chain_and_stay_unlocked_after_a_restart(ne
 @pytest.mark.parametrize("origin", [ALLOWED, "http://localhost:5173"])
 def test_each_chain_answers_an_allowed_page_at_the_root_of_its_port(network: Devnet, origin: str) -> None:
     headers = {"origin": origin, "content-type": "application/json", "access-control-request-method": "POST"}
-    with httpx.Client(headers=headers, trust_env=False, timeout=SECONDS) as http:
+    with httpx.Client(verify=False, headers=headers, trust_env=False, timeout=SECONDS) as http:
         for url, chain_id in list_chains(network).items():
             assert not urlsplit(url).path
             preflight, response = http.options(url), http.post(url, content=CHAIN_ID)

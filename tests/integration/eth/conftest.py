@@ -87,7 +87,7 @@ async def start_node(cluster: NodeCluster, http: httpx.AsyncClient) -> EthNode:
 
 @pytest.fixture
 async def http() -> AsyncIterator[httpx.AsyncClient]:
-    async with httpx.AsyncClient(timeout=60) as client:
+    async with httpx.AsyncClient(verify=False, timeout=60) as client:
         yield client
 
 

@@ -30,7 +30,10 @@ QUERIES = {
 
 async def assert_serves_only_its_status(running: RunningNode) -> None:
     assert running.addresses is not None
-    async with httpx.AsyncClient(base_url=running.addresses.rpc, timeout=60) as http, running.client as client:
+    async with (
+        httpx.AsyncClient(verify=False, base_url=running.addresses.rpc, timeout=60) as http,
+        running.client as client,
+    ):
         with trio.fail_after(60):
             assert "event: error" in (await http.get("/events")).text  # The stream ends at the alarm.
         for method, params in QUERIES.items():

@@ -24,7 +24,7 @@ QUERIES = [target["expr"] for panel in PANELS for target in panel["targets"]]
 def connect(cluster: NodeCluster, name: str) -> httpx.AsyncClient:
     addresses = cluster.nodes[name].addresses
     assert addresses is not None
-    return httpx.AsyncClient(base_url=addresses.rpc, trust_env=False, timeout=30)
+    return httpx.AsyncClient(verify=False, base_url=addresses.rpc, trust_env=False, timeout=30)
 
 
 async def wait_for_health(http: httpx.AsyncClient, problem: str | None) -> None:

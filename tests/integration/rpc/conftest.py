@@ -29,7 +29,7 @@ class RunningServer:
 
     async def post(self, body: bytes, **headers: str) -> httpx.Response:
         headers = {"content-type": "application/json", **headers}
-        async with httpx.AsyncClient(trust_env=False, timeout=60) as http:
+        async with httpx.AsyncClient(verify=False, trust_env=False, timeout=60) as http:
             return await http.post(self.url, content=body, headers=headers)
 
     async def call(self, method: str, parameters: object = None) -> dict[str, object]:

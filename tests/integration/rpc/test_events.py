@@ -107,13 +107,13 @@ async def test_stream_reports_pruned_blocks_and_continues_at_the_oldest(server: 
 
 
 async def test_invalid_start_height_gets_http_400(server: RunningServer) -> None:
-    async with httpx.AsyncClient(trust_env=False) as http:
+    async with httpx.AsyncClient(verify=False, trust_env=False) as http:
         for query in ("?from=-1", "?from=x", "?from=" + "9" * 30):
             assert (await http.get(server.url + "events" + query)).status_code == 400
 
 
 async def test_head_request_succeeds_without_holding_a_stream(server: RunningServer) -> None:
-    async with httpx.AsyncClient(trust_env=False) as http:
+    async with httpx.AsyncClient(verify=False, trust_env=False) as http:
         assert (await http.head(server.url + "events")).status_code == 200
         assert "sequencer_rpc_streams 0" in (await http.get(server.url + "metrics")).text
 
@@ -121,7 +121,7 @@ async def test_head_request_succeeds_without_holding_a_stream(server: RunningSer
 async def test_stream_beyond_the_limit_is_rejected_until_another_closes(nursery: trio.Nursery) -> None:
     server = await serve(nursery, InMemoryBackend(), RpcLimits(max_streams=1))
     server.node.advance()
-    async with httpx.AsyncClient(trust_env=False) as http:
+    async with httpx.AsyncClient(verify=False, trust_env=False) as http:
         async with listen(server) as stream:
             await stream.next()
             assert (await http.get(server.url + "events")).status_code == 503

@@ -38,7 +38,7 @@ async def test_unexpected_exception_gets_internal_error_without_leaking_its_mess
 
 async def test_unavailable_backend_fails_calls_and_the_health_check(nursery: trio.Nursery) -> None:
     server = await serve(nursery, FaultyNode(UnavailableError("catches up")))
-    async with httpx.AsyncClient(trust_env=False) as http:
+    async with httpx.AsyncClient(verify=False, trust_env=False) as http:
         health = await http.get(server.url + "health")
     assert ((await server.error("seq_status"))["code"], health.status_code) == (-32002, 503)
 
@@ -49,7 +49,7 @@ async def test_invariant_violation_stops_the_server() -> None:
     async def request_status(port: int) -> None:
         request = {"jsonrpc": "2.0", "id": 1, "method": "seq_status"}
         with suppress(httpx.RemoteProtocolError, httpx.ReadError):
-            async with httpx.AsyncClient(trust_env=False) as http:
+            async with httpx.AsyncClient(verify=False, trust_env=False) as http:
                 await http.post(f"http://127.0.0.1:{port}/", json=request)
 
     with pytest.RaisesGroup(InvariantViolation, flatten_subgroups=True), trio.fail_after(60):

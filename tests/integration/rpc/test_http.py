@@ -75,7 +75,7 @@ async def test_cross_origin_post_is_rejected_and_same_origin_is_served(server: R
 
 @pytest.mark.parametrize("path", ["events", "health", "metrics"])
 async def test_cross_origin_get_is_rejected(server: RunningServer, path: str) -> None:
-    async with httpx.AsyncClient(trust_env=False) as http:
+    async with httpx.AsyncClient(verify=False, trust_env=False) as http:
         response = await http.get(server.url + path, headers={"origin": "https://evil.example"})
     assert response.status_code == 403
 
@@ -88,14 +88,14 @@ async def test_unknown_host_is_rejected(server: RunningServer) -> None:
 
 
 async def test_cors_preflight_is_not_approved(server: RunningServer) -> None:
-    async with httpx.AsyncClient(trust_env=False) as http:
+    async with httpx.AsyncClient(verify=False, trust_env=False) as http:
         response = await http.options(server.url, headers={"origin": "https://evil.example"})
     assert response.status_code == 403
     assert not [name for name in response.headers if name.startswith("access-control")]
 
 
 async def test_unknown_route_gets_404_and_wrong_method_gets_405(server: RunningServer) -> None:
-    async with httpx.AsyncClient(trust_env=False) as http:
+    async with httpx.AsyncClient(verify=False, trust_env=False) as http:
         missing, wrong = await http.get(server.url + "x"), await http.put(server.url)
     assert (missing.status_code, wrong.status_code) == (404, 405)
     assert missing.json()["error"]["code"] == -32600
@@ -108,7 +108,7 @@ async def test_oversized_body_gets_413_with_or_without_content_length(server: Ru
         yield body
 
     announced = await server.post(body)
-    async with httpx.AsyncClient(trust_env=False) as http:
+    async with httpx.AsyncClient(verify=False, trust_env=False) as http:
         headers = {"content-type": "application/json"}
         chunked = await http.post(server.url, content=chunks(), headers=headers)
     assert (announced.status_code, chunked.status_code) == (413, 413)

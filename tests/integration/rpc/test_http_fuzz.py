@@ -56,7 +56,7 @@ async def send_and_disconnect(port: int, text: bytes, seconds: float) -> None:
 
 async def count_connections(server: RunningServer) -> float:
     """Return the number of open connections, excluding the one that fetches the metric."""
-    async with httpx.AsyncClient(trust_env=False, timeout=60) as http:
+    async with httpx.AsyncClient(verify=False, trust_env=False, timeout=60) as http:
         lines = (await http.get(server.url + "metrics")).text.splitlines()
     return next(float(line.split()[1]) for line in lines if line.startswith("sequencer_rpc_connections ")) - 1
 

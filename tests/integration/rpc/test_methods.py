@@ -488,7 +488,7 @@ async def test_subscribe_is_unsupported(server: RunningServer) -> None:
 
 
 async def test_health_check_fails_until_the_first_block(server: RunningServer) -> None:
-    async with httpx.AsyncClient(trust_env=False) as http:
+    async with httpx.AsyncClient(verify=False, trust_env=False) as http:
         before = await http.get(server.url + "health")
         server.node.advance()
         after = await http.get(server.url + "health")
@@ -498,7 +498,7 @@ async def test_health_check_fails_until_the_first_block(server: RunningServer) -
 
 async def test_metrics_count_calls_by_method(server: RunningServer) -> None:
     await get(server, "seq_status")
-    async with httpx.AsyncClient(trust_env=False) as http:
+    async with httpx.AsyncClient(verify=False, trust_env=False) as http:
         lines = (await http.get(server.url + "metrics")).text.splitlines()
     assert 'sequencer_rpc_call_seconds_count{method="seq_status"} 1.0' in lines
     assert lines.count("# TYPE sequencer_rpc_call_seconds histogram") == 1

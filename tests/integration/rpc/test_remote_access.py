@@ -46,7 +46,7 @@ async def test_configured_hosts_and_origins_are_served_and_others_get_the_settin
         assert (await server.post(STATUS, host=host, origin=f"https://{host}")).status_code == 200
     for header, setting in (("host", "rpc.allowed_hosts"), ("origin", "rpc.cors_origins")):
         assert (await server.post(STATUS, **{header: "evil"})).json()["error"]["data"] == {"setting": setting}
-    async with httpx.AsyncClient(trust_env=False, headers={"origin": APP}) as http:
+    async with httpx.AsyncClient(verify=False, trust_env=False, headers={"origin": APP}) as http:
         asked = {"access-control-request-method": "POST", "access-control-request-headers": "content-type"}
         preflight = (await http.options(server.url, headers=asked)).raise_for_status()
         for response in (preflight, await http.post(server.url, json={}), await http.get(server.url)):

@@ -79,6 +79,8 @@ def test_update_leaves_the_old_version_unchanged() -> None:
 
 def test_nodes_are_not_tracked_by_the_garbage_collector() -> None:
     """Tracked nodes would make every collection scan the whole state."""
+    gc.collect()
+    gc.freeze()  # Each collection would otherwise scan what earlier tests have cached.
     tree = build_tree(make_entries(1_000))
     for _ in range(10):
         gc.collect()
