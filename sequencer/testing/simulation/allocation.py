@@ -9,7 +9,7 @@ from sequencer.protocol.chain.genesis import Genesis, GenesisExecutor, Rollup, R
 from sequencer.protocol.chain.kinds import DATA_VM
 from sequencer.protocol.primitives import Address, RollupId, Signature
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme, SimulatedSigner
-from sequencer.testing.simulation.users.workload import ASSETS, Mix, Workload
+from sequencer.testing.simulation.workload import ASSETS, Mix, Workload
 
 ACCOUNTS = 8
 """The number of client accounts. The last one has no fee balance."""

@@ -13,11 +13,13 @@ from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.parameters import Parameters
 from sequencer.testing.simulation.allocation import FEE_BALANCE, GenesisAllocation
 from sequencer.testing.simulation.byzantine.paying_attacker import add_paying_attacker
+from sequencer.testing.simulation.encryption import POOR_BALANCE, make_decryption_key
 from sequencer.testing.simulation.evm.allocation import make_evm_rollups, make_external_evm_rollups, make_geth_rollup
 from sequencer.testing.simulation.executors.hostile import add_hostile_registrant
 from sequencer.testing.simulation.executors.registration import ROLLUP_RENT
 from sequencer.testing.simulation.features import WITH_EXECUTORS
 from sequencer.testing.simulation.l1 import L1_CONFIG, make_l1_key
+from sequencer.testing.simulation.operators import make_hosts
 from sequencer.testing.simulation.optimistic.allocation import add_optimistic_rollup
 from sequencer.testing.simulation.options import (
     EPOCH_LENGTHS_MS,
@@ -30,8 +32,6 @@ from sequencer.testing.simulation.options import (
     draw_parameters,
 )
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
-from sequencer.testing.simulation.users.encryption import POOR_BALANCE, make_decryption_key
-from sequencer.testing.simulation.users.operators import make_hosts
 from sequencer.testing.simulation.validity.allocation import add_validity_rollups
 
 GENESIS_TIME_MS = 1_700_000_000_000

@@ -38,13 +38,13 @@ from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.primitives import Epoch
 from sequencer.testing.simulation.allocation import GenesisAllocation
 from sequencer.testing.simulation.checkers.history import RunHistory
+from sequencer.testing.simulation.clients import STOP_US
 from sequencer.testing.simulation.evm.allocation import BALANCE, FORCING_KEY, FUNDED_KEYS
 from sequencer.testing.simulation.evm.clients import GENEROUS_FEE
 from sequencer.testing.simulation.optimistic.allocation import OPTIMISTIC_ROLLUP, USER_KEYS
 from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import HEAL_US, MILLISECOND, SECOND, Scheduler
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
-from sequencer.testing.simulation.users.clients import STOP_US
 from sequencer.testing.simulation.validity.allocation import RHO
 from sequencer_spec.generators.evm_programs import MARKER_BYTES, MARKER_CONTRACT, encode_crossing
 

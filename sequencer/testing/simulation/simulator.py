@@ -55,6 +55,8 @@ from sequencer.testing.simulation.checkers.submissions import SubmissionChecker
 from sequencer.testing.simulation.checkers.validator.availability import AvailabilityChecker, HaveChecker
 from sequencer.testing.simulation.checkers.validator.monitors import make_monitors
 from sequencer.testing.simulation.checkers.votes import DoubleSignChecker, VotingRulesChecker
+from sequencer.testing.simulation.clients import STOP_US, Clients
+from sequencer.testing.simulation.encryption import EncryptingClients, make_decryption_key
 from sequencer.testing.simulation.evm.checkers import EvmBlockChecker, EvmChecker
 from sequencer.testing.simulation.evm.clients import EvmClients
 from sequencer.testing.simulation.evm.wrappers import WrapperClients
@@ -70,6 +72,7 @@ from sequencer.testing.simulation.faults.plan import plan_faults
 from sequencer.testing.simulation.faults.roles import draw_roles
 from sequencer.testing.simulation.genesis import make_genesis
 from sequencer.testing.simulation.l1 import SimulatedL1, make_l1_key
+from sequencer.testing.simulation.operators import Operators
 from sequencer.testing.simulation.optimistic.allocation import OPTIMISTIC_ROLLUP, WATCHER
 from sequencer.testing.simulation.optimistic.behaviours import SEAT_BEHAVIOURS, draw_seat_behaviour
 from sequencer.testing.simulation.optimistic.checkers import FinalityChecker
@@ -87,14 +90,11 @@ from sequencer.testing.simulation.runtime.scheduler import HEAL_US, MILLISECOND,
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme, SimulatedSigner
 from sequencer.testing.simulation.trace import Recorder, Trace
 from sequencer.testing.simulation.upgrades import Upgrades
-from sequencer.testing.simulation.users.clients import STOP_US, Clients
-from sequencer.testing.simulation.users.encryption import EncryptingClients, make_decryption_key
-from sequencer.testing.simulation.users.operators import Operators
-from sequencer.testing.simulation.users.workload import Workload
 from sequencer.testing.simulation.validity.allocation import RHO, draw_validity_behaviour
 from sequencer.testing.simulation.validity.checkers import ValidityChecker
 from sequencer.testing.simulation.validity.clients import ValidityClients
 from sequencer.testing.simulation.vms import VMS, replay
+from sequencer.testing.simulation.workload import Workload
 
 PROGRESS_US = 10 * SECOND
 """The network must make progress within this time after the faults end (I12)."""

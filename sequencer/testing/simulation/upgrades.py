@@ -38,17 +38,17 @@ from sequencer.replica.attestation.attester import ExecutorIdentity
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.recovery import recover
 from sequencer.testing.simulation.checkers.history import RunHistory
+from sequencer.testing.simulation.encryption import make_decryption_key
 from sequencer.testing.simulation.executors.behaviours import Executor
 from sequencer.testing.simulation.executors.geth import GethBlock
 from sequencer.testing.simulation.l1 import make_l1_key
+from sequencer.testing.simulation.operators import make_hosts
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.runtime.network import DelayProfile, SimulatedNetwork
 from sequencer.testing.simulation.runtime.node import Environment, Observer, SimulatedNode
 from sequencer.testing.simulation.runtime.peers import find_route
 from sequencer.testing.simulation.runtime.scheduler import MILLISECOND, SECOND, Scheduler
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
-from sequencer.testing.simulation.users.encryption import make_decryption_key
-from sequencer.testing.simulation.users.operators import make_hosts
 from sequencer.testing.simulation.vms import VMS, replay
 from sequencer.vm.geth.blocks import read_cursor
 

@@ -12,7 +12,7 @@ from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.invariants import sum_assets, sum_fees
 from sequencer.testing.simulation.reference import ReferenceInterpreter
-from sequencer.testing.simulation.users.workload import Mix, Workload, make_marker_key
+from sequencer.testing.simulation.workload import Mix, Workload, make_marker_key
 from tests.support.core.execution import ACCOUNTS, GENESIS, UNFUNDED_ACCOUNT, EngineHarness, sign_token, verify_token
 
 BLOCKS = 10

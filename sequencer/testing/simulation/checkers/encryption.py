@@ -21,10 +21,10 @@ from sequencer.protocol.primitives import Digest, Epoch, Height
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.protocol.share_allocation import ShareAllocation, ValidatorShares, allocate_shares
 from sequencer.testing.simulation.checkers.history import RunHistory
+from sequencer.testing.simulation.encryption import EncryptingClients, Submission
 from sequencer.testing.simulation.runtime.corruption import StoreRecord, frame_record
 from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import SECOND, Scheduler
-from sequencer.testing.simulation.users.encryption import EncryptingClients, Submission
 
 MAX_WAIT_SECONDS = 8
 """How long a node may wait for one block's shares once the faults have ended. It allows for faulty sync peers."""

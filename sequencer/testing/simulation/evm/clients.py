@@ -35,13 +35,13 @@ from sequencer.protocol.items.evm_bundle import (
     hash_conditions,
 )
 from sequencer.testing.simulation.checkers.history import RunHistory
+from sequencer.testing.simulation.clients import RETRY_US, START_US
+from sequencer.testing.simulation.encryption import EncryptingClients
 from sequencer.testing.simulation.evm.allocation import BALANCE, CONDITIONAL_KEY, USER_KEYS
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.runtime.node import SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import SECOND, Scheduler
-from sequencer.testing.simulation.users.clients import RETRY_US, START_US
-from sequencer.testing.simulation.users.encryption import EncryptingClients
-from sequencer.testing.simulation.users.workload import FOREVER
+from sequencer.testing.simulation.workload import FOREVER
 from sequencer_spec.generators.evm_programs import MARKER_BYTES, MARKER_CONTRACT, encode_crossing
 
 STOP_US = 36 * SECOND

@@ -24,6 +24,7 @@ from sequencer.protocol.items.wrapper import compute_extra, make_legs, make_plai
 from sequencer.protocol.primitives import Address, Digest, RollupId
 from sequencer.protocol.results.executed import Decision, ExecutedBlock
 from sequencer.testing.simulation.checkers.history import RunHistory
+from sequencer.testing.simulation.clients import RETRY_US, START_US
 from sequencer.testing.simulation.evm.allocation import GETH_ROLLUP, WRAPPING_KEYS
 from sequencer.testing.simulation.evm.clients import GENEROUS_FEE, STOP_US
 from sequencer.testing.simulation.executors.behaviours import Executor
@@ -32,8 +33,7 @@ from sequencer.testing.simulation.executors.workload import make_marked_leg
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import Scheduler
-from sequencer.testing.simulation.users.clients import RETRY_US, START_US
-from sequencer.testing.simulation.users.workload import FOREVER, Workload
+from sequencer.testing.simulation.workload import FOREVER, Workload
 from sequencer_spec import evm_mailbox
 from sequencer_spec.generators.evm_programs import (
     MARKER_BYTES,

@@ -16,6 +16,7 @@ from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, Height, RollupId
 from sequencer.protocol.results.executed import Decision, ExecutedBlock
 from sequencer.testing.simulation.checkers.history import Difference, RunHistory, list_differences
+from sequencer.testing.simulation.clients import RETRY_US, Clients
 from sequencer.testing.simulation.executors.behaviours import Executor
 from sequencer.testing.simulation.executors.hostile import HOSTILE
 from sequencer.testing.simulation.executors.workload import make_marked_leg
@@ -23,8 +24,7 @@ from sequencer.testing.simulation.log_fuzzer.checks import MARKER, State, find_m
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import HEAL_US, SECOND, Scheduler
-from sequencer.testing.simulation.users.clients import RETRY_US, Clients
-from sequencer.testing.simulation.users.workload import FOREVER, Workload
+from sequencer.testing.simulation.workload import FOREVER, Workload
 
 RECOVERED_US = HEAL_US + 5 * SECOND
 """The time by which restarted executors have reconnected."""

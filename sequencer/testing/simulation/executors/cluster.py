@@ -13,6 +13,7 @@ from sequencer.replica.config import ReplicaConfig
 from sequencer.testing.simulation.allocation import EXTERNAL_ROLLUP
 from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.checkers.progress import NodeHealthChecker
+from sequencer.testing.simulation.clients import Clients
 from sequencer.testing.simulation.executors.attestations import AttestationChecker
 from sequencer.testing.simulation.executors.behaviours import EXECUTOR_BEHAVIOURS, Executor
 from sequencer.testing.simulation.executors.checkers import ExecutorChecker, RecoveryChecker
@@ -21,7 +22,6 @@ from sequencer.testing.simulation.runtime.node import Environment
 from sequencer.testing.simulation.runtime.observers import Observers
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
 from sequencer.testing.simulation.trace import Recorder
-from sequencer.testing.simulation.users.clients import Clients
 from sequencer.testing.simulation.vms import VMS
 
 WALL_OFFSETS_MS = (0, 0, 30_000, -30_000, 3_600_000, -3_600_000)

@@ -34,8 +34,8 @@ from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.runtime.node import SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import SECOND, Scheduler
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
-from sequencer.testing.simulation.users.senders import Draft, Senders
-from sequencer.testing.simulation.users.workload import ASSETS
+from sequencer.testing.simulation.senders import Draft, Senders
+from sequencer.testing.simulation.workload import ASSETS
 
 HOSTILE = "hostile"
 """The name of its account, and the start of its rollups' names."""

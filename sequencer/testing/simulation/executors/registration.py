@@ -20,7 +20,7 @@ from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.runtime.node import SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import HEAL_US, SECOND, Scheduler
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
-from sequencer.testing.simulation.users.workload import ASSETS, FOREVER, Workload
+from sequencer.testing.simulation.workload import ASSETS, FOREVER, Workload
 
 NONCE_KEY = 3
 """Neither the workload nor the probes use it."""

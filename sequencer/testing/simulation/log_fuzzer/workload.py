@@ -16,7 +16,7 @@ from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import Address, Digest, Height, RollupId, StateValue
 from sequencer.protocol.state.journal import measure_entry
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme, SimulatedSigner
-from sequencer.testing.simulation.users.workload import ASSETS, Mix, Workload
+from sequencer.testing.simulation.workload import ASSETS, Mix, Workload
 
 ALPHA, BETA, GAMMA = 1, 2, 3
 ROLLUPS = ((ALPHA, "alpha", "transfer"), (BETA, "beta", "amm"), (GAMMA, "gamma", "transfer"))

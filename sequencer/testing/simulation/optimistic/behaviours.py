@@ -18,7 +18,7 @@ from sequencer.testing.byzantine.faulty_executor import falsify
 from sequencer.testing.simulation.executors.behaviours import DeadExecutor, Executor, LyingExecutor
 from sequencer.testing.simulation.optimistic.allocation import PAYEE
 from sequencer.testing.simulation.runtime.scheduler import HEAL_US, MILLISECOND, SECOND
-from sequencer.testing.simulation.users.workload import ASSETS
+from sequencer.testing.simulation.workload import ASSETS
 
 REACTION_US = 12 * SECOND
 """After the faults have ended, a watcher needs at most this long to catch up and to get its challenge ordered."""

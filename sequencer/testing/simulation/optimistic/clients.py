@@ -26,8 +26,8 @@ from sequencer.testing.simulation.reference import PLUGIN_VM, ReferenceInterpret
 from sequencer.testing.simulation.runtime.node import SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import SECOND, Scheduler
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
-from sequencer.testing.simulation.users.senders import Draft, Draw, Senders
-from sequencer.testing.simulation.users.workload import ASSETS, FOREVER
+from sequencer.testing.simulation.senders import Draft, Draw, Senders
+from sequencer.testing.simulation.workload import ASSETS, FOREVER
 from sequencer_spec.generators.evm_programs import MARKER_BYTES, MARKER_CONTRACT
 
 NONCE_KEY = 14

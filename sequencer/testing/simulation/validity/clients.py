@@ -23,9 +23,9 @@ from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.runtime.node import SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import HEAL_US, Scheduler
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
-from sequencer.testing.simulation.users.senders import Draft, Senders
-from sequencer.testing.simulation.users.workload import ASSETS
+from sequencer.testing.simulation.senders import Draft, Senders
 from sequencer.testing.simulation.validity.allocation import FORGER, PROVERS, RHO, SEAT_COUNTS, SIGMA
+from sequencer.testing.simulation.workload import ASSETS
 from sequencer.vm.steps.payments import count_balances, iterate_balances
 
 NONCE_KEY = 13

@@ -8,12 +8,12 @@ from random import Random
 
 import pytest
 
-from sequencer.testing.simulation.users.workload import Workload
+from sequencer.testing.simulation.workload import Workload
 from tests.support.core.execution import ACCOUNTS, GENESIS, sign_token
 from tests.support.repository import ROOT
 
 ALLOWED = ("sequencer_spec", "sequencer.protocol", "sequencer.protocol.codec", "sequencer.protocol.errors")
-SOURCES = [ROOT / "sequencer/testing/simulation/reference.py", ROOT / "sequencer/testing/simulation/users/workload.py"]
+SOURCES = [ROOT / "sequencer/testing/simulation/reference.py", ROOT / "sequencer/testing/simulation/workload.py"]
 
 
 @pytest.mark.parametrize("path", SOURCES, ids=lambda path: path.stem)

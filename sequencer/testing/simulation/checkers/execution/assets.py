@@ -16,7 +16,7 @@ from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.simulation.allocation import GenesisAllocation
 from sequencer.testing.simulation.checkers.execution.log import LogObserver
 from sequencer.testing.simulation.checkers.history import RunHistory
-from sequencer.testing.simulation.users.workload import ASSETS
+from sequencer.testing.simulation.workload import ASSETS
 
 
 class AssetChecker(LogObserver):

@@ -21,7 +21,7 @@ from sequencer.testing.simulation.checkers.execution.log import LogObserver
 from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.runtime.node import SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import HEAL_US, SECOND, Scheduler
-from sequencer.testing.simulation.users.workload import FOREVER
+from sequencer.testing.simulation.workload import FOREVER
 
 BYSTANDER = "bystander"
 """The name of its account, which the genesis must fund."""

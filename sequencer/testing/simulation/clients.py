@@ -20,11 +20,11 @@ from sequencer.protocol.items.item import CheckedItem, SignedBundle
 from sequencer.protocol.primitives import Digest
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.simulation.checkers.history import RunHistory
+from sequencer.testing.simulation.encryption import EncryptingClients
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import HEAL_US, MILLISECOND, SECOND, Scheduler
-from sequencer.testing.simulation.users.encryption import EncryptingClients
-from sequencer.testing.simulation.users.workload import FOREVER, Workload
+from sequencer.testing.simulation.workload import FOREVER, Workload
 
 START_US = 500 * MILLISECOND
 STOP_US = 42 * SECOND

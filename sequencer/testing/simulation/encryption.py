@@ -23,7 +23,7 @@ from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.protocol.share_allocation import allocate_shares
 from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import SECOND, Scheduler
-from sequencer.testing.simulation.users.workload import FOREVER, Workload
+from sequencer.testing.simulation.workload import FOREVER, Workload
 
 ENCRYPTED_SHARE = 0.45
 """The fraction of the workload's well-formed bundles that are encrypted."""

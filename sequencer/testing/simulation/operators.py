@@ -23,13 +23,13 @@ from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address
 from sequencer.protocol.private_keys import PrivateKeys
 from sequencer.testing.simulation.byzantine.adversary import RecordingSigner
 from sequencer.testing.simulation.checkers.history import RunHistory
+from sequencer.testing.simulation.clients import RETRY_US
 from sequencer.testing.simulation.faults.roles import Roles
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.runtime.node import SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import HEAL_US, SECOND, Scheduler
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme, SimulatedSigner
-from sequencer.testing.simulation.users.clients import RETRY_US
-from sequencer.testing.simulation.users.workload import FOREVER
+from sequencer.testing.simulation.workload import FOREVER
 
 LAST_ACTION_US = HEAL_US // 2
 """An action takes effect two epochs later, which should often be while faults are still active."""

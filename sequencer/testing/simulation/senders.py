@@ -10,11 +10,11 @@ from sequencer.protocol.crypto.signatures import Signer
 from sequencer.protocol.items.bundle import Bundle, Leg
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.primitives import Address
+from sequencer.testing.simulation.clients import RETRY_US, START_US, STOP_US
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.runtime.node import SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import SECOND, Scheduler
-from sequencer.testing.simulation.users.clients import RETRY_US, START_US, STOP_US
-from sequencer.testing.simulation.users.workload import FOREVER
+from sequencer.testing.simulation.workload import FOREVER
 
 Draft: TypeAlias = tuple[tuple[Leg, ...], bool]
 """The legs of a bundle, and whether it waits for a verdict."""

@@ -1,1 +1,0 @@
-"""The simulated accounts that submit bundles: ordinary clients, those that encrypt, and validators' operators."""
