@@ -46,7 +46,7 @@ class Download(ABC, Generic[_R]):
         self.manifest = manifest
         self.providers = tuple(providers)
         """All peers that offered the manifest, including those dropped since."""
-        self._started_ms = now_ms
+        self.started_ms = now_ms
         self._timeout_factor = timeout_factor
         self.age_ms = 0
         """The elapsed time at the last `poll`."""
@@ -58,7 +58,7 @@ class Download(ABC, Generic[_R]):
     @property
     def deadline_ms(self) -> int:
         """The time at which to give up. Only received chunks extend it, since a manifest can claim any size."""
-        return self._started_ms + self._timeout_factor * (
+        return self.started_ms + self._timeout_factor * (
             DOWNLOAD_BASE_MS + DOWNLOAD_MS_PER_CHUNK * self._received_chunks
         )
 
@@ -78,7 +78,7 @@ class Download(ABC, Generic[_R]):
 
     def poll(self, now_ms: int) -> list[Send]:
         """Expire overdue requests and assign missing chunks to idle providers."""
-        self.age_ms = now_ms - self._started_ms
+        self.age_ms = now_ms - self.started_ms
         for peer in [peer for peer, request in self._open.items() if now_ms >= request.until_ms]:
             self._on_timeout(peer)
         sends = []

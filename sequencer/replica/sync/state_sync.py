@@ -343,8 +343,10 @@ class StateSync:
             return max(self._next_round_ms, connect_ms, min(excluded_until)) if excluded_until else None
         if self._phase is StateSyncPhase.OFFERS:
             return self._deadline_ms
-        if self._phase is StateSyncPhase.CHUNKS and self._download is not None:
-            return min(self._download.deadline_ms, self._download.get_timer())
+        if self._phase is StateSyncPhase.CHUNKS and (download := self._download) is not None:
+            timer_ms = min(download.deadline_ms, download.get_timer())
+            pause_ms = MAX_BLOCK_SYNC_PAUSE_MS - self._earlier_ms  # Block sync may resume then.
+            return min(timer_ms, download.started_ms + pause_ms) if download.age_ms < pause_ms else timer_ms
         return None
 
     def _has_enough_peers(self, now: Instant) -> bool:

@@ -128,7 +128,7 @@ class TreeDownload(Download[GetStateNodes]):
 
     def get_timer(self) -> int:
         has_work = self._missing.can_search or self.is_complete
-        return self._started_ms + self.age_ms + 1 if has_work else super().get_timer()
+        return self.started_ms + self.age_ms + 1 if has_work else super().get_timer()
 
     def _take_request(self) -> GetStateNodes | None:
         nodes = self._missing.take()
