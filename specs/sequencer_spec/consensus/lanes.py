@@ -114,6 +114,11 @@ class Lanes:
 
     # Queries
 
+    @property
+    def signed_position(self) -> int:
+        """The position of the validator's newest batch, which may be above one that the disk has lost (L2b)."""
+        return max([self.own.top.position, *self.own.restored])
+
     def get_finalized_positions(self) -> tuple[int, ...]:
         """Return the finalized position of every lane."""
         return tuple(lane.finalized.position for lane in self.lanes)
@@ -246,10 +251,10 @@ class Lanes:
         if is_hello and peer not in self.receivers:
             self.receivers[peer] = (0, 0)
             self.lanes[peer].pushed_position = have.delivered[peer]
-            self.confirmations |= {peer} if held <= self.own.top.position else set()
+            self.confirmations |= {peer} if held <= self.signed_position else set()
         if peer in self.receivers:
             before = self.receivers[peer]
-            self.receivers[peer] = max(before[0], finalized), max(before[1], min(held, self.own.top.position))
+            self.receivers[peer] = max(before[0], finalized), max(before[1], min(held, self.signed_position))
 
     def on_disconnected(self, peer: int) -> None:
         """Stop pushing to a peer until its next HELLO (L2b)."""
@@ -337,9 +342,12 @@ class Lanes:
         while self.is_batch_due():
             self.create_batch()
         for peer, (finalized, held) in sorted(self.receivers.items()):
-            last = min(self.own.top.position, finalized + self.parameters.lane_window)
+            last = min(self.signed_position, finalized + self.parameters.lane_window)
             for position in range(max(held, self.own.finalized.position) + 1, last + 1):
-                self.host.send(peer, self.host.disk.batches[self.own.chain[position]])  # L2, L2b
+                if (digest := (self.own.restored | self.own.chain).get(position)) is None:
+                    last = position - 1  # The disk has lost this batch.
+                    break
+                self.host.send(peer, self.host.disk.batches[digest])  # L2, L2b
             self.receivers[peer] = finalized, max(held, last)
         self.fetches.act()
         if self.have_pending_ms is not None:

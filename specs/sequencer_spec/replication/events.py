@@ -10,7 +10,7 @@ from sequencer_spec import peer_messages as messages
 from sequencer_spec.consensus.ordering import order_positions
 from sequencer_spec.consensus.signed_heights import is_signed_height
 from sequencer_spec.encoding import InvalidError, require
-from sequencer_spec.evidence import Equivocation, SignedDigest
+from sequencer_spec.evidence import Equivocation, InvalidBatch, SignedDigest
 from sequencer_spec.peer_messages import PROTOCOL_VERSION
 from sequencer_spec.replication import (
     block_sync,
@@ -130,6 +130,9 @@ def on_sync_response(node: Node, peer: int, response: messages.SyncResponse) -> 
         commitments.on_certificate(node, response.commitment)
     if response.epoch_change is not None:
         epochs.store_changes(node, [response.epoch_change])
+    for batch in (batch for block in blocks for batch in block.batches):
+        fields = batch.header.epoch, batch.header.lane, batch.header.position, batch.digest, batch.signature
+        evidence.compare(node, SignedDigest(SignatureKind.BATCH_HEADER, *fields))
     on_finalized(node, blocks)
 
 
@@ -153,6 +156,8 @@ def _dispatch(node: Node, peer: int, message: Any) -> None:
             on_hello(node, peer, message)
         case messages.EvidenceMessage(Equivocation() as equivocation):
             evidence.store(node, equivocation)
+        case messages.EvidenceMessage(InvalidBatch() as invalid):
+            evidence.store_invalid(node, invalid)
         case messages.SyncRequest():
             serving.serve_blocks(node, peer, message)
         case messages.GetBatches():

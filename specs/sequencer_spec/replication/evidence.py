@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from sequencer_spec.encoding import require
-from sequencer_spec.evidence import Equivocation, SignedDigest
+from sequencer_spec.evidence import Equivocation, InvalidBatch, SignedDigest
 from sequencer_spec.peer_messages import EvidenceMessage
 from sequencer_spec.replication.node import Node
 from sequencer_spec.signatures import EQUIVOCATIONS, compute_signing_bytes, verify
@@ -44,9 +44,18 @@ def report(node: Node, signed: SignedDigest) -> None:
         node.broadcast(signed)
 
 
+def store_invalid(node: Node, evidence: InvalidBatch) -> None:
+    """Verify, store and broadcast a signer's first invalid batch. The model covers only small ones of epoch 0."""
+    if not any(isinstance(each, InvalidBatch) and each.signer == evidence.signer for each in node.evidence):
+        evidence.verify(node.genesis)
+        node.evidence.append(evidence)
+        node.broadcast(EvidenceMessage(evidence))
+
+
 def store(node: Node, evidence: Equivocation) -> None:
     """Verify, store and broadcast new evidence of a known epoch, if there is room for it."""
-    similar = [each for each in node.evidence if (each.rule, each.signer) == (evidence.rule, evidence.signer)]
+    held = (each for each in node.evidence if isinstance(each, Equivocation))
+    similar = [each for each in held if (each.rule, each.signer) == (evidence.rule, evidence.signer)]
     numbers = [each.number for each in similar if each.epoch == evidence.epoch]
     is_first_fork = evidence.rule == 5 and evidence.epoch == node.epoch.number and not numbers
     if (

@@ -14,6 +14,7 @@ from sequencer_spec.consensus.inclusion import (
     Includer,
     compute_rank,
 )
+from sequencer_spec.evidence import Equivocation
 from sequencer_spec.execution.certificates import find_undecided
 from sequencer_spec.execution.vm import Revert
 from sequencer_spec.item_checks import check_item
@@ -40,7 +41,7 @@ class Candidate(NamedTuple):
 
 def on_batch(node: Node, batch: Batch) -> None:
     """Note the certificates in another validator's batch (A14)."""
-    for item in decode_payload(batch.payload):
+    for item in set(decode_payload(batch.payload)):
         if isinstance(checked := check_item(item, node.ledger.state.genesis), ExecutorCertificate):
             node.epoch.seen_heights.setdefault(compute_subject(checked.attestation), node.head.height)
 
@@ -58,7 +59,7 @@ def list_certificates(node: Node) -> Iterator[Candidate]:
 def list_accusations(node: Node, accuser: Address) -> Iterator[Candidate]:
     """Yield an accusation of each other account that one would slash, with the first evidence against it (K3)."""
     state = node.ledger.state
-    for each in node.evidence:
+    for each in (each for each in node.evidence if isinstance(each, Equivocation)):
         offender = node.committees[each.epoch].validators[each.signer]
         offence = ConsensusOffence(offender.public_key, each.rule, each.epoch, each.number, each.first, each.second)
         accusation = Accusation(accuser, offence)

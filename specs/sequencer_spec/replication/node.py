@@ -10,7 +10,7 @@ from typing import Any
 from sequencer_spec.attestation.attester import Attester, Seat
 from sequencer_spec.attestation.client import Chain, Client
 from sequencer_spec.attestation.pool import Pool
-from sequencer_spec.evidence import Equivocation, SignedDigest
+from sequencer_spec.evidence import Equivocation, InvalidBatch, SignedDigest
 from sequencer_spec.execution.decryption import Decryption
 from sequencer_spec.peer_messages import DecryptionShares, GetSnapshotChunk, GetStateNodes, SnapshotManifest
 from sequencer_spec.replication.ledger import Ledger
@@ -181,7 +181,7 @@ class Node:
         self.certificate: CommitmentCertificate | None = None
         self.changes: list[EpochChange] = []
         self.committees: list[Committee] = [self.genesis.committee]
-        self.evidence: list[Equivocation] = []
+        self.evidence: list[Equivocation | InvalidBatch] = []
         self.preimages: dict[Digest, bytes] = {}
         """The verified nodes of large states."""
         self.client = Client(self.settings.seat.rollup if self.settings.seat else 0, self.client_chain)

@@ -31,6 +31,7 @@ OFFER_TIMEOUT_MS = 2_000
 REQUEST_TIMEOUT_MS, MAX_TIMEOUTS = 2_000, 3
 DOWNLOAD_MS, MS_PER_CHUNK = 10_000, 500
 BLOCK_SYNC_PAUSE_MS = 2_000
+MAX_OPEN_REQUESTS = 8
 PENALTY_MS = 60_000
 
 
@@ -140,6 +141,12 @@ def choose_offer(node: Node) -> None:
         _start_download(node, GetSnapshotChunk(sync.chosen.header.height, 0))
     else:
         end_round(node)
+
+
+def count_first_requests(node: Node) -> int:
+    """Return how many chunks a download starts with (R2). The rest of the model follows only one request."""
+    sync = node.state_sync
+    return min(len(sync.chosen.chunks), len(sync.providers), MAX_OPEN_REQUESTS) if sync.chosen else 0
 
 
 def continue_download(node: Node) -> None:

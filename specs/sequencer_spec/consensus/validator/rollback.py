@@ -18,4 +18,4 @@ def detect_unlogged_block(state: ValidatorState, header: BlockHeader) -> None:
     index, get_leader = state.host.index, state.committee.get_leader
     has_proposed = any(view <= header.view and get_leader(view) == index for view in state.proposals)
     is_unlogged = get_leader(header.view) == index and header.view > state.highest_stored_view and not has_proposed
-    state.host.disk.is_observer |= is_unlogged or header.cut[index].position > state.lanes.own.top.position
+    state.host.disk.is_observer |= is_unlogged or header.cut[index].position > state.lanes.signed_position

@@ -99,7 +99,8 @@ def _run_batching(given: Json) -> Json:
         if "restart" in step:
             lanes = Lanes(host, header.cut, 0)
         lanes.confirmations = {0} if step.get("is_unconfirmed") else set(range(given["validators"]))
-        lanes.waiting += map(bytes, [*step.get("certificates", ()), *step.get("items", ())])
+        # Certificates go first (A14). No case has items beside more than half a batch of them.
+        lanes.waiting = [*map(bytes, step.get("certificates", ())), *lanes.waiting, *map(bytes, step.get("items", ()))]
         lanes.act()
         sizes = [sorted(map(len, decode_payload(batch.payload))) for batch in list(disk.batches.values())[before:]]
         results.append(
@@ -149,6 +150,22 @@ def _list_batching() -> Iterator[Case]:
         )
     yield case(
         "Items wait only while an earlier batch is unfinalized", "L1", small, small, {"delivered": 1}, {"delivered": 2}
+    )
+    yield case(
+        "Each new certificate precedes the queued items",
+        "A14.14",
+        {"items": [60_000] * 4},
+        *({"certificates": [20_000], "delivered": position} for position in (1, 2, 3)),
+        max_batch_bytes=65_552,
+        lane_window=1,
+    )
+    yield case(
+        "Certificates that arrive together all precede the queued items",
+        "A14.14",
+        {"certificates": [20_000], "items": [60_000] * 2},
+        {"certificates": [10_000] * 3, "delivered": 1},
+        max_batch_bytes=65_552,
+        lane_window=1,
     )
     # The payload's framing takes 13 bytes, and the share of each of 128 lanes is 512 KiB.
     for spare, outcome in (

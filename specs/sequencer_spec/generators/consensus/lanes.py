@@ -77,6 +77,14 @@ def _add_own_lane(suite: Suite) -> None:
     s.connect(s.b).hello(s.b).connect(s.c).hello(s.c).commit(lane[1]).wait(300).submit(0).expect()
     s.announce([s.b], finalized={s.me: 1}).expect("batch")
 
+    s = suite.case("The batches after a lost one are pushed once it is finalized", "L2b.1")
+    lane = s.chain(s.me, 2)
+    s.boot(batches=lane[1:]).commit(lane[0]).expect("batch")
+
+    s = suite.case("The batches after a lost one are pushed to a peer that has it", "L2b.1")
+    lane = s.chain(s.me, 2)
+    s.boot(batches=lane[1:], offline=[s.c]).connect(s.c).hello(s.c, have=s.make_have(lane[0])).expect("batch")
+
 
 def _add_pushes(suite: Suite) -> None:
     s = suite.negative("A batch that another peer pushes bans that peer", "L3.1 G5.3")

@@ -18,7 +18,12 @@ from sequencer_spec.generators.replication import (
     watchers,
 )
 from sequencer_spec.generators.replication.scenario import collect_cases
-from sequencer_spec.generators.replication.steps import DESCRIPTION, EXECUTOR_DESCRIPTION, run_steps
+from sequencer_spec.generators.replication.steps import (
+    DESCRIPTION,
+    EXECUTOR_DESCRIPTION,
+    SUBMISSION_DESCRIPTION,
+    run_steps,
+)
 
 
 def _make_handler(name: str, description: str, *modules: ModuleType) -> Handler:
@@ -29,7 +34,7 @@ HANDLERS = [
     _make_handler("sync_steps", DESCRIPTION, followers, catch_up, downloads),
     _make_handler("member_steps", DESCRIPTION, members, evidence, restarts),
     _make_handler("relay_steps", DESCRIPTION, relays),
-    _make_handler("submission_steps", DESCRIPTION, submissions),
+    _make_handler("submission_steps", DESCRIPTION + SUBMISSION_DESCRIPTION, submissions),
     _make_handler("executor_steps", DESCRIPTION + EXECUTOR_DESCRIPTION, executors, watchers, geth),
     _make_handler("flood_steps", DESCRIPTION + EXECUTOR_DESCRIPTION, bounds),
 ]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from sequencer_spec.evidence import InvalidBatch
 from sequencer_spec.generators.case import to_hex
 from sequencer_spec.generators.consensus.steps import make_first_hello
 from sequencer_spec.generators.execution.scenario import leg, op, put
@@ -13,8 +14,16 @@ from sequencer_spec.generators.replication.relays import add_ranked
 from sequencer_spec.generators.replication.rollups import ALPHA, OWN, STEP_MS, RollupScenario
 from sequencer_spec.generators.replication.scenario import Rows, Scenario, start_follower, start_member
 from sequencer_spec.generators.samples import BOB, fill, get_seed, to_wire
-from sequencer_spec.peer_messages import BlockShares, DecryptionShares, GetEpochChanges, SyncResponse
+from sequencer_spec.peer_messages import (
+    BlockShares,
+    DecryptionShares,
+    EvidenceMessage,
+    GetBatches,
+    GetEpochChanges,
+    SyncResponse,
+)
 from sequencer_spec.types.attestation import HeartbeatAttestation
+from sequencer_spec.types.batch import Batch
 from sequencer_spec.types.encryption import ValidatorShares
 from sequencer_spec.types.primitives import Digest
 
@@ -33,6 +42,9 @@ def list_rows() -> Rows:
         _hold_shares,
         _sync_shares,
         _defer,
+        _check_batches,
+        _store_invalid_batches,
+        _serve,
     ):
         yield from group()
 
@@ -146,3 +158,47 @@ def _defer() -> Rows:
     s.install_snapshot().step(rollup_state=to_wire(sorted(s.state.states[OWN].items())), merge=True)
     s.receive([0] * 1_023 + [1, 2], request).expect("epoch_changes to 0 1")
     yield "Only 1,024 messages wait while an executor's snapshot is being persisted", RULE, s
+
+
+def _push(s: Scenario, lane: int, *contents: Sequence[bytes]) -> None:
+    """Deliver the first batches of a lane."""
+    n, batches = s.network, list[Batch]()
+    for items in contents:
+        batches.append(n.make_batch(n.make_block(n.genesis.header, *batches).header, items, lane=lane))
+        s.receive(lane, batches[-1], merge=True)
+
+
+def _check_batches() -> Rows:
+    s = RollupScenario("lane")
+    bundle, junk = add_ranked(s, 1), [b"x"] * 4_096
+    yes = s.block().predict(bundle)
+    _push(s, 2, *[junk] * 16)
+    _push(s, 1, [*junk[1:], s.certify(yes)])
+    s.step(observe=["exceeded"]).gossip(yes).idle(8).expect_lane(s.certify(yes))
+    yield "A lane full of junk neither overfills the checked batches nor hides a certificate", f"{RULE} A14.10", s
+
+    s = RollupScenario("lane")
+    bundle = add_ranked(s, 1)
+    yes = s.block().predict(bundle)
+    for _ in range(4):
+        s.deliver(s.network.extend(*junk, lane=1))
+    s.receive(1, s.network.make_batch(s.network.headers[-1], [s.certify(yes)], lane=1))
+    s.gossip(yes).idle(8).expect_lane(s.certify(yes))
+    yield "A certificate in a lane that has delivered 16,384 items still delays a validator", "A14.10", s
+
+
+def _store_invalid_batches() -> Rows:
+    s = start_member(n := Network())
+    for position in (1, 2):
+        batch = n.make_batch(n.genesis.header, [b"item"], lane=1, position=position, payload_bytes=1)
+        s.receive(0, EvidenceMessage(InvalidBatch(7, 5, batch.header, batch.signature, batch.payload)))
+    yield "Only one invalid batch of a signer is stored", RULE, s.expect(evidence=None)
+
+
+def _serve() -> Rows:
+    s = start_member(n := Network(), "answers").finalize(block := n.extend(b"item"))
+    s.receive(1, GetBatches(0, block.batches[0].digest, 1, 1)).expect(answers=1)
+    yield "A request for batches gets one response", "I14.2", s
+
+    s = start_member(n, "exceeded").receive([0] * 3_201, GetEpochChanges(0), at_once=True)
+    yield "A peer's repeated requests do not all wait for the store", RULE, s

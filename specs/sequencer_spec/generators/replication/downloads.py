@@ -18,7 +18,7 @@ ROUND = "get_snapshot to 0 1 2"
 
 def list_rows() -> Rows:
     """Yield the cases."""
-    for group in (_start_rounds, _download, _limit_rounds):
+    for group in (_start_rounds, _download, _limit_rounds, _time_providers, _request_in_parallel, _announce):
         yield from group()
 
 
@@ -219,3 +219,38 @@ def _limit_rounds() -> Rows:
     s.receive(0, replace(offer, manifest=replace(n.make_manifest(first + b"x", 2), chunks=chunks)))
     s.wait(5_000).receive(0, SnapshotChunk(2, 0, first)).wait(4_000).expect("get_snapshot_chunk 2 1 to 0")
     yield "A chunk resets its provider's timeouts and extends the deadline", "R2", s.expect_after(2_500, ROUND)
+
+
+def _time_providers() -> Rows:
+    n, (_, (offer, chunk), (newer, _)) = _make_chain()
+    s = Scenario(n, "sync_request", offline=[1, 2, 3]).wait(1_000).receive(0, NO_OFFER).respond(0, oldest=2)
+    s.wait(1_000).receive(0, offer).wait(5_000).expect()
+    yield "Block sync stays paused during a download if the next block is pruned", "R2", s
+
+    s = _fall_behind().receive(2, replace(offer, manifest=n.make_manifest(b"x", 2))).receive((0, 1), offer)
+    s.receive(0, chunk).step(connect=2).hello(PEERS, finalized_height=9).expect("get_snapshot to 0 1")
+    yield "A peer that has offered other bytes for the installed block is left out of the next round", "R2", s
+
+    for elapsed_ms, asked in ((59_999, "3 0 to 2"), (60_000, "2 0 to 0")):
+        s = _fall_behind().receive(2, newer).receive((0, 1), offer).receive((0, 1), replace(chunk, data=b""))
+        for peer in PEERS:
+            s.step(connect=peer)
+        s.wait(elapsed_ms).hello(PEERS, finalized_height=3).receive(2, newer).receive((0, 1), offer)
+        name = f"Providers count {'again' if elapsed_ms == 60_000 else 'for nothing'} {elapsed_ms} ms after failing"
+        yield name, "R2", s.expect(f"get_snapshot_chunk {asked}")
+
+
+def _request_in_parallel() -> Rows:
+    n = Network(size=9, retain_heights=2)
+    n.grow(2)
+    manifest = replace(n.make_manifest(bytes(9 * 262_144), 2, range(9)), chunks=tuple(map(fill, range(9))))
+    s = Scenario(n, "").receive(range(9), SnapshotOffer(2, 2, manifest), observe=["chunks"]).expect(chunks=8)
+    yield "Only 8 of 9 providers are asked for chunks at a time", "R2", s
+
+
+def _announce() -> Rows:
+    n = Network(retain_heights=2, lane_window=4)
+    offer, chunk = [n.take_snapshot() for _ in range(2) if n.extend(b"item")][-1]
+    s = start_member(n).reveal_history().hello(PEERS, finalized_height=2).receive(PEERS, offer)
+    s.receive(0, chunk, wait=200, observe=["announced"]).expect(announced=[2, 0, 0, 0])
+    yield "A validator announces the positions to which a snapshot has advanced the lanes", "L4.7", s

@@ -290,6 +290,17 @@ def _fetch_large_states() -> Rows:
     s = download(replace(snapshot, namespaces=(snapshot.namespaces[0], *roots[1:])), max_inline_bytes=1 << 20)
     yield "A snapshot with only the root of a small state bans its providers", "R2", s.expect(banned=[1])
 
+    manifest, chunk = n.make_manifest(data, 2), SnapshotChunk(2, 0, data)
+    s = _offer(Scenario(n, "get_state_nodes", max_inline_bytes=0), manifest, 1, 2)
+    s.receive(1, replace(chunk, data=b"x")).step(connect=1).receive(2, chunk).expect("get_state_nodes 0 1 to 2")
+    yield "An excluded provider that reconnects is not asked for nodes", "R2", s
+
+    s = _offer(Scenario(n, "sync_request", max_inline_bytes=0), manifest, 1).wait(1_500).receive(1, chunk)
+    s.expect_after(500, "sync_request 1 to 0").receive(1, replace(responses[0], preimages=()))
+    s.step(wait=1_000).hello((0, 1), finalized_height=5).step(disconnect=0).step(connect=0)
+    _offer(s, manifest, 1).expect_after(2_000, "sync_request 1 *")
+    yield "Chunks and nodes together pause block sync for 2 s in each round", "R2", s
+
 
 def _cross_epochs() -> Rows:
     n = Network(epoch_ms=2_000)

@@ -56,6 +56,7 @@ class Network:
         rollups: Sequence[Rollup] = (),
         size: int = 4,
         funds: Mapping[bytes, int] = {},
+        is_development: bool = False,
         **parameters: Any,
     ) -> None:
         validators = tuple(
@@ -73,6 +74,7 @@ class Network:
             validators=validators,
             rollups=(replace(samples.GENESIS.rollups[0], state=((f"balance/usd/{ALICE.hex()}", 100),)), *rollups),
             fee_balances=tuple(sorted({ALICE: 10**9, BOB: 10**9, **funds}.items())),
+            is_development=is_development,
             parameters=Parameters(**parameters),
             l1=L1Config(31_337, b"\xcc" * 20) if has_l1 else None,
         )

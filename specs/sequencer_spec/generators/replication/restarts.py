@@ -19,16 +19,33 @@ from sequencer_spec.generators.replication.scenario import (
     start_member,
     strip_batches,
 )
-from sequencer_spec.generators.samples import BOB, fill, make_leg, to_wire
+from sequencer_spec.generators.samples import BOB, fill, make_leg, sign_digest, to_wire
 from sequencer_spec.hashing import ZERO_DIGEST
-from sequencer_spec.peer_messages import Batches, EpochChanges, Have
+from sequencer_spec.peer_messages import Batches, EpochChanges, EvidenceMessage, Have, SyncResponse
+from sequencer_spec.signatures import SignatureKind, encode_signers
+from sequencer_spec.types.block import make_base_header
 from sequencer_spec.types.bundle import Operation
+from sequencer_spec.types.commitment import CommitmentCertificate
+from sequencer_spec.types.committee import make_committee
+from sequencer_spec.types.epoch_change import EpochChange
 from sequencer_spec.types.inbox import InboxBody
 
 
 def list_rows() -> Rows:
     """Yield the cases."""
-    for group in (_replay, _confirm_lane, _stop_signing, _add_keys, _change_committee, _outlast_members):
+    for group in (
+        _replay,
+        _confirm_lane,
+        _stop_signing,
+        _add_keys,
+        _change_committee,
+        _outlast_members,
+        _keep_alarm,
+        _observe_forks,
+        _stop_at_last_epoch,
+        _fetch_from_others,
+        _lag_by_many_epochs,
+    ):
         yield from group()
 
 
@@ -56,7 +73,9 @@ def _replay() -> Rows:
         n = Network(epoch_ms=3_000, snapshot_interval_heights=interval)
         blocks = [*n.grow(4), n.extend(b"item")]
         s = start_follower(n, "").respond(0, *blocks[:3], epoch_change=n.end_epoch(0)).wait(50)
-        s.respond(0, *strip_batches(blocks[3:])).step(restart=True).expect(height=4).receive(ALL, NO_OFFER)
+        s.respond(0, *strip_batches(blocks[3:])).step(restart=True).expect(height=4)
+        final = [[each.view, to_hex(each.digest)] for each in (make_base_header(n.headers[3], 4), *n.headers[4:])]
+        s.step(connect=3, final=final).expect(is_final=True).receive(ALL, NO_OFFER)
         yield (
             f"A node that has stored no finalization of its epoch restarts from {subject}",
             "R1",
@@ -317,3 +336,60 @@ def _outlast_members() -> Rows:
         s.step(disconnect=peer)
     s.wait(3_000).step(connect=0, merge=True).receive(0, Batches(0, second.batches))
     yield "The fetch of an ended epoch's batch outlasts the loss of all peers", "E6", s.expect(height=2)
+
+
+def _keep_alarm() -> Rows:
+    for subject, interval in (("its blocks", 1_000), ("a snapshot", 1)):
+        block = (n := Network(snapshot_interval_heights=interval)).extend()
+        s = start_member(n).receive(0, n.certify_height(1, exec_root=fill(9))).finalize(block)
+        s.step(restart="without_alarm").expect(alarm=True)
+        yield f"A result that comes from {subject} is compared with a stored certificate", "E2.4", s
+
+
+def _observe_forks() -> Rows:
+    n = Network()
+    s = _submit(start_member(n), n.make_item()).step(restart="as_observer")
+    s.receive(0, n.make_batch(n.genesis.header, [b"fork"])).hello(1, finalized_height=9).respond(1, n.extend(b"item"))
+    assert s.node.evidence
+    yield "An observer without a vote log finds a fork in a synced block", "D1 X5", s.expect(height=1)
+
+
+def _stop_at_last_epoch() -> Rows:
+    s = start_member(n := Network(epoch_ms=2_000), "stopped", last_epoch=0).finalize(n.extend()).expect(stopped=False)
+    yield (
+        "Submissions end with the closing block of the last epoch",
+        "U1.3",
+        s.finalize(n.extend()).expect(stopped=True),
+    )
+
+
+def _fetch_from_others() -> Rows:
+    n = Network(epoch_ms=1_000)
+    block = n.extend(b"item")
+    s = start_member(n).receive(0, EpochChanges((n.end_epoch(0),))).finalize(*strip_batches([block]))
+    for peer in PEERS:
+        s.step(disconnect=peer)
+    s.step(connect=7).step(connect=8).step(wait=5_000, observe=["asked"]).expect(asked=[7, 8])
+    s.receive(8, Batches(0, block.batches)).expect(height=1)
+    yield "The batches of an epoch whose members have left are fetched from other peers", "I12.2", s
+
+
+def _lag_by_many_epochs() -> Rows:
+    n = Network(size=1, epoch_ms=1_000)
+    blocks = n.grow(2)
+    changes = [n.end_epoch(0), n.end_epoch(1)]
+    for epoch in range(2, 514):
+        last, validators = changes[-1].commitment, changes[-1].next_validators
+        following = make_committee(n.genesis.hash, epoch + 1, validators).digest
+        closing = replace(last, epoch=epoch, height=epoch + 1, parent=last.digest, time_ms=last.time_ms + 1_000)
+        closing = replace(closing, validators_hash=last.next_validators_hash, next_validators_hash=following)
+        signature = sign_digest(0, SignatureKind.COMMITMENT, closing.height, closing.digest, epoch, n.genesis)
+        certificate = CommitmentCertificate(epoch, closing.height, closing.digest, encode_signers([0]), (signature,))
+        changes.append(EpochChange(closing, certificate, validators))
+    s = Scenario(n, "").receive(0, NO_OFFER).receive(0, EpochChanges((changes[0],)))
+    s.receive(0, EvidenceMessage(n.equivocate(0, epoch=1)))
+    for first in range(1, len(changes), 32):
+        s.receive(0, EpochChanges(tuple(changes[first : first + 32])))
+    s.respond(0, blocks[0]).wait(50).receive(0, SyncResponse((blocks[1],), None, 1, 2), wait=500, merge=True)
+    s.receive(0, EpochChanges((changes[1],)), if_requested=1).expect(epoch=2)
+    yield "A node leaves an epoch that ended more than 512 epochs before the newest that it knows", "E6.5 I12.2", s

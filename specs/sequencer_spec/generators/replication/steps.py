@@ -42,12 +42,14 @@ DESCRIPTION = """
     its keys. It is an observer (D1) if `observer` is true. `trust` (E13) is {epoch, digest}, and `last_epoch` is that
     of U1. The other genesis validators are connected, and are named by id. A validator has their first HELLOs. The
     peers in `offline` are not connected. With `late_keys`, a validator starts as a full node. `history` is a comment.
+    With `without_gossip`, the gossip of items is disabled (O7).
     `max_inline_bytes` replaces the size above which a state is large. The node downloads such states by ascending
     namespace, and requests all nodes that it knows to be missing at once, by ascending path.
     A banned peer is disconnected. Wherever the node takes peers in turn, it starts with the lowest id, and a new epoch
     or a snapshot does not change its turn. The L1 is unreachable apart from the steps that name it. The steps are:
     - {from, message}: each of the peers in the list `from` sends the encoded [number, body]. In its hex digits,
-    <N> stands for N zero bytes.
+    <N> stands for N zero bytes. With `at_once`, all arrive before the node's store responds. With `if_requested`, only
+    those peers send it that the node has asked for the changes from that epoch on since the last result.
     - {wait}: this many milliseconds pass, and timers fire when they are due.
     - {connect} or {disconnect}: a new connection to this peer replaces the old one, or the connection ends.
     - {finalize}: consensus finalizes these encoded FinalizedBlocks. Their owners push the batches, and a peer sends the
@@ -64,7 +66,8 @@ DESCRIPTION = """
     - {add_keys}: the operator provides the keys of a node with `late_keys` (K2).
     - {restart}: the node restarts, and the same peers connect but send no HELLO. If the value is `without_blocks`, the
     node has lost everything but its vote log, and does not notice that at startup. With `without_keys`, it starts as
-    with `late_keys`.
+    with `late_keys`. With `without_alarm`, it crashed just before it stored its alarm. With `as_observer`, its vote
+    log can be neither read nor written.
     Any step can also have `wait`, which comes last, and `observe`, which replaces that input for its result. A step
     with `merge` has no result, and its effects count towards the next one. The installation of a snapshot lasts until
     the end of a step without `merge`. Fields named `comment` are comments.
@@ -74,6 +77,8 @@ DESCRIPTION = """
     - `alarm`: true if it is raised. `banned`: the peers that the step banned, in ascending order. `evidence`: the ids
     of the evidence that the step stored. `first`: after {connect} to a member, the type of its first message on the
     votes stream. These four are omitted where they do not apply.
+    - `is_final`: if the step has `final`, a list of [view, digest], whether the node's latest HELLO names one of them
+    as its finalized block.
     - `sent`: for each message whose type is in `observe`, the ascending list of its distinct recipients. The key is the
     type and these fields, separated by spaces: hello EPOCH; sync_request FROM_HEIGHT; sync_response HEIGHT... shares
     HEIGHT..., which names the blocks and then those whose shares it carries in any field; get_snapshot;
@@ -88,11 +93,23 @@ DESCRIPTION = """
     - `batched`: how many items of the latest {submit} are in the batches that the node has sent in its epoch.
     - `gossiped`: the number of items that the node has published since the case began. Only cases in which it must
     publish none observe this.
-    - `exceeded`: the tables that are larger than their bounds (I11).
+    - `exceeded`: the tables that are larger than their bounds (I11), or were so while requests were in progress.
+    - `stopped`: whether the node refuses submissions because its last epoch has closed (U1).
+    - `answers`: the number of Batches messages that the step sent.
+    - `asked`: the ascending peers that the step asked for batches. It is observed only after 5 s in which no peer has
+    served a final batch, and the test assumes that a node tries all of its peers in that time.
+    - `chunks`: the number of chunks that the step requested. It is observed only when a download starts.
+    - `announced`: the finalized positions in the step's last HAVE. It is observed only when L4 requires one.
     - `responses`: the number of submission requests that the node has answered since the case began, with one
     status for each item (O5).
     - `voting`: whether the node has sent a vote in the view after that of its last block or base header.
     - `connections`: the ascending ids of the validators in its membership, including its own (p2p.md).
+    """
+
+SUBMISSION_DESCRIPTION = """
+    I13 requires only that a resent bundle is ordered eventually, which no finite case can test. These cases assume
+    that a validator whose lane has room batches an admissible item within 1 s of a resend. That bound is an assumption
+    of the test and not a rule of the protocol, so a slower node can fail `batched` and still conform.
     """
 
 EXECUTOR_DESCRIPTION = """
@@ -154,7 +171,8 @@ class Run:
         """Perform a step and return its result, if it has one."""
         node, result = self.node, {}
         for peer in step.get("from", ()):
-            events.receive(node, peer, _decode(step["message"], None))
+            if "if_requested" not in step or (peer, messages.GetEpochChanges(step["if_requested"])) in node.sent:
+                events.receive(node, peer, _decode(step["message"], None))
             events.advance(node)
         if (peer := step.get("disconnect", step.get("connect"))) is not None:
             node.disconnect(peer)
@@ -162,6 +180,9 @@ class Run:
             events.connect(node, step["connect"])
             if node.index is not None and not step.get("merge"):
                 result["first"] = _describe(node.sent[0][1])[0]
+        if "final" in step:
+            hello = next(each for _, each in reversed(node.sent) if isinstance(each, messages.Hello))
+            result["is_final"] = [hello.finalized_view, to_hex(hello.finalized_digest)] in step["final"]
         events.on_finalized(node, [_decode(block, FinalizedBlock) for block in step.get("finalize", ())])
         self._apply_local_events(step)
         if "from" not in step:
@@ -197,6 +218,8 @@ class Run:
             case {"restart": kind}:
                 peers = sorted(node.peers)
                 node.settings = replace(node.settings, secret_key=b"") if kind == "without_keys" else node.settings
+                node.has_alarm &= kind != "without_alarm"
+                node.is_observer |= kind == "as_observer"
                 events.restart(node, kind == "without_blocks")
                 for peer in peers:
                     events.connect(node, peer)
@@ -224,6 +247,11 @@ class Run:
             "lane": sorted(describe_item(item) for _, item in node.lane[self._reported_items :]),
             "exceeded": [],
             "batched": sum((node.epoch.number, item) in node.lane for item in self._submitted),
+            "stopped": node.is_closed and node.epoch.number == node.settings.last_epoch,
+            "answers": sum(isinstance(each, messages.Batches) for _, each in node.sent),
+            "asked": sorted(node.peers) if node.waiting and node.decryption is None else [],
+            "chunks": state_sync.count_first_requests(node),
+            "announced": [tip.position for tip in node.newest_header.cut],
             "gossiped": 0,
             "responses": self._requests,
             "voting": node.may_sign and not node.is_paused,

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import re
-from collections import defaultdict, deque
+from collections import Counter, defaultdict, deque
 from collections.abc import Iterable
 from dataclasses import replace
 from hashlib import sha256
-from itertools import product
+from itertools import count, product
 
 from sequencer.api.encoding import to_hex
+from sequencer.ordering.mempool.window import compute_weight
 from sequencer.protocol.chain.batch import Batch, decode_payload
 from sequencer.protocol.chain.block import FinalizedBlock
 from sequencer.protocol.chain.commitment import CommitmentCertificate, CommitmentVote
@@ -34,7 +35,7 @@ from sequencer.protocol.items.attestation import (
 )
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.inbox import InboxRange, RangeVote
-from sequencer.protocol.items.item import SignedBundle, check_items
+from sequencer.protocol.items.item import SignedBundle, check_items, estimate_decoded_bytes
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.light.trust import TrustedEpoch
 from sequencer.protocol.primitives import Digest, Instant
@@ -70,6 +71,7 @@ def _read_config(given: Json) -> ReplicaConfig:
         executor=seat and ExecutorIdentity(seat["rollup"], seat["seat"], Ed25519Signer(from_hex(seat["secret_key"]))),
         trust=trust and TrustedEpoch(trust["epoch"], from_hex(trust["digest"])),
         last_epoch=given.get("last_epoch"),
+        is_gossip_enabled=not given.get("without_gossip"),
     )
 
 
@@ -93,6 +95,8 @@ class _Driver(ReplicaDriver):
         """The items of each submission by its number, which counts from 1."""
         self._item_ids: set[Digest] = set()
         self._gossiped = 0
+        self._peaks = Counter[str]()
+        """The largest sizes of the tables that are empty again by the end of a step."""
         self._voted: set[tuple[int, int]] = set()
         """The epoch and view of each vote that the node has sent."""
         self._admitted: defaultdict[Digest, set[int]] = defaultdict(set)
@@ -112,7 +116,7 @@ class _Driver(ReplicaDriver):
         stored = replace(
             self._store.load(), alarm=self._alarm, get_admitted_items=lambda header: self._admitted[header.digest]
         )
-        self._replica = Replica(config, stored)
+        self._replica, self._has_vote_log = Replica(config, stored), stored.observer_reason is None
         self._membership = self._replica.membership
         self._perform(self._replica.start(self._now))
 
@@ -120,7 +124,13 @@ class _Driver(ReplicaDriver):
         if kind == "without_blocks":
             old = self._store.durable
             self._store.durable = DurableIndex(old.votes, old.headers, old.certificates, epoch=old.epoch)
-        peers, self._peers = sorted(self._peers), set()
+        elif kind == "without_alarm":
+            self._alarm = None
+        elif kind == "as_observer":
+            self._store.lose_vote_log("the case makes the validator an observer")
+        peers = sorted(self._peers)
+        if self._alarm is None:  # Otherwise the results should also show what the node signs before any peer connects.
+            self._peers.clear()
         self._boot(replace(self._replica.config, keys=()) if kind == "without_keys" else self._replica.config)
         for peer in peers:
             self._connect(peer)
@@ -132,8 +142,8 @@ class _Driver(ReplicaDriver):
     def step(self, step: Json) -> Json:
         """Perform a step and return its result, if it has one."""
         result = {}
-        for peer in step.get("from", ()):
-            self._handle(events.MessageReceived(peer, read_message(_expand(step["message"]))))
+        if "from" in step:
+            self._receive(step)
         if (peer := step.get("disconnect", step.get("connect"))) is not None:
             self._peers.discard(peer)
             self._handle(events.PeerDisconnected(peer))
@@ -142,6 +152,9 @@ class _Driver(ReplicaDriver):
         if "connect" in step and self._membership.index is not None and not step.get("merge"):
             first = next(each for to, each in self._sent if to == peer and isinstance(each, _VOTES_STREAM))
             result["first"] = _describe(first)[0]
+        if "final" in step:
+            hello = next(each for _, each in reversed(self._sent) if isinstance(each, messages.Hello))
+            result["is_final"] = [hello.finalized_view, to_hex(hello.finalized_digest)] in step["final"]
         if "finalize" in step:
             self._finalize([decode(from_hex(block), FinalizedBlock, "finalize") for block in step["finalize"]])
         self._apply_local_events(step)
@@ -150,6 +163,19 @@ class _Driver(ReplicaDriver):
             self._handle(events.SnapshotInstalled(self._store.load()))
         self._advance(self._time_ms + step.get("wait", 0))
         return None if step.get("merge") else result | self._report(step.get("observe", self._observed))
+
+    def _receive(self, step: Json) -> None:
+        message, peers = read_message(_expand(step["message"])), step["from"]
+        if "if_requested" in step:
+            peers = [peer for peer in peers if (peer, messages.GetEpochChanges(step["if_requested"])) in self._sent]
+        effects: list[out.Effect] = []
+        for peer in peers:
+            effects += self._replica.handle(events.MessageReceived(peer, message), self._now)
+            if not step.get("at_once"):
+                self._perform(effects)
+                effects.clear()
+        self._peaks |= Counter(store_requests_open=sum(isinstance(each, out.LoadForPeer) for each in effects))
+        self._perform(effects)
 
     def _apply_local_events(self, step: Json) -> None:
         for block in step.get("l1", ()):
@@ -160,9 +186,8 @@ class _Driver(ReplicaDriver):
             case {"l1_changed": _}:
                 self._handle(events.L1FinalityViolated("the case changes a finalized L1 block"))
             case {"submit": items}:
-                for _ in range(step.get("repeat", 1)):
-                    self._requests.append(tuple(map(_expand, items)))
-                    self._handle(events.ItemsSubmitted(len(self._requests) - 1, self._requests[-1]))
+                for request in [tuple(map(_expand, items))] * step.get("repeat", 1):
+                    self._submit(request)
             case {"gossip": items}:
                 self._gossip(map(from_hex, items))
             case {"votes": votes}:
@@ -181,6 +206,14 @@ class _Driver(ReplicaDriver):
                 self._handle(events.RollupStateFetched("the case offers no state" if state is None else state))
             case {"client": status} if response := self._client.set_status(status):
                 self._handle(response)
+
+    def _submit(self, items: tuple[bytes, ...]) -> None:
+        self._requests.append(items)
+        effects = self._replica.handle(events.ItemsSubmitted(len(self._requests) - 1, items), self._now)
+        for effect in effects:
+            if isinstance(effect, out.CheckItems) and not effect.is_batch:
+                self._peaks |= Counter(submissions_checked=sum(map(compute_weight, effect.items)))
+        self._perform(effects)
 
     def _gossip(self, items: Iterable[bytes]) -> None:
         """Validate a message as a running node does. Whether it would be forwarded is not observed."""
@@ -253,7 +286,10 @@ class _Driver(ReplicaDriver):
                 }
             case out.SaveSnapshot(header, _, commitment):
                 self._store.append_snapshot(header, commitment, effect.split(self._store.states.max_inline_bytes))
+            case out.PersistClaims(claims):
+                assert claims is not None  # A real store fails without them, or below without a vote log.
             case out.PersistVote():
+                assert self._has_vote_log
                 self._store.append_vote(effect)
             case (
                 out.PersistBatch(record)
@@ -295,12 +331,22 @@ class _Driver(ReplicaDriver):
         return None
 
     def _list_exceeded(self) -> list[str]:
-        """Count the gapped items afresh, because a mempool that overlooked them would also report too few."""
-        replica, bounds = self._replica, dict(self._replica.get_bounds(self._now))
-        held = (each for each in map(replica.get_held, self._item_ids) if each is not None)
-        gapped = (each for each in held if any(n > replica.get_pending_sequence(*key) for key, n in each.nonces))
-        bounds["gapped_bytes"] = sum(each.decoded_bytes for each in gapped), bounds["gapped_bytes"][1]
-        return list_exceeded(bounds)
+        """Measure tables afresh where possible, because a node that overlooks entries would also report too few."""
+        replica = self._replica
+        held = [each for each in map(replica.get_held, self._item_ids) if each is not None]
+        nonces = {nonce for each in held for nonce in each.nonces}
+        missing = {
+            key: next(number for number in count(replica.engine.get_sequence(*key)) if (key, number) not in nonces)
+            for key in dict(nonces)
+        }
+        checked = filter(None, replica._services.checks._batches.values())  # No query exposes this cache.
+        sizes = self._peaks | Counter(
+            mempool_bytes=sum(each.decoded_bytes for each in held),
+            gapped_bytes=sum(each.decoded_bytes for each in held if any(n > missing[key] for key, n in each.nonces)),
+            batches_checked_bytes=sum(estimate_decoded_bytes(*each) for batch in checked for each in batch),
+        )
+        bounds = replica.get_bounds(self._now)
+        return list_exceeded({name: (max(size, sizes[name]), bound) for name, (size, bound) in bounds.items()})
 
     def _report(self, observed: list[str]) -> Json:
         replica, sent, items = self._replica, dict[str, set[int]](), list[bytes]()
@@ -319,6 +365,13 @@ class _Driver(ReplicaDriver):
             "lane": sorted(f"{item[1]} {_hash(item)}" for item in items),
             "exceeded": "exceeded" in observed and self._list_exceeded(),
             "batched": sum(item in self._lanes[epoch] for item in self._requests[-1]),
+            "stopped": replica.has_stopped,
+            "answers": sum(isinstance(each, messages.Batches) for _, each in self._sent),
+            "asked": sorted({peer for peer, each in self._sent if isinstance(each, messages.GetBatches)}),
+            "chunks": sum(isinstance(each, messages.GetSnapshotChunk) for _, each in self._sent),
+            "announced": next(
+                ([*each.delivered] for _, each in self._sent[::-1] if isinstance(each, messages.Have)), None
+            ),
             "gossiped": self._gossiped,
             "responses": self._responses,
             "voting": (epoch, head.view + 1 if head.epoch == epoch else 1) in self._voted,
