@@ -7,6 +7,7 @@ import re
 import shlex
 import sys
 from collections.abc import Callable
+from fnmatch import fnmatch
 from pathlib import Path
 from typing import Any, TypeAlias
 from xml.etree import ElementTree
@@ -101,7 +102,16 @@ def test_filters_select_cases(run: Run, arguments: tuple[str, ...], passed: int)
     assert (code, get_counts(result)) == (0, (passed, 0, 0))
 
 
-@pytest.mark.parametrize("arguments", [("--handler", "third"), ("--rule", "V3"), ("--case", "none"), ("--serve",)])
+@pytest.mark.parametrize(
+    "arguments",
+    [
+        ("--handler", "third"),
+        ("--rule", "V3"),
+        ("--case", "none"),
+        ("--case", "CASE v", "--rule", "V1", "--rule", "A1"),
+        ("--serve",),
+    ],
+)
 def test_filter_without_a_match_or_conflicting_option_is_a_usage_error(run: Run, arguments: tuple[str, ...]) -> None:
     code, result = run(ECHO, *arguments)
     assert (code, result["error"]) == (2, "usage")
@@ -126,6 +136,7 @@ def test_run_in_which_everything_is_skipped_fails(run: Run) -> None:
         ("true", "status 0"),
         ("./no-such-adapter", "status 127"),
         ("echo last words >&2; exit 3", "last words"),
+        ("sleep 1000 & exit 3", "status 3"),
         ("kill -9 $$", "signal 9"),
         ("yes", "wrote 'y'"),
         ("cat /dev/zero", "without a newline"),
@@ -196,3 +207,9 @@ def test_long_values_are_cut_around_their_difference() -> None:
     difference = find_difference("0" * 5_000 + "a" + "0" * 5_000, "0" * 5_000 + "b" + "0" * 5_000)
     assert difference is not None
     assert ("a" in difference.expected, "b" in difference.actual, len(str(difference)) < 500) == (True, True, True)
+
+
+def test_guide_lists_every_handler() -> None:
+    patterns = re.findall(r"`([\w*]+)`", (ROOT / "docs/guides/conformance.md").read_text())
+    handlers = [path.stem for path in ROOT.glob("specs/vectors/*.json")]
+    assert [name for name in handlers if not any(fnmatch(name, pattern) for pattern in patterns)] == []

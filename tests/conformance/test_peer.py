@@ -27,6 +27,13 @@ from sequencer.cli.main import main
 home = ["--home", os.path.dirname(sys.argv[2])]
 sys.exit(main(["node", "config", "set", "devnet.mutant", sys.argv[1], *home]) or main(["node", *home]))
 """
+CLOSING_SERVER = """
+import json, socket, sys
+node = json.load(open(sys.argv[1]))
+server = socket.create_server(("127.0.0.1", int(node["validators"][node["name"]]["votes"].split("/")[4])))
+while True:
+    server.accept()[0].close()
+"""
 
 
 @pytest.fixture
@@ -81,6 +88,19 @@ def test_program_that_exits_fails_once_with_its_output(run: Run) -> None:
     report = run([sys.executable, "-c", "raise SystemExit('no ' + 'luck')"])
     assert (report["failed"], report["skipped"]) == (1, len(CASES) - 1)
     assert "no luck" in report["failures"][0]["message"]
+
+
+def test_script_without_an_interpreter_fails_with_the_remedy(run: Run, tmp_path: Path) -> None:
+    (script := tmp_path / "node").touch(0o700)
+    message = run([str(script)])["failures"][0]["message"]
+    assert ("#!" in message, "Traceback" in message) == (True, False)
+
+
+def test_program_that_does_not_speak_libp2p_fails_with_the_dial_error(
+    run: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("sequencer.testing.conformance.peer.session.START_SECONDS", 3)
+    assert "the last dial failed: " in run([sys.executable, "-c", CLOSING_SERVER])["failures"][0]["message"]
 
 
 def test_cases_cite_only_rules_of_the_specification() -> None:

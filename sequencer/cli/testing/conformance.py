@@ -96,10 +96,13 @@ def conformance(
         if unknown := [name for name in handler or () if name not in known]:
             raise CommandError(f"--handler: unknown name {unknown[0]!r}; choose from {', '.join(known)}")
         if unknown := [name for name in rule or () if not results.select_checks(checks, [], [name], "")]:
-            raise CommandError(f"--rule: no case has the rule {unknown[0]!r}; specs/coverage.md lists the ids")
+            raise CommandError(f"--rule: no case has the rule {unknown[0]!r}; a run without --rule reports all ids")
         selected = results.select_checks(checks, handler or [], rule or [], case or "")
-        if not selected:
-            raise CommandError("no case matches --handler, --rule and --case")
+        unused = [f"--handler {name}" for name in handler or () if not results.select_checks(selected, [name], [], "")]
+        unused += [f"--rule {name}" for name in rule or () if not results.select_checks(selected, [], [name], "")]
+        if unused or not selected:
+            option = unused[0] if unused else f"--case {case}"
+            raise CommandError(f"{option}: no case matches this and the other filters; remove one of them")
         junit_file = None if junit is None else stack.enter_context(junit.open("wb"))
         outcomes = runner.run(selected) if runner else [results.run_check(check) for check in selected]
         if junit_file is not None:

@@ -22,6 +22,7 @@ from sequencer.testing.conformance.vectors import Json
 MAX_RESPONSE_BYTES = 16 << 20
 STDERR_TAIL_BYTES = 2_000
 MAX_CONSECUTIVE_FAULTS = 3
+POLL_SECONDS = 0.1
 EXIT_SECONDS = 1
 """How long an adapter has to exit once its input or output is closed."""
 
@@ -135,7 +136,10 @@ class _Process:
                 if (remaining := deadline - time.monotonic()) <= 0:
                     action = "read the request" if unsent else "write and flush a line"
                     raise TimeoutError(f"did not {action} within {timeout_seconds:g} s (see --timeout)")
-                ready = [key.fileobj for key, _ in selector.select(remaining)]
+                has_exited = self._child.poll() is not None
+                ready = [key.fileobj for key, _ in selector.select(min(remaining, POLL_SECONDS))]
+                if has_exited and not ready:  # A process that it started keeps the output open.
+                    raise _ProtocolError(f"{self._describe_exit()} before it answered")
                 if self._stdin in ready:
                     try:
                         unsent = unsent[self._stdin.write(unsent) or 0 :]

@@ -93,7 +93,13 @@ def run_user_node(home: Path) -> int:
     _, _, host, _, port, *_ = description["validators"][description["name"]]["votes"].split("/")
     continue_when_orphaned()
     signal.signal(signal.SIGTERM, lambda *_: None)  # The program gets the signal too, and this process follows it.
-    program = subprocess.Popen([*description["command"], home / NODE_FILE], stdin=subprocess.DEVNULL, stdout=sys.stderr)
+    command = [*description["command"], home / NODE_FILE]
+    try:
+        program = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=sys.stderr)
+    except OSError as error:
+        remedy = "a script must start with a #! line that names an installed interpreter"
+        _report(error="node_failed", message=f"cannot run {command[0]}: {error.strerror}; {remedy}")
+        return 1
     deadline, is_listening = time.monotonic() + START_SECONDS, False
     while program.poll() is None and (is_listening or time.monotonic() < deadline):
         if not is_listening and (is_listening := _accepts_connections(host, int(port))):

@@ -133,7 +133,12 @@ class Session:
         new = peer or self.make_peer(next(self.spares))
         self._peers.append(new)
         await self._nursery.start(new.run)
-        await new.wait_for("a connection (p2p#streams.1)", lambda: new.connections, START_SECONDS)
+        try:
+            await new.wait_for("a connection (p2p#streams.1)", lambda: new.connections, START_SECONDS)
+        except CaseFailed as failure:
+            if reason := new.network.get_statistics().dial_errors.get(NODE_NAME):
+                raise CaseFailed(f"{failure}; the last dial failed: {reason}") from None
+            raise
         return new
 
     def enter_view(self, leader: ValidatorIndex = LEADER) -> None:
