@@ -16,7 +16,7 @@ from sequencer_spec.generators.consensus import (
     timers,
     votes,
 )
-from sequencer_spec.generators.consensus.steps import DESCRIPTION, run_steps
+from sequencer_spec.generators.consensus.steps import DESCRIPTION, FETCH_DESCRIPTION, run_steps
 
 HANDLERS = [
     Handler("certificate_steps", DESCRIPTION, run_steps, certificates.list_cases),
@@ -27,7 +27,7 @@ HANDLERS = [
     Handler("vote_steps", DESCRIPTION, run_steps, votes.list_cases),
     Handler("bound_steps", DESCRIPTION, run_steps, bounds.list_cases),
     Handler("detection_steps", DESCRIPTION, run_steps, detection.list_cases),
-    Handler("fetch_steps", DESCRIPTION, run_steps, fetches.list_cases),
+    Handler("fetch_steps", DESCRIPTION + FETCH_DESCRIPTION, run_steps, fetches.list_cases),
     commitments.HANDLER,
     *finality.HANDLERS,
     *histories.HANDLERS,

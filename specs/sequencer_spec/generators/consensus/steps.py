@@ -83,6 +83,11 @@ If `observe` has "evidence":
 {type: "signed_digest", kind, number, digest}. `kind` is the signature kind and the signer, such as "PROPOSAL 3".
 """
 
+FETCH_DESCRIPTION = """
+These cases assume that a disconnected peer keeps its turn in a fetch (L6), and they list the request to it as sent.
+A validator that skips or replaces such a peer can fail them and still conform.
+"""
+
 CERTIFICATE_NAMES = {
     VoteKind.NOTARIZE: "notarization",
     VoteKind.NULLIFY: "nullification",

@@ -21,6 +21,7 @@ from sequencer_spec.generators.replication.scenario import collect_cases
 from sequencer_spec.generators.replication.steps import (
     DESCRIPTION,
     EXECUTOR_DESCRIPTION,
+    FLOOD_DESCRIPTION,
     SUBMISSION_DESCRIPTION,
     run_steps,
 )
@@ -36,5 +37,5 @@ HANDLERS = [
     _make_handler("relay_steps", DESCRIPTION, relays),
     _make_handler("submission_steps", DESCRIPTION + SUBMISSION_DESCRIPTION, submissions),
     _make_handler("executor_steps", DESCRIPTION + EXECUTOR_DESCRIPTION, executors, watchers, geth),
-    _make_handler("flood_steps", DESCRIPTION + EXECUTOR_DESCRIPTION, bounds),
+    _make_handler("flood_steps", DESCRIPTION + EXECUTOR_DESCRIPTION + FLOOD_DESCRIPTION, bounds),
 ]

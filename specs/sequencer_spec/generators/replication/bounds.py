@@ -81,9 +81,9 @@ def _hold_votes() -> Rows:
     s = RollupScenario("lane exceeded")
     bundle, block = add_ranked(s, 0), s.extend()
     yes = s.predict(bundle)
-    _flood(s, [*map(fill, range(16))], 1, 1_023).gossip(yes).deliver(block).expect_lane()
-    s.gossip(*s.sign(yes, 1)).expect_lane(s.certify(yes))
-    yield "A seat that has filled the room for early votes loses its next one, but another seat does not", RULE, s
+    _flood(s, [*map(fill, range(16))], 1, 1_023).gossip(*s.sign(yes, 1)).deliver(block).expect_lane()
+    s.gossip(yes).expect_lane(s.certify(yes))
+    yield "Early votes stay within their bound, and a vote that is resent after its block counts", RULE, s
 
 
 def _verify_votes() -> Rows:

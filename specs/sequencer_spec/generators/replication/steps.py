@@ -110,6 +110,17 @@ SUBMISSION_DESCRIPTION = """
     I13 requires only that a resent bundle is ordered eventually, which no finite case can test. These cases assume
     that a validator whose lane has room batches an admissible item within 1 s of a resend. That bound is an assumption
     of the test and not a rule of the protocol, so a slower node can fail `batched` and still conform.
+    The cases also assume two choices that the protocol leaves open. A validator batches an item whose predecessors are
+    in its lane without waiting for their execution, and some cases finalize that batch. It also keeps a batched item in
+    its mempool until the item has expired or its sequence number is used, so that O5 forbids a second copy.
+    Finally, they assume that items which wait for a predecessor do not delay others through gas pacing (O10), and that
+    a node publishes no item under `without_gossip`. A node that has no such setting can skip the cases with that input.
+    """
+
+FLOOD_DESCRIPTION = """
+    I11 requires only that a table stays within its bound. These cases assume that a node fills each table exactly to
+    the bound in ordering.md, and then drops or evicts what that document states. A node that holds less can fail them
+    and still conform, provided that `exceeded` is empty.
     """
 
 EXECUTOR_DESCRIPTION = """

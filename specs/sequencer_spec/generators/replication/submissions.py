@@ -166,18 +166,14 @@ def _resend_bundles() -> Rows:
 
 def _resend_transactions() -> Rows:
     def start() -> Scenario:
-        n = Network(
-            has_l1=True,
-            rollups=[EVM],
-            evm_gas_burst=300_000,
-        )
+        n = Network(has_l1=True, rollups=[EVM], evm_gas_burst=300_000)
         entries = tuple(deposit(OWN, make_transaction(name).sender, 10**12) for name in ("alice", "bob"))
         return _order(_start(n), certify(n.genesis.hash, InboxBody(0, 0, ZERO_DIGEST, entries, ()), ("v0", "v1", "v2")))
 
     s, terms = start(), EvmTerms(2**32 - 1)
     legs = bind(terms, make_transaction(nonce=1), make_transaction("bob", nonce=1), network_id=s.genesis.network_id)
     items = [_pay("alice", 0), _pay("bob", 0), encode((7, terms, [each.raw for each in legs])), _pay("bob", 2)]
-    _submit(s, *reversed(items[1:]), _pay("bob", 0, value=8))
+    _submit(s, *reversed(items[2:]))
     yield "An Ethereum bundle is batched after the predecessors of all its legs", RULE, _resend(s, items)
 
     s, delegation = start(), sign_as_sender(make_delegation(authorize()))
