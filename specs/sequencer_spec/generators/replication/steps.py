@@ -114,7 +114,7 @@ SUBMISSION_DESCRIPTION = """
     in its lane without waiting for their execution, and some cases finalize that batch. It also keeps a batched item in
     its mempool until the item has expired or its sequence number is used, so that O5 forbids a second copy.
     Finally, they assume that items which wait for a predecessor do not delay others through gas pacing (O10), and that
-    a node publishes no item under `without_gossip`. A node that has no such setting can skip the cases with that input.
+    a node publishes no item under `without_gossip`. A node that has no such setting can fail those cases and conform.
     """
 
 FLOOD_DESCRIPTION = """

@@ -287,9 +287,9 @@ class _Driver(ReplicaDriver):
             case out.SaveSnapshot(header, _, commitment):
                 self._store.append_snapshot(header, commitment, effect.split(self._store.states.max_inline_bytes))
             case out.PersistClaims(claims):
-                assert claims is not None  # A real store fails without them, or below without a vote log.
+                assert claims is not None  # A real store fails without them.
             case out.PersistVote():
-                assert self._has_vote_log
+                assert self._has_vote_log  # An observer's real store cannot write a vote.
                 self._store.append_vote(effect)
             case (
                 out.PersistBatch(record)

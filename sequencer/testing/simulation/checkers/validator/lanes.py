@@ -77,10 +77,8 @@ class LaneMonitor(DecisionMonitor):
 
     def _list_own_tips(self, node: SimulatedNode) -> list[Tip]:
         """Return the batches of the validator's own lane that its disk has."""
-        headers, lane = (
-            (batch.header for batch in node.store.durable.batches.values()),
-            (self._history.number, node.index),
-        )
+        headers = (batch.header for batch in node.store.durable.batches.values())
+        lane = self._history.number, node.index
         return [Tip(each.position, each.digest) for each in headers if (each.epoch, each.lane) == lane]
 
     def _find_own_tip(self, node: SimulatedNode) -> Tip:
