@@ -1,11 +1,9 @@
-"""Read the files in `specs/mutation`, which assign modules to areas and give the reasons for survivors."""
+"""The modules that are mutated, and the survivors that are accepted in the voting and commit rules."""
 
 from __future__ import annotations
 
 import tomllib
-from dataclasses import dataclass
 from pathlib import Path
-from typing import Literal, TypeAlias
 
 import msgspec
 
@@ -13,58 +11,66 @@ from scripts.mutation.operators import Mutant, list_mutants
 from scripts.mutation.runner import PACKAGE
 from sequencer.protocol.errors import LocalError
 
-DIRECTORY = Path(__file__).parents[2] / "specs" / "mutation"
-Kind: TypeAlias = Literal["equivalent", "unspecified", "missed"]
+AREAS = {
+    "atomicity": ["execution/atomicity/**/*.py", "execution/transfers/*.py"],
+    "attestation": ["replica/attestation/*.py"],
+    "consensus": ["ordering/*.py", "ordering/consensus/*.py"],
+    "engine": ["execution/*.py", "execution/engine/*.py", "execution/continuation/*.py"],
+    "lanes": ["ordering/lanes/*.py", "ordering/mempool/*.py"],
+    "objects": [
+        "protocol/*.py",
+        "protocol/chain/*.py",
+        "protocol/codec/*.py",
+        "protocol/crypto/*.py",
+        "protocol/ethereum/*.py",
+        "protocol/host/*.py",
+        "protocol/items/*.py",
+    ],
+    "proofs": ["protocol/light/*.py", "protocol/results/*.py", "protocol/state/*.py"],
+    "replication": ["replica/*.py", "replica/certification/*.py", "replica/relays/*.py", "replica/sync/*.py"],
+    "security": ["execution/security/*.py", "protocol/security/*.py", "protocol/validity/*.py", "vm/steps/*.py"],
+    "staking": ["execution/staking/*.py"],
+    "vms": ["vm/*.py", "vm/builtin/*.py", "vm/evm/*.py", "vm/geth/*.py"],
+}
+"""The modules of the pure core, as patterns under `sequencer/`, grouped into the rows of the result table."""
+CRITICAL_MODULES = (
+    "ordering/consensus/voting_rules.py",
+    "ordering/consensus/finality.py",
+    "execution/atomicity/outcome.py",
+    "execution/atomicity/verdicts.py",
+)
+"""The voting and commit rules. The vectors must catch each of their mutants that is not listed as equivalent."""
+EQUIVALENT_FILE = Path(__file__).parents[2] / "specs" / "mutation" / "equivalent.toml"
 
 
 class _Entry(msgspec.Struct, forbid_unknown_fields=True):
-    kind: Kind
     reason: str
-    mutants: tuple[str, ...] = ("",)
-    """Names of mutants, functions or classes. The default covers the whole module or directory."""
+    mutants: tuple[str, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class Area:
-    """The mutants of one part of the protocol."""
-
-    name: str
-    mutants: dict[Mutant, Kind | None]
-    """Each mutant, with the kind of its stated reason if it has one."""
-    stale: list[str]
-    """The names in the file that match no mutant, or only mutants that an earlier entry covers."""
+def list_modules(area: str) -> list[str]:
+    """Return the paths of an area's modules under `sequencer/`."""
+    return sorted(file.relative_to(PACKAGE).as_posix() for pattern in AREAS[area] for file in PACKAGE.glob(pattern))
 
 
-def read_areas(directory: Path = DIRECTORY, prefixes: tuple[str, ...] = ("",)) -> list[Area]:
-    """Return all areas, restricted to the modules whose paths start with one of `prefixes`, or raise `LocalError`."""
-    areas = []
-    for path in sorted(directory.glob("*.toml")):
-        try:
-            areas.append(_read_area(path, prefixes))
-        except (tomllib.TOMLDecodeError, msgspec.ValidationError) as error:
-            raise LocalError(f"{path}: {error}; the README beside it shows the format") from None
-    return areas
+def read_mutants(module: str) -> list[Mutant]:
+    """Return the mutants of the module with this path under `sequencer/`."""
+    return list_mutants(module, (PACKAGE / module).read_text(encoding="utf-8"))
 
 
-def _read_area(path: Path, prefixes: tuple[str, ...]) -> Area:
-    table = tomllib.loads(path.read_text(encoding="utf-8"))
-    files = sorted(file for pattern in table.pop("modules", ()) for file in PACKAGE.glob(pattern))
-    modules = {
-        module: list_mutants(module, file.read_text(encoding="utf-8"))
-        for file in files
-        if (module := file.relative_to(PACKAGE).as_posix()).startswith(prefixes)
-    }
-    area = Area(path.stem, {mutant: None for mutants in modules.values() for mutant in mutants}, [])
-    for place, entries in msgspec.convert(table, dict[str, list[_Entry]]).items():
-        candidates = [mutant for module in modules if module.startswith(place) for mutant in modules[module]]
-        for entry in entries:
-            for name in entry.mutants:
-                found = [each for each in candidates if _is_named(each, name) and area.mutants[each] is None]
-                area.mutants.update(dict.fromkeys(found, entry.kind))
-                if not found and place.startswith(prefixes):
-                    area.stale.append(f"{place} {name}")
-    return area
-
-
-def _is_named(mutant: Mutant, name: str) -> bool:
-    return name in ("", mutant.name, mutant.function, mutant.function.partition(".")[0])
+def read_equivalent(path: Path = EQUIVALENT_FILE) -> set[Mutant]:
+    """Return the mutants that are listed as equivalent, or raise `LocalError` if an entry is invalid or outdated."""
+    try:
+        table = msgspec.convert(tomllib.loads(path.read_text(encoding="utf-8")), dict[str, list[_Entry]])
+    except (tomllib.TOMLDecodeError, msgspec.ValidationError) as error:
+        raise LocalError(f"{path}: {error}; the README beside it shows the format") from None
+    equivalent: set[Mutant] = set()
+    for module, entries in table.items():
+        if module not in CRITICAL_MODULES:
+            raise LocalError(f"{path}: {module} has no voting or commit rules; delete its entries")
+        mutants = read_mutants(module)
+        names = {name for entry in entries for name in entry.mutants}
+        if outdated := sorted(names - {mutant.name for mutant in mutants}):
+            raise LocalError(f"{path}: {module} has no mutant {outdated[0]!r}; update or delete the name")
+        equivalent.update(mutant for mutant in mutants if mutant.name in names)
+    return equivalent

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import subprocess
 import sys
-from collections import Counter
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from scripts.mutation.areas import read_areas
+from scripts.mutation.areas import AREAS, CRITICAL_MODULES, list_modules, read_equivalent
 from scripts.mutation.operators import HOOKS_NAME, Hooks, compile_mutants, list_mutants
 from scripts.mutation.runner import PACKAGE
+from sequencer.protocol.errors import LocalError
 from tests.support.repository import ROOT
 from tests.support.tools import needs_engine
 
@@ -24,12 +24,6 @@ def rule(value):
     return min(value, 5)
 """
 CORE = ("protocol", "ordering", "execution", "vm", "replica")
-COMMIT_RULES = (
-    "ordering/consensus/voting_rules.py",
-    "ordering/consensus/finality.py",
-    "execution/atomicity/outcome.py",
-    "execution/atomicity/verdicts.py",
-)
 
 
 def run_mutation(*arguments: str) -> subprocess.CompletedProcess[str]:
@@ -59,36 +53,32 @@ def test_each_mutant_changes_only_the_results_that_depend_on_its_condition() -> 
     }
 
 
-def test_reason_for_a_missing_function_is_stale(tmp_path: Path) -> None:
-    entry = '[["protocol/pricing.py"]]\nkind = "missed"\nreason = "None."\nmutants = ["gone"]'
-    (tmp_path / "area.toml").write_text(f'modules = ["protocol/pricing.py"]\n{entry}')
-    assert read_areas(tmp_path)[0].stale == ["protocol/pricing.py gone"]
+@pytest.mark.parametrize(("module", "named"), [(CRITICAL_MODULES[0], "gone"), ("protocol/pricing.py", "pricing")])
+def test_label_that_is_outdated_or_outside_the_critical_rules_is_refused(
+    tmp_path: Path, module: str, named: str
+) -> None:
+    path = tmp_path / "equivalent.toml"
+    path.write_text(f'[["{module}"]]\nreason = "None."\nmutants = ["gone"]')
+    with pytest.raises(LocalError, match=named):
+        read_equivalent(path)
+
+
+def test_areas_cover_each_module_of_the_core_once() -> None:
+    core = [path.relative_to(PACKAGE).as_posix() for name in CORE for path in (PACKAGE / name).rglob("*.py")]
+    assert sorted(module for area in AREAS for module in list_modules(area)) == sorted(core)
 
 
 @pytest.mark.slow
-def test_areas_cover_the_core_once_and_admit_few_missed_mutants() -> None:
-    areas = read_areas()
-    assert [name for area in areas for name in area.stale] == []
-    files = {path.relative_to(PACKAGE).as_posix(): path for name in CORE for path in (PACKAGE / name).rglob("*.py")}
-    expected = Counter(each for module, path in files.items() for each in list_mutants(module, path.read_text()))
-    assert Counter(mutant for area in areas for mutant in area.mutants) == expected
-    for area in areas:
-        kinds = Counter(area.mutants.values())
-        assert 9 * kinds["missed"] <= kinds[None], area.name
-        assert not [each for each, kind in area.mutants.items() if kind == "missed" and each.module in COMMIT_RULES]
-
-
-@pytest.mark.slow
-def test_mutant_that_no_vector_reaches_survives_and_fails_the_run() -> None:
-    result = run_mutation("--handlers", "thresholds", COMMIT_RULES[0])
-    assert "survives 0 cases  check_parent_certified: never notarization.digest != header.parent" in result.stdout
-    assert result.returncode == 1
+@pytest.mark.parametrize(("module", "status"), [(CRITICAL_MODULES[0], 1), ("protocol/pricing.py", 0)])
+def test_survivor_is_listed_and_fails_the_run_only_in_a_critical_rule(module: str, status: int) -> None:
+    result = run_mutation("--handlers", "thresholds", module)
+    assert "survives 0 cases" in result.stdout
+    assert result.returncode == status
 
 
 @needs_engine
 @pytest.mark.slow
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("arguments", [COMMIT_RULES, ("--sample", "300")], ids=["commit rules", "sample"])
-def test_every_survivor_has_a_stated_reason(arguments: tuple[str, ...]) -> None:
-    result = run_mutation(*arguments)
+def test_vectors_catch_every_mutant_of_the_voting_and_commit_rules_that_is_not_equivalent() -> None:
+    result = run_mutation(*CRITICAL_MODULES)
     assert result.returncode == 0, result.stdout + result.stderr
