@@ -76,7 +76,7 @@ def test_node_passes_a_case_of_every_handler_directly_and_as_an_adapter(
         document = json.loads(path.read_text())
         (tmp_path / path.name).write_text(json.dumps(document | {"cases": document["cases"][:1]}))
     write_vectors(tmp_path, "unknown", {"V1": 0})
-    code = main(["conformance", "--json", "--vectors", str(tmp_path), *arguments])
+    code = main(["conformance", "--json", "--regression", "--vectors", str(tmp_path), *arguments])
     assert (code, get_counts(json.loads(capsys.readouterr().out))) == (0, (len(read_vectors()), 0, 1))
 
 

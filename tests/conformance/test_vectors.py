@@ -9,6 +9,7 @@ import pytest
 from sequencer.testing.conformance.handlers import find_handlers
 from sequencer.testing.conformance.vectors import DEFAULT_DIRECTORY, VectorFile, read_vectors
 from sequencer_spec.generators import discovery
+from sequencer_spec.generators.binding import classify
 from sequencer_spec.generators.case import render_vectors
 
 FILES = read_vectors()
@@ -26,7 +27,7 @@ def test_node_computes_the_expected_outputs(file: VectorFile) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("name", SPEC_HANDLERS)
 def test_regenerating_a_vector_file_changes_no_byte(name: str) -> None:
-    is_current = render_vectors(SPEC_HANDLERS[name]) == (DEFAULT_DIRECTORY / f"{name}.json").read_text()
+    is_current = render_vectors(SPEC_HANDLERS[name], classify) == (DEFAULT_DIRECTORY / f"{name}.json").read_text()
     assert is_current, f"run `python -m sequencer_spec.generators {name}`"
 
 

@@ -7,12 +7,15 @@ import sys
 from contextlib import ExitStack, closing, redirect_stdout
 from pathlib import Path
 from types import FrameType
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 from typer import Exit, Option
 
 from sequencer.cli.common import CommandError, ExitCode, JsonFlag, reject_options
 from sequencer.cli.output import print_json, print_line
+
+if TYPE_CHECKING:
+    from sequencer.testing.conformance.results import Check
 
 DEFAULT_TIMEOUT_SECONDS = 20
 
@@ -21,6 +24,20 @@ def _interrupt(number: int, frame: FrameType | None) -> None:
     """Act as Ctrl-C does. While trio runs, only its own handler can raise `KeyboardInterrupt` safely."""
     handler = signal.getsignal(signal.SIGINT)
     (handler if callable(handler) else signal.default_int_handler)(signal.SIGINT, frame)
+
+
+def _require_binding_cases(
+    checks: list[Check], exact: list[Check], handlers: list[str], rules: list[str], text: str
+) -> None:
+    """Refuse a filter that selects only regression cases, unless those are among `checks`."""
+    from sequencer.testing.conformance.results import select_checks
+
+    filters: dict[str, tuple[list[str], list[str], str]] = {f"--handler {name}": ([name], [], "") for name in handlers}
+    filters |= {f"--rule {name}": ([], [name], "") for name in rules}
+    filters[f"--case {text}" if text else "--vectors"] = ([], [], text)
+    for option, arguments in filters.items():
+        if select_checks(exact, *arguments) and not select_checks(checks, *arguments):
+            raise CommandError(f"{option}: these cases rely on choices of this node; add --regression to run them")
 
 
 def conformance(
@@ -41,6 +58,9 @@ def conformance(
     vectors: Annotated[
         Path | None, Option(metavar="DIR", help="Read the vectors from DIR instead of using the installed ones.")
     ] = None,
+    regression: Annotated[
+        bool, Option("--regression", help="Also require this node's free choices, which a conforming node can fail.")
+    ] = False,
     timeout: Annotated[
         int | None,
         Option(metavar="SECONDS", min=1, max=86_400, help="Time limit for each answer or outcome (default 20)."),
@@ -56,6 +76,8 @@ def conformance(
     from sequencer.testing.conformance import adapter, report, results
     from sequencer.testing.conformance.vectors import DEFAULT_DIRECTORY, read_vectors
 
+    if regression:
+        reject_options("cannot be used with --regression", rpc=rpc, peer=peer, serve=serve or None)
     if serve:
         others = {"handler": handler, "rule": rule, "case": case, "vectors": vectors, "timeout": timeout}
         reject_options("cannot be used with --serve", command=command, rpc=rpc, peer=peer, junit=junit, **others)
@@ -91,7 +113,9 @@ def conformance(
             files = read_vectors(vectors or DEFAULT_DIRECTORY)
             if not files:
                 raise CommandError(f"--vectors: {vectors or DEFAULT_DIRECTORY} has no vector files")
-            checks = [results.bind_vector(file.handler, each, implementation) for file in files for each in file.cases]
+            checks = results.bind_files(files, implementation, is_regression=regression)
+            exact = results.bind_files(files, implementation, is_regression=True)
+            _require_binding_cases(checks, exact, handler or [], rule or [], case or "")
         known = dict.fromkeys(check.handler for check in checks)
         if unknown := [name for name in handler or () if name not in known]:
             raise CommandError(f"--handler: unknown name {unknown[0]!r}; choose from {', '.join(known)}")

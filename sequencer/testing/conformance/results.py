@@ -10,9 +10,10 @@ from dataclasses import dataclass
 from functools import cache
 from typing import Literal, TypeAlias
 
+from sequencer.testing.conformance.binding import select_binding
 from sequencer.testing.conformance.comparison import Difference, find_difference
 from sequencer.testing.conformance.handlers import find_handlers
-from sequencer.testing.conformance.vectors import Json, VectorCase
+from sequencer.testing.conformance.vectors import Json, VectorCase, VectorFile
 
 Status: TypeAlias = Literal["passed", "failed", "skipped"]
 Implementation: TypeAlias = Callable[[str, Json], Json]
@@ -69,6 +70,26 @@ def bind_vector(handler: str, case: VectorCase, implementation: Implementation) 
         case.rules,
         lambda: require_equal("output", case.expected, implementation(handler, case.input)),
     )
+
+
+def bind_requirements(handler: str, case: VectorCase, implementation: Implementation) -> Check:
+    """Return a check that compares only the binding part of the output. The case must not be a regression case."""
+    binding = case.binding
+    if binding is None:
+        return bind_vector(handler, case, implementation)
+
+    def run() -> None:
+        require_equal("output", *select_binding(binding, case.expected, implementation(handler, case.input)))
+
+    return Check(handler, case.name, binding.rules, run)
+
+
+def bind_files(files: Iterable[VectorFile], implementation: Implementation, *, is_regression: bool) -> list[Check]:
+    """Return the checks that every conforming node passes, or with `is_regression` an exact check of every case."""
+    cases = [(file.handler, case) for file in files for case in file.cases]
+    if is_regression:
+        return [bind_vector(handler, case, implementation) for handler, case in cases]
+    return [bind_requirements(handler, case, implementation) for handler, case in cases if case.choice is None]
 
 
 _find_handlers = cache(find_handlers)

@@ -16,7 +16,19 @@ DEFAULT_DIRECTORY = _PACKAGED if _PACKAGED.is_dir() else Path(__file__).parents[
 """The vectors of a wheel, or else those of the checkout."""
 
 
-class VectorCase(msgspec.Struct, frozen=True):
+class Binding(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The part of an output that binds every implementation. A name is that of a field or of a type of message."""
+
+    rules: tuple[str, ...]
+    """The requirements that this part tests."""
+    ignored: frozenset[str] = frozenset()
+    at_least: frozenset[str] = frozenset()
+    """The types of which a node may send further messages."""
+    only: frozenset[str] = frozenset()
+    """If this is not empty, all other fields of the results are ignored."""
+
+
+class VectorCase(msgspec.Struct, frozen=True, omit_defaults=True):
     """An input, and the output that the specification computes for it."""
 
     name: str
@@ -25,6 +37,10 @@ class VectorCase(msgspec.Struct, frozen=True):
     negative: bool
     input: Json
     expected: Json
+    choice: str | None = None
+    """For a regression case, the free choice on which it relies. A conforming node can fail such a case."""
+    binding: Binding | None = None
+    """Set if only a part of the output binds other implementations."""
 
 
 class VectorFile(msgspec.Struct, frozen=True):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 
+from sequencer_spec.generators.binding import classify
 from sequencer_spec.generators.case import render_vectors
 from sequencer_spec.generators.coverage import read_coverage
 from sequencer_spec.generators.discovery import find_handlers
@@ -17,7 +18,7 @@ def main(names: list[str]) -> None:
         sys.exit(f"unknown handler {unknown[0]}; choose from {', '.join(handlers)}")
     (SPECS / "vectors").mkdir(exist_ok=True)
     for name in names or handlers:
-        (SPECS / "vectors" / f"{name}.json").write_text(render_vectors(handlers[name]))
+        (SPECS / "vectors" / f"{name}.json").write_text(render_vectors(handlers[name], classify))
     coverage = read_coverage()
     if not names:
         (SPECS / "coverage.md").write_text(coverage.render())

@@ -49,19 +49,22 @@ def from_hex(text: str) -> bytes:
     return bytes.fromhex(text.removeprefix("0x"))
 
 
-def render_vectors(handler: Handler) -> str:
-    """Return the contents of the handler's vector file."""
-    cases = [
-        {
-            "name": case.name,
-            "rules": case.rules.split(),
-            "negative": case.is_negative,
-            "input": case.input,
-            # The round trip gives the specification exactly what a reader of the file gets.
-            "expected": handler.run(json.loads(json.dumps(case.input))),
-        }
-        for case in handler.list_cases()
-    ]
+def render_vectors(handler: Handler, classify: Callable[[str, Case, Json], Json] = lambda *_: {}) -> str:
+    """Return the contents of the handler's vector file. `classify` gives the members that say what a case binds."""
+    cases = []
+    for case in handler.list_cases():
+        # The round trip gives the specification exactly what a reader of the file gets.
+        expected = handler.run(json.loads(json.dumps(case.input)))
+        cases.append(
+            {
+                "name": case.name,
+                "rules": case.rules.split(),
+                "negative": case.is_negative,
+                **classify(handler.name, case, expected),
+                "input": case.input,
+                "expected": expected,
+            }
+        )
     description = [line.strip() for line in handler.description.strip().splitlines()]
     return (
         _render({"format": FORMAT_VERSION, "handler": handler.name, "description": description, "cases": cases}) + "\n"

@@ -11,11 +11,11 @@ import json
 import re
 import tomllib
 from collections import Counter, defaultdict
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from sequencer_spec.generators.requirements import SPECS, Section, read_sections
 
-KINDS = ("vector", "simulator", "rpc", "test", "uncovered")
+KINDS = ("vector", "regression", "simulator", "rpc", "test", "uncovered")
 """The ways in which a requirement can be checked, from the most to the least portable."""
 
 
@@ -33,10 +33,12 @@ class Coverage:
     """The requirements and their checks."""
 
     sections: list[Section]
-    vectors: dict[str, Counter[str]]
-    """For each requirement or section id, the number of cases in each vector file."""
-    checks: dict[str, str]
     exclusions: dict[str, Exclusion]
+    vectors: dict[str, Counter[str]] = field(default_factory=dict)
+    """For each requirement or section id, the number of cases in each file that test it in any implementation."""
+    regressions: dict[str, Counter[str]] = field(default_factory=dict)
+    """The same for the cases that test it only in a node that makes this node's choices."""
+    checks: dict[str, str] = field(default_factory=dict)
 
     def list_excluded(self, exclusion: Exclusion) -> list[str]:
         """Return the ids of the requirements in a group."""
@@ -53,12 +55,16 @@ class Coverage:
         return [each for section in self.sections for each in section.requirements if each not in excluded]
 
     def list_weakly_checked(self) -> list[str]:
-        """Return the ids of the protocol's requirements that have neither a vector nor a simulator check."""
-        return [each for each in self.list_protocol() if self.get_kind(each) not in ("vector", "simulator")]
+        """Return the ids of the protocol's requirements that have no vector, regression case or simulator check."""
+        return [each for each in self.list_protocol() if self.get_kind(each) in ("rpc", "test", "uncovered")]
 
     def get_kind(self, requirement: str) -> str:
         """Return one of `KINDS`."""
-        return "vector" if requirement in self.vectors else self.checks.get(requirement, "uncovered").partition(":")[0]
+        if requirement in self.vectors:
+            return "vector"
+        if requirement in self.regressions:
+            return "regression"
+        return self.checks.get(requirement, "uncovered").partition(":")[0]
 
     def list_uncovered(self) -> list[str]:
         """Return the ids of the requirements that nothing checks."""
@@ -70,7 +76,7 @@ class Coverage:
         """Return the ids that vectors or checks name although the documents do not define them."""
         known = {each for section in self.sections for each in (section.document, section.id, *section.requirements)}
         excluded = (each for exclusion in self.exclusions.values() for each in exclusion.ids)
-        return sorted({*self.vectors, *self.checks, *excluded} - known)
+        return sorted({*self.vectors, *self.regressions, *self.checks, *excluded} - known)
 
     def render(self) -> str:
         """Return the contents of `specs/coverage.md`."""
@@ -79,10 +85,12 @@ class Coverage:
             "# Coverage",
             "",
             "`python -m sequencer_spec.generators` generates this file. It names what checks each sentence with MUST.",
-            "Any implementation can run the vectors and the RPC checks. The simulator and tests check only this node.",
+            "Any implementation can run the vectors and the RPC checks.",
+            "Regression cases, which rely on this node's choices, the simulator and the tests check only this node.",
             "",
-            f"The protocol has {len(protocol):,} requirements, of which {weak} ({weak / len(protocol):.1%}) have "
-            "neither a vector nor a simulator check.",
+            f"The protocol has {len(protocol):,} requirements, "
+            f"of which {len(protocol & self.vectors.keys())} have a vector. "
+            f"Another {weak} ({weak / len(protocol):.1%}) have no vector, regression case or simulator check.",
             "",
             f"| Document | {' | '.join(KINDS)} |",
             "|---|" + "--:|" * len(KINDS),
@@ -116,20 +124,27 @@ class Coverage:
         return "\n".join(lines) + "\n"
 
     def _describe(self, requirement: str) -> str:
-        files = [f"[{name}](vectors/{name}.json) ({n})" for name, n in self.vectors.get(requirement, {}).items()]
-        return ", ".join(files) or self.checks.get(requirement, "**uncovered**")
+        for prefix, counts in ("", self.vectors), ("regression: ", self.regressions):
+            if files := counts.get(requirement):
+                return prefix + ", ".join(f"[{name}](vectors/{name}.json) ({count})" for name, count in files.items())
+        return self.checks.get(requirement, "**uncovered**")
+
+
+def read_exclusions() -> dict[str, Exclusion]:
+    """Read the groups of requirements that bind only this node."""
+    groups = tomllib.loads((SPECS / "implementation.toml").read_text())
+    return {name: Exclusion(**group) for name, group in groups.items()}
 
 
 def read_coverage() -> Coverage:
     """Read the documents, the vectors and the lists of other checks."""
-    vectors: defaultdict[str, Counter[str]] = defaultdict(Counter)
+    coverage = Coverage(list(read_sections()), read_exclusions())
     for path in sorted(SPECS.glob("vectors/*.json")):
         for case in json.loads(path.read_text())["cases"]:
-            for rule in case["rules"]:
-                vectors[rule][path.stem] += 1
-    checks: dict[str, str] = {}
+            binding = [] if "choice" in case else case.get("binding", case)["rules"]
+            for rule in {*case["rules"], *binding}:
+                counts = coverage.vectors if rule in binding else coverage.regressions
+                counts.setdefault(rule, Counter())[path.stem] += 1
     for path in sorted(SPECS.glob("coverage/*.toml")):
-        checks |= tomllib.loads(path.read_text())
-    groups = tomllib.loads((SPECS / "implementation.toml").read_text())
-    exclusions = {name: Exclusion(**group) for name, group in groups.items()}
-    return Coverage(list(read_sections()), dict(vectors), checks, exclusions)
+        coverage.checks.update(tomllib.loads(path.read_text()))
+    return coverage

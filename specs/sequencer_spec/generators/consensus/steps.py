@@ -39,6 +39,7 @@ are appended to the message.
 {submit}: a client submits these admissible items in one request.
 {restart}: the validator crashes and starts from its disk. Cases do so only if all it holds must be durable by then.
 During a step with {holders, header}, each of these peers answers a request for that BlockHeader at once.
+A BlockHeaders message stands for the response of whichever peer the validator has asked for those headers.
 
 The output is {start, steps}, with one result for the startup and one per step. A result always has the validator's
 `view` and `finalized_view`. Its other fields are omitted if they are empty or false.
@@ -84,8 +85,8 @@ If `observe` has "evidence":
 """
 
 FETCH_DESCRIPTION = """
-These cases assume that a disconnected peer keeps its turn in a fetch (L6), and they list the request to it as sent.
-A validator that skips or replaces such a peer can fail them and still conform.
+The regression cases assume that a disconnected peer keeps its turn in a fetch (L6), and they list the request to it as
+sent.
 """
 
 CERTIFICATE_NAMES = {

@@ -47,6 +47,8 @@ class Scenario:
     def receive(self, peers: int | Sequence[int], message: Any, **options: Any) -> Self:
         text = abbreviate(write_message(message))
         senders = [peers] if isinstance(peers, int) else list(peers)
+        if len(senders) == 1 and self._run.take_request(senders[0], message):
+            options["on_request"] = True
         return self.step(comment=type(message).__name__, message=text, **{"from": senders}, **options)
 
     def hello(self, peer: int | Sequence[int], **changes: Any) -> Self:

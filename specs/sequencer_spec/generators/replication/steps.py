@@ -50,6 +50,9 @@ DESCRIPTION = """
     - {from, message}: each of the peers in the list `from` sends the encoded [number, body]. In its hex digits,
     <N> stands for N zero bytes. With `at_once`, all arrive before the node's store responds. With `if_requested`, only
     those peers send it that the node has asked for the changes from that epoch on since the last result.
+    With `on_request`, the message is a SyncResponse or EpochChanges that answers the node's open request of that kind,
+    whatever number it asks for. Time first passes until there is such a request, for at most 10 s. If it went to
+    another peer than the one in `from`, that peer sends the message, and the two swap their ids in this `banned`.
     - {wait}: this many milliseconds pass, and timers fire when they are due.
     - {connect} or {disconnect}: a new connection to this peer replaces the old one, or the connection ends.
     - {finalize}: consensus finalizes these encoded FinalizedBlocks. Their owners push the batches, and a peer sends the
@@ -89,7 +92,8 @@ DESCRIPTION = """
     the number of its finalizations, and sync_response with the numbers of its batches and of its epoch changes.
     The following fields appear only if `observe` names them. HASH is the first 8 bytes of SHA-256, in hex.
     - `lane`: "KIND HASH" for each item in the node's batches that it has sent for the first time, sorted. A certificate
-    has the first votes that reached its threshold, and an accusation the first evidence.
+    has the first votes that reached its threshold, and an accusation the first evidence. A node that batches
+    less often than every `batch_interval_ms` reports an item as soon as it is queued for the next batch.
     - `batched`: how many items of the latest {submit} are in the batches that the node has sent in its epoch.
     - `gossiped`: the number of items that the node has published since the case began. Only cases in which it must
     publish none observe this.
@@ -170,6 +174,7 @@ class Run:
         genesis, self._settings = _decode(given["genesis"], Genesis), _read_settings(given)
         settings = replace(self._settings, secret_key=b"") if given.get("late_keys") else self._settings
         self.node = Node(genesis, settings, genesis.time_ms + given["start_ms"])
+        self._asked: dict[type, set[int]] = {}
         self._requests, self._submitted = 0, list[bytes]()
         self._observed, self._reported_items, self._reported_evidence = given["observe"], 0, 0
         for peer in sorted(set(range(genesis.committee.size)) - {given.get("validator"), *given.get("offline", ())}):
@@ -201,6 +206,13 @@ class Run:
         node.deferred = node.deferred if step.get("merge") else None
         events.wait(node, step.get("wait", 0))
         return None if step.get("merge") else result | self._report(step.get("observe", self._observed))
+
+    def take_request(self, peer: int, response: object) -> bool:
+        """Return whether a response answers a request from an earlier result, which then counts as answered."""
+        asked = self._asked.get(type(response), set())
+        is_open = peer in asked
+        asked.discard(peer)
+        return is_open
 
     def _apply_local_events(self, step: Json) -> None:
         node = self.node
@@ -244,6 +256,10 @@ class Run:
     def _report(self, observed: list[str]) -> Json:
         node, sent, needed = self.node, dict[str, set[int]](), self.node.state_sync.needed_state
         for peer, message in node.sent:
+            if isinstance(message, messages.SyncRequest):
+                self._asked[messages.SyncResponse] = {peer}
+            elif isinstance(message, messages.GetEpochChanges):
+                self._asked.setdefault(messages.EpochChanges, set()).add(peer)
             if (fields := _describe(message))[0] in observed:
                 fields += _list_details(message) * ("details" in observed)
                 sent.setdefault(" ".join(map(str, fields)), set()).add(peer)

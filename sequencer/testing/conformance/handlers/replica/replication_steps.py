@@ -56,6 +56,7 @@ from sequencer.testing.conformance.handlers.replica.validator_steps import (
 from sequencer.testing.conformance.vectors import Json, from_hex
 from sequencer.testing.simulation.runtime.store import DurableIndex, SimulatedStore
 
+_MAX_REQUEST_WAIT_MS = 10_000
 _VOTES_STREAM = tuple(kind for _, kind, stream in messages.MESSAGE_TYPES if stream is messages.Stream.VOTES)
 
 
@@ -86,6 +87,9 @@ class _Driver(ReplicaDriver):
         self._peers: set[int] = set()
         self._sent: list[tuple[int, messages.PeerMessage]] = []
         self._banned: set[int] = set()
+        self._asked: defaultdict[type, set[int]] = defaultdict(set)
+        """The peers that have an open request, by the type of the response."""
+        self._swapped_ids: dict[int, int] = {}
         self._evidence: list[str] = []
         self._published: set[str] = set()
         self._own_batches: set[Digest] = set()
@@ -168,6 +172,8 @@ class _Driver(ReplicaDriver):
         message, peers = read_message(_expand(step["message"])), step["from"]
         if "if_requested" in step:
             peers = [peer for peer in peers if (peer, messages.GetEpochChanges(step["if_requested"])) in self._sent]
+        elif step.get("on_request"):
+            peers = self._await_request(type(message), peers[0])
         effects: list[out.Effect] = []
         for peer in peers:
             effects += self._replica.handle(events.MessageReceived(peer, message), self._now)
@@ -176,6 +182,25 @@ class _Driver(ReplicaDriver):
                 effects.clear()
         self._peaks |= Counter(store_requests_open=sum(isinstance(each, out.LoadForPeer) for each in effects))
         self._perform(effects)
+
+    def _await_request(self, response: type, named: int) -> list[int]:
+        """Return a peer that has been asked for this type of response, or none if the node asks nobody in time."""
+        deadline_ms = self._time_ms + _MAX_REQUEST_WAIT_MS
+        while not self._asked[response]:
+            if self._time_ms >= deadline_ms:
+                return []
+            self._advance(self._time_ms + 1)
+        peer = named if named in self._asked[response] else min(self._asked[response])
+        self._asked[response].remove(peer)
+        self._swapped_ids = {peer: named, named: peer}
+        return [peer]
+
+    def _record_sent(self, peer: int, message: messages.PeerMessage) -> None:
+        self._sent.append((peer, message))
+        if isinstance(message, messages.SyncRequest):
+            self._asked[messages.SyncResponse] = {peer}
+        elif isinstance(message, messages.GetEpochChanges):
+            self._asked[messages.EpochChanges].add(peer)
 
     def _apply_local_events(self, step: Json) -> None:
         for block in step.get("l1", ()):
@@ -256,9 +281,10 @@ class _Driver(ReplicaDriver):
         """Perform an effect's output to the network."""
         match effect:
             case out.Send(peer, message) if peer in self._peers:
-                self._sent.append((peer, message))
+                self._record_sent(peer, message)
             case out.Broadcast(message):
-                self._sent += [(peer, message) for peer in self._peers]
+                for peer in self._peers:
+                    self._record_sent(peer, message)
             case out.PublishExecutorVotes(votes):
                 self._published.update(map(_describe_entry, votes))
             case out.PublishItems(items) if self._replica.config.executor is not None:
@@ -379,12 +405,13 @@ class _Driver(ReplicaDriver):
         }
         optional = {
             "alarm": replica.get_alarm() is not None,
-            "banned": sorted(self._banned),
+            "banned": sorted(self._swapped_ids.get(peer, peer) for peer in self._banned),
             "evidence": self._evidence,
             "published": sorted(each for each in self._published if each.split()[0] in observed),
             "needs_state": self._needed_state,
         }
         self._sent, self._banned, self._evidence, self._published = [], set(), [], set()
+        self._swapped_ids = {}
         return {
             "height": replica.engine.height,
             "commitment": to_hex(replica.engine.commitment.digest),

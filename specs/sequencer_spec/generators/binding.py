@@ -1,0 +1,257 @@
+"""Decide how much of each case binds every implementation.
+
+Most handlers compute a value on which all nodes must agree, so their whole output binds. The handlers of steps record
+what one node does, and the documents leave some of that to its choice. Such a case is treated in one of two ways:
+
+* If the choice shows only in some outputs, the case's `binding` says which outputs to ignore.
+* If the steps themselves rely on the choice, the case is a *regression case*, and its `choice` names the reason.
+
+The decision follows from the rules, steps and outputs of a case, so a new case needs no label. The permitted variants
+in `tests/conformance/variants.py` check the result.
+"""
+
+from __future__ import annotations
+
+import json
+from collections import defaultdict
+from collections.abc import Iterator
+from functools import cache
+
+from sequencer_spec.encoding import decode
+from sequencer_spec.generators.case import Case, Json, from_hex
+from sequencer_spec.generators.consensus.steps import write_message
+from sequencer_spec.generators.coverage import Coverage, read_exclusions
+from sequencer_spec.generators.replication.scenario import NO_OFFER
+from sequencer_spec.generators.requirements import read_sections
+from sequencer_spec.peer_messages import MESSAGES, Batches, EpochChanges, SnapshotOffer, SyncResponse
+from sequencer_spec.types.attestation import ExecutorVote
+from sequencer_spec.types.genesis import Genesis
+
+MEMPOOL = "which transactions a node admits, and when it batches them"
+REQUESTS = "what a node requests, when and from whom"
+SNAPSHOTS = "whether and how a node downloads a snapshot"
+PROPOSALS = "the pace, tips and lagging flag of a leader"
+RESOURCES = "what a node keeps in memory or verifies"
+OPERATION = "the storage, settings and plug-ins of a node"
+SIGNERS = "which votes a validator puts into a certificate"
+UNSPECIFIED = "behaviour that no MUST determines"
+
+_CHOICES_BY_HANDLER = {
+    "batch_creation": MEMPOOL,
+    "lane_penalties": PROPOSALS,
+    "next_committee": UNSPECIFIED,
+    "pvss_encryption": UNSPECIFIED,
+}
+CHOICES_BY_NAME = {
+    "Votes that precede execution count": RESOURCES,
+    "Votes that arrive before their bundle count": RESOURCES,
+    "A member releases its shares although those of others suffice": RESOURCES,
+    "After invalid shares, a peer's others count only for later blocks": RESOURCES,
+    "A lane is no longer overdue once a HAVE that supported its next batch is forgotten": RESOURCES,
+    "An interval with traffic both ways needs no ping": UNSPECIFIED,
+}
+"""The cases whose reliance on a choice cannot be seen from their form."""
+
+_DEFINITIONS = {"T2": "V11.1", "T3": "V11.1", "T5": "V11.1", "T6": "T1.1", "P4": "P4.1"}
+"""The requirement that a case tests if it cites one of these sections, which define the requirement's terms."""
+
+_REQUIRED_BY = {
+    "banned": "B4.5 C1.2 C2.2 E5.3 E6.1 E6.6 H7.9 H10.5 R2.5 messages#evidencemessage.2",
+    "block_headers": "E4.6",
+    "certificate": "E4.5 F1.1 F4.1 F6.1",
+    "changes": "E6.6 E13.1",
+    "commitment_certificate": "E5.2",
+    "hello": "E6.2 E6.3 E6.8 F5.1 U1.1",
+    "lane": "A13.9 A14.8 A14.9 A14.10 A14.11 A14.12 A14.13 A14.15",
+    "pings": "p2p#keepalive-and-closing.1",
+}
+"""Outputs that bind only in a case that cites one of these requirements."""
+
+_FORBIDDEN_BY = {
+    "assertion": "W10.4",
+    "evidence": "I9.4 messages#evidencemessage.1",
+    "get_batches": "L6.1 L6.2 L6.6",
+    "get_snapshot_chunk": "R2.6",
+    "sync_request": "E13.2 E13.4",
+}
+"""Outputs that a node is free to omit. A case tests one of these requirements only if it expects no such output."""
+
+_FREE = {
+    "answers": "I14.2",
+    "asked": "I12.1 I12.2",
+    "batch": "L1 L2 L2b",
+    "batches": "I14.1",
+    "chunks": "",
+    "epoch_changes": "",
+    "fetch": "",
+    "get_certificates": "",
+    "get_epoch_changes": "E6.4 E6.5",
+    "get_snapshot": "H10.6 p2p#requesting-blocks.1",
+    "get_state_nodes": "",
+    "have": "L4",
+    "signed_digest": "",
+    "sync_response": "H10.3 H10.4",
+    "upload": "W13",
+}
+"""Outputs whose time, size or recipient is a choice, with the rules that the cases observe only through them."""
+
+_UNOBSERVED = "B4.1 B4.3 H10.2 I14.3 K3.6 R2.8 messages#hello.2 p2p#requesting-blocks.2"
+"""Further requirements that the cases observe only through a message, a ban or a delay of this node's choosing."""
+
+_SNAPSHOT_CHECKS = {"E6.11", "E13.3", "R2.6", "R2.7", "R2.11", "messages#snapshotmanifest.1"}
+"""These forbid the installation of a snapshot, which binds a node however it would download one."""
+
+
+def classify(handler: str, case: Case, expected: Json) -> dict[str, Json]:
+    """Return the member `choice` or `binding` of a case in its vector file, or nothing if the whole output binds."""
+    cited = case.rules.split()
+    if choice := _CHOICES_BY_HANDLER.get(handler) or CHOICES_BY_NAME.get(case.name):
+        return {"choice": choice}
+    if _read_local_ids().issuperset(cited):
+        return {"choice": OPERATION}
+    if not handler.endswith("_steps") and handler != "finalized_chain":
+        return {}
+    transcript = _Transcript(case, expected)
+    if "I11.1" in cited:  # A node may hold less than a bound allows, so only the bound itself can be compared.
+        if "exceeded" not in transcript.outputs and "bounds" not in transcript.observed:
+            return {"choice": RESOURCES}
+        return {"binding": {"rules": ["I11.1"], "only": ["exceeded"]}}
+    rules = _list_tested_requirements(cited, transcript)
+    if choice := next(_list_choices(transcript, set(cited)), None if rules else UNSPECIFIED):
+        return {"choice": choice}
+    ignored = _list_ignored(transcript, set(rules))
+    at_least = {"certificate", "commitment_certificate"}  # Any peer may send a certificate (G4).
+    if "A13.8" in rules:
+        at_least.add("roots")  # Nothing forbids roots while the chain is idle.
+    at_least &= transcript.possible_outputs.difference(ignored)
+    binding = {"rules": rules, "ignored": ignored, "at_least": sorted(at_least)}
+    return {"binding": {name: value for name, value in binding.items() if value}}
+
+
+class _Transcript:
+    """The steps of a case, and the outputs that the specification's node gives for them."""
+
+    def __init__(self, case: Case, expected: Json) -> None:
+        self.input = case.input
+        self.steps: list[Json] = case.input["steps"]
+        self.observed = {name for part in (case.input, *self.steps) for name in part.get("observe", ())}
+        if isinstance(expected, dict):
+            expected = [expected.get("start", {}), *expected.get("steps", [expected])]
+        self.results = [result for result in expected if isinstance(result, dict)]
+        self.messages = [
+            message for result in self.results for field in ("sent", "published") for message in result.get(field, ())
+        ]
+        self.outputs = {name for result in self.results for name in result} | set(map(_get_type, self.messages))
+        """The names of the fields and the types of the messages in the results."""
+
+    @property
+    def possible_outputs(self) -> set[str]:
+        """The outputs, and those that another node could have in this case."""
+        groups = {
+            "consensus": ("block_headers", "certificate", "get_certificates", "hello"),
+            "lanes": ("batch", "batches", "get_batches", "have"),
+            "evidence": ("signed_digest",),
+            "fetches": ("fetch",),
+            "sync": ("sync_request",),
+        }
+        grouped = {name for group in self.observed for name in groups.get(group, ())}
+        return self.outputs | self.observed | grouped | {"banned", "evidence"}
+
+    def list_sent(self, kind: str) -> list[Json]:
+        """Return the expected messages of one type."""
+        return [message for message in self.messages if _get_type(message) == kind]
+
+
+def _get_type(message: Json) -> str:
+    return str(message["type"] if isinstance(message, dict) else message.split()[0])
+
+
+def _list_tested_requirements(cited: list[str], transcript: _Transcript) -> list[str]:
+    """Return the cited requirements of the protocol that the binding outputs of a case test."""
+    untested = {*_UNOBSERVED.split(), *" ".join(_FREE.values()).split(), *_read_local_ids()}
+    for output, rules in _FORBIDDEN_BY.items():
+        if output in transcript.outputs or output not in transcript.possible_outputs:
+            untested.update(rules.split())
+    if "certificate" not in transcript.outputs:
+        untested.update(("F1.1", "F4.1", "F6.1"))
+    if "bounds" not in transcript.observed:
+        untested.add("I14.4")
+    if "sync_response" in transcript.outputs:
+        untested.update(("E6.9", "E6.10"))
+    if "lane" in transcript.outputs:
+        untested.add("B7.2")
+    requirements = dict.fromkeys(_DEFINITIONS.get(rule, rule) for rule in cited)
+    return [rule for rule in requirements if "." in rule and untested.isdisjoint((rule, rule.partition(".")[0]))]
+
+
+def _list_ignored(transcript: _Transcript, rules: set[str]) -> list[str]:
+    """Return the outputs that none of the tested requirements determines."""
+    conditional = _REQUIRED_BY | _FORBIDDEN_BY
+    ignored = {*_FREE, *(output for output, ids in conditional.items() if rules.isdisjoint(ids.split()))}
+    if any(vote.get("is_resend") for vote in transcript.list_sent("finalize")):
+        ignored.add("finalize")  # Resending a finalize vote is optional (V12).
+    ignored &= transcript.possible_outputs
+    if "proposal" in transcript.outputs:
+        ignored.update(("digest", "signature"))  # Both cover the lagging flag, which a leader is free to set (V9).
+    return sorted(ignored)
+
+
+def _list_choices(transcript: _Transcript, cited: set[str]) -> Iterator[str]:
+    """Yield the choices without which the steps of a case would not lead to its results."""
+    given = transcript.input
+    if "late_keys" in given or "observer" in given:
+        yield OPERATION
+    for step in transcript.steps:
+        if "submit" in step or "gossip" in step:
+            yield MEMPOOL
+        if "client" in step or isinstance(step.get("restart"), str):
+            yield OPERATION
+        if "flood" in step:
+            yield RESOURCES
+        if "holders" in step and "C4.3" not in cited:
+            yield REQUESTS
+        if "connect" in step and "E2.1" in cited:
+            yield UNSPECIFIED  # Nothing obliges a validator to repeat its commitment votes.
+        if "message" in step:
+            yield from _list_choices_of_response(step, transcript, cited)
+    for proposal in transcript.list_sent("proposal"):
+        header = proposal["header"]
+        if any(header["positions"]) or header["digest"].removeprefix("0x") in json.dumps(given):
+            yield PROPOSALS
+    if "L8" in cited:
+        yield PROPOSALS
+    if "lane" in transcript.outputs and _has_spare_votes(transcript):
+        yield SIGNERS
+
+
+def _list_choices_of_response(step: Json, transcript: _Transcript, cited: set[str]) -> Iterator[str]:
+    """Yield a choice if the step delivers a response that another node need not have requested."""
+    number = from_hex(step["message"][:6])[1]  # The number follows the one-byte header of [number, body].
+    kind = next((types[number] for types in MESSAGES.values() if number in types), None)
+    if kind is Batches or (kind in (SyncResponse, EpochChanges) and not step.get("on_request")):
+        yield REQUESTS
+    if kind is SyncResponse and "validator" in transcript.input and "H10.5" not in cited:
+        yield REQUESTS  # A validator can also catch up by fetching headers and batches.
+    if kind is SnapshotOffer and step["message"] != write_message(NO_OFFER):
+        is_installed = any(result["height"] for result in transcript.results)
+        if is_installed or cited.isdisjoint(_SNAPSHOT_CHECKS):
+            yield SNAPSHOTS
+
+
+def _has_spare_votes(transcript: _Transcript) -> bool:
+    """Return whether more executors vote for one attestation than its certificate needs."""
+    genesis = decode(from_hex(transcript.input["genesis"]), Genesis)
+    thresholds = {rollup.id: rollup.executor_threshold for rollup in genesis.rollups}
+    seats = defaultdict(set)
+    for step in transcript.steps:
+        for text in step.get("votes", ()):
+            vote = decode(from_hex(text), ExecutorVote)
+            seats[vote.attestation].add(vote.executor)
+    return any(0 < thresholds.get(signed.rollup, 0) < len(signers) for signed, signers in seats.items())
+
+
+@cache
+def _read_local_ids() -> set[str]:
+    """Return the ids of the sections and requirements that bind only this node."""
+    coverage = Coverage(list(read_sections()), read_exclusions())
+    return {rule for group in coverage.exclusions.values() for rule in (*group.ids, *coverage.list_excluded(group))}

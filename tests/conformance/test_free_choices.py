@@ -1,0 +1,104 @@
+"""The default run accepts every permitted choice, and still rejects a broken requirement."""
+
+from __future__ import annotations
+
+from functools import cache
+
+import pytest
+
+from sequencer.cli.main import main
+from sequencer.testing.conformance.binding import select_binding
+from sequencer.testing.conformance.comparison import find_difference
+from sequencer.testing.conformance.results import bind_files, call_node_handler, run_check
+from sequencer.testing.conformance.vectors import Binding, Json, read_vectors
+from sequencer_spec.generators.binding import CHOICES_BY_NAME
+from tests.conformance.variants import VARIANTS
+from tests.support.tools import needs_engine
+
+read_files = cache(read_vectors)
+
+
+def find_failure(*handlers: str, is_regression: bool = False) -> str | None:
+    files = [file for file in read_files() if file.handler in handlers]
+    assert len(files) == len(handlers)
+    results = map(run_check, bind_files(files, call_node_handler, is_regression=is_regression))
+    return next((str(result) for result in results if result.status != "passed"), None)
+
+
+def test_follower_that_starts_with_another_peer_fails_only_with_regression(monkeypatch: pytest.MonkeyPatch) -> None:
+    VARIANTS["starts with the third peer"].apply(monkeypatch)
+    command = ["conformance", "--handler", "sync_steps"]
+    assert main(command) == 0
+    assert main([*command, "--regression", "--rule", "R2.1"]) == 1
+
+
+@needs_engine
+@pytest.mark.slow
+@pytest.mark.parametrize("name", VARIANTS)
+def test_variant_changes_the_exact_outputs_but_no_binding_one(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    variant = VARIANTS[name]
+    variant.apply(monkeypatch)
+    assert find_failure(variant.handler, is_regression=True) is not None
+    assert find_failure(variant.handler) is None
+
+
+@needs_engine
+@pytest.mark.slow
+@pytest.mark.timeout(300)
+def test_node_with_all_variants_passes_the_default_run(monkeypatch: pytest.MonkeyPatch) -> None:
+    for variant in VARIANTS.values():
+        variant.apply(monkeypatch)
+    assert main(["conformance"]) == 0
+
+
+@pytest.mark.parametrize(
+    ("handler", "name", "value"),
+    [
+        ("timer_steps", "ordering.consensus.timeouts.MAX_GROWTH_VIEWS", 1),
+        ("vote_steps", "ordering.consensus.rollback.MAX_RESUME_AGE_MS", 10**9),
+        ("sync_steps", "replica.sync.peer_rotation.PeerRotation.choose", lambda *_, **__: None),
+        ("member_steps", "replica.certification.share_exchange.MAX_RESENT_MESSAGES", 4),
+        ("relay_steps", "replica.relays.ranked_inclusion.HEIGHTS_PER_RANK", 3),
+        ("executor_steps", "replica.attestation.attester.REPUBLISH_HEIGHTS", 5),
+    ],
+)
+def test_node_that_breaks_a_requirement_fails_the_default_run(
+    handler: str, name: str, value: object, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(f"sequencer.{name}", value)
+    assert find_failure(handler) is not None
+
+
+VOTE = {"type": "notarize", "to": "all", "view": 1, "durable": ["record"]}
+CERTIFICATE = {"type": "certificate", "to": 2, "view": 1}
+SENT = {"sent": [CERTIFICATE, VOTE]}
+BAN = {"banned": [3]}
+
+
+@pytest.mark.parametrize(
+    ("actual", "is_accepted"),
+    [
+        ([{"sent": [VOTE, {"type": "have"}, CERTIFICATE]}, BAN], True),
+        ([SENT, BAN | {"sent": [VOTE | {"is_resend": True}, CERTIFICATE | {"view": 2}]}], True),
+        ([SENT | BAN, {}], True),
+        ([SENT, {}], False),
+        ([SENT | {"banned": [2]}, BAN], False),
+        ([{"sent": [VOTE]}, BAN], False),
+        ([{"sent": [CERTIFICATE, VOTE | {"durable": []}]}, BAN], False),
+        ([SENT, BAN | {"sent": [VOTE | {"view": 2}]}], False),
+        ([SENT], False),
+        (None, False),
+    ],
+)
+def test_partial_comparison_accepts_only_permitted_differences(actual: Json, is_accepted: bool) -> None:
+    binding = Binding(("V1.1",), ignored=frozenset({"have"}), at_least=frozenset({"certificate"}))
+    assert (find_difference(*select_binding(binding, [SENT, BAN], actual)) is None) == is_accepted
+
+
+def test_filter_that_selects_only_regression_cases_names_the_option(capsys: pytest.CaptureFixture[str]) -> None:
+    assert main(["conformance", "--handler", "lane_penalties"]) == 2
+    assert "--regression" in capsys.readouterr().err
+
+
+def test_cases_that_are_classified_by_name_exist() -> None:
+    assert CHOICES_BY_NAME.keys() <= {case.name for file in read_files() for case in file.cases}

@@ -1,0 +1,140 @@
+"""Variants of this node that make other choices where the specification permits them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any
+
+import pytest
+
+from sequencer.ordering.consensus import leader
+from sequencer.ordering.lanes.lanes import Lanes
+from sequencer.protocol.chain.block import FLAG_LAGGING, compute_flags
+from sequencer.protocol.chain.vote import Certificate
+from sequencer.protocol.host.effects import Broadcast, Effect
+from sequencer.protocol.host.events import Event, MessageReceived
+from sequencer.protocol.primitives import Instant
+from sequencer.replica.pacing import Pacer
+from sequencer.replica.replica import Replica
+from sequencer.replica.sync.peer_rotation import PeerRotation
+
+Patch = Callable[[pytest.MonkeyPatch], None]
+
+
+@dataclass(frozen=True)
+class Variant:
+    """One permitted change to the node."""
+
+    handler: str
+    """A handler whose exact outputs show the change."""
+    apply: Patch
+
+
+def set_constants(package: str, values: dict[str, int]) -> Patch:
+    def apply(patch: pytest.MonkeyPatch) -> None:
+        for name, value in values.items():
+            patch.setattr(f"sequencer.{package}.{name}", value)
+
+    return apply
+
+
+def change_initial(kind: Any, attribute: str, change: Callable[[int], int]) -> Patch:
+    """Change the value that an attribute of a class's instances starts with."""
+    initialize = kind.__init__
+
+    def initialize_and_change(self: object, *arguments: Any) -> None:
+        initialize(self, *arguments)
+        setattr(self, attribute, change(getattr(self, attribute)))
+
+    return lambda patch: patch.setattr(kind, "__init__", initialize_and_change)
+
+
+def set_lagging_flag(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(leader, "compute_flags", lambda *arguments: compute_flags(*arguments) | FLAG_LAGGING)
+
+
+def propose_only_supported_tips(patch: pytest.MonkeyPatch) -> None:
+    get_cut = Lanes.get_proposable_cut
+    patch.setattr(Lanes, "get_proposable_cut", lambda self, cut, limits, _: get_cut(self, cut, limits, False))
+
+
+def relay_certificates(patch: pytest.MonkeyPatch) -> None:
+    handle = Replica.handle
+
+    def handle_and_relay(self: Replica, event: Event, now: Instant) -> tuple[Effect, ...]:
+        if not isinstance(event, MessageReceived) or not isinstance(event.message, Certificate):
+            return handle(self, event, now)
+        view = self.get_statistics().view
+        effects = handle(self, event, now)
+        return (*effects, Broadcast(event.message)) if self.get_statistics().view > view else effects
+
+    patch.setattr(Replica, "handle", handle_and_relay)
+
+
+VARIANTS = {
+    "starts with the third peer": Variant("sync_steps", change_initial(PeerRotation, "_last_peer", lambda _: 1)),
+    "requests eight tree nodes": Variant(
+        "sync_steps", set_constants("replica.sync", {"tree_download.MAX_STATE_NODES": 8})
+    ),
+    "requests less often": Variant(
+        "sync_steps",
+        set_constants(
+            "replica.sync",
+            {
+                "peer_rotation.MIN_REQUEST_INTERVAL_MS": 120,
+                "epoch_sync.POLL_INTERVAL_MS": 250,
+                "epoch_sync.RESPONSE_TIMEOUT_MS": 900,
+                "block_sync.MIN_BEHIND_HEIGHTS": 12,
+            },
+        ),
+    ),
+    "waits longer for snapshots": Variant(
+        "sync_steps",
+        set_constants(
+            "replica.sync",
+            {
+                "state_sync.OFFER_TIMEOUT_MS": 3_000,
+                "state_sync.CONNECT_WAIT_MS": 1_500,
+                "snapshot_download.CHUNK_TIMEOUT_MS": 3_000,
+                "snapshot_download.MAX_OPEN_REQUESTS": 2,
+            },
+        ),
+    ),
+    "halves its pace": Variant("proposal_steps", change_initial(Pacer, "max_pace_ms", lambda pace_ms: pace_ms // 2)),
+    "sets the lagging flag": Variant("proposal_steps", set_lagging_flag),
+    "proposes only supported tips": Variant("proposal_steps", propose_only_supported_tips),
+    "relays certificates": Variant("certificate_steps", relay_certificates),
+    "fetches from one peer": Variant(
+        "fetch_steps",
+        set_constants(
+            "ordering", {"lanes.batch_fetcher.PEERS_PER_ATTEMPT": 1, "consensus.header_fetcher.PEERS_PER_ATTEMPT": 1}
+        ),
+    ),
+    "announces later": Variant("lane_steps", set_constants("ordering.lanes", {"have_schedule.LINGER_DIVISOR": 4})),
+    "penalizes for longer": Variant(
+        "lane_penalties", set_constants("ordering.lanes", {"reputation.MIN_PENALTY_BLOCKS": 128})
+    ),
+    "has a small mempool": Variant(
+        "submission_steps", set_constants("ordering.mempool", {"queues.MAX_SUCCESSORS": 1, "queues.MAX_ENTRIES": 2})
+    ),
+    "keeps no early shares": Variant(
+        "flood_steps", set_constants("replica.certification", {"share_exchange.MAX_EARLY_MESSAGES": 0})
+    ),
+    "shares less evidence": Variant(
+        "member_steps",
+        set_constants(
+            "replica.certification",
+            {
+                "evidence_pool.MAX_REPORTS_PER_WINDOW": 1,
+                "evidence_pool.MAX_EVIDENCE_PER_KIND": 2,
+                "evidence_pool.MAX_RELAYED_EVIDENCE_BYTES": 0,
+            },
+        ),
+    ),
+    "bids higher for challenges": Variant(
+        "executor_steps",
+        set_constants("replica.attestation", {"watcher.FIRST_BID_DIVISOR": 16, "watcher.RESEND_HEIGHTS": 4}),
+    ),
+    "relays ranges later": Variant("relay_steps", set_constants("replica.relays", {"inbox_relay.HEIGHTS_PER_RANK": 6})),
+}
