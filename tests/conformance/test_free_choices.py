@@ -55,10 +55,10 @@ def test_node_with_all_variants_passes_the_default_run(monkeypatch: pytest.Monke
     ("handler", "name", "value"),
     [
         ("timer_steps", "ordering.consensus.timeouts.MAX_GROWTH_VIEWS", 1),
-        ("vote_steps", "ordering.consensus.rollback.MAX_RESUME_AGE_MS", 10**9),
+        ("vote_steps", "ordering.consensus.inclusion.SUSPENSION_ROUNDS", 0),
         ("sync_steps", "replica.sync.peer_rotation.PeerRotation.choose", lambda *_, **__: None),
         ("member_steps", "replica.certification.share_exchange.MAX_RESENT_MESSAGES", 4),
-        ("relay_steps", "replica.relays.ranked_inclusion.HEIGHTS_PER_RANK", 3),
+        ("relay_steps", "replica.relays.ranked_inclusion.SEEN_HEIGHTS", 3),
         ("executor_steps", "replica.attestation.attester.REPUBLISH_HEIGHTS", 5),
     ],
 )
