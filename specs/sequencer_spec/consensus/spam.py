@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 WINDOW_HEIGHTS = 64
-RELAYED_KINDS = (2, 3, 4, 6, 10)
-"""The item kinds of executor certificates and system items."""
+RELAYED_KINDS = (2, 3, 4, 6, 8, 9, 10)
+"""The item kinds of executor certificates, system items, INBOX items and accusations."""
 EXEMPT_REASONS = ("DUPLICATE", "STALE", "RESERVE", "DECRYPTION_FULL", "GAS_FULL", "SEQUENCE_GAP")
 
 

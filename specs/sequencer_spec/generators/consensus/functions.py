@@ -143,6 +143,10 @@ def _list_throttling() -> Iterator[Case]:
             "Redundancy within the allowance does not throttle a lane",
             [effective, items(1, "DUPLICATE", 2), items(1, "STALE", 4)],
         ),
+        (
+            "A redundant range or accusation within the allowance does not throttle a lane",
+            [items(1, kind=9, lane=0), items(1, "STALE", 8), items(1, "DUPLICATE", 9)],
+        ),
         ("Redundancy beyond the allowance throttles a lane", [effective, items(3, "STALE", 2)]),
         ("A forged certificate is not exempt and throttles a lane", [effective, items(1, "BAD_SIGNATURE", 2)]),
         (
