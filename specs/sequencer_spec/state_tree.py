@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass
+from functools import lru_cache
 from hashlib import sha256
 from typing import Annotated
 
@@ -29,6 +30,7 @@ def list_preimages(state: Mapping[str, StateValue], depth: int = 0) -> list[byte
     return [Tag.STATE_NODE.value + b"".join(digests), *(node for nodes in children for node in nodes)]
 
 
+@lru_cache(1 << 14)
 def get_digit(key: str, depth: int) -> int:
     """Return the child that the key's path selects at `depth`."""
     return int(hash_tagged(Tag.STATE_KEY, key.encode()).hex()[depth], 16)

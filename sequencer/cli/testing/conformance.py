@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import secrets
 import signal
 import sys
 from contextlib import ExitStack, closing, redirect_stdout
@@ -12,12 +13,13 @@ from typing import TYPE_CHECKING, Annotated
 from typer import Exit, Option
 
 from sequencer.cli.common import CommandError, ExitCode, JsonFlag, reject_options
-from sequencer.cli.output import print_json, print_line
+from sequencer.cli.output import print_diagnostic, print_json, print_line
 
 if TYPE_CHECKING:
     from sequencer.testing.conformance.results import Check
 
 DEFAULT_TIMEOUT_SECONDS = 20
+DEFAULT_SAVE_DIRECTORY = Path("conformance-failures")
 
 
 def _interrupt(number: int, frame: FrameType | None) -> None:
@@ -50,6 +52,13 @@ def conformance(
     peer: Annotated[
         str | None, Option(metavar="COMMAND", help="Start this program as a validator, and test it as its peers.")
     ] = None,
+    random: Annotated[
+        int | None, Option(metavar="N", min=1, help="Run N random cases instead of the vectors, and shrink a failure.")
+    ] = None,
+    seed: Annotated[int | None, Option(metavar="N", min=0, help="Seed of --random (default: a new one).")] = None,
+    save: Annotated[
+        Path | None, Option(metavar="DIR", help=f"Where --random saves a failure (default {DEFAULT_SAVE_DIRECTORY}).")
+    ] = None,
     handler: Annotated[list[str] | None, Option(metavar="NAME", help="Run only this handler. Repeatable.")] = None,
     rule: Annotated[
         list[str] | None, Option(metavar="ID", help="Run only the cases of a rule, such as A8 or A8.2. Repeatable.")
@@ -77,7 +86,11 @@ def conformance(
     from sequencer.testing.conformance.vectors import DEFAULT_DIRECTORY, read_vectors
 
     if regression:
-        reject_options("cannot be used with --regression", rpc=rpc, peer=peer, serve=serve or None)
+        reject_options("cannot be used with --regression", rpc=rpc, peer=peer, random=random, serve=serve or None)
+    if random is None:
+        reject_options("requires --random", seed=seed, save=save)
+    else:
+        reject_options("cannot be used with --random", rpc=rpc, peer=peer, vectors=vectors, serve=serve or None)
     if serve:
         others = {"handler": handler, "rule": rule, "case": case, "vectors": vectors, "timeout": timeout}
         reject_options("cannot be used with --serve", command=command, rpc=rpc, peer=peer, junit=junit, **others)
@@ -89,7 +102,7 @@ def conformance(
         if command is not None or peer is not None:
             for number in (signal.SIGTERM, signal.SIGHUP):  # The user's program must not outlive the runner.
                 stack.callback(signal.signal, number, signal.signal(number, _interrupt))
-        runner = None
+        run_selected = None
         if peer is not None:
             from sequencer.testing.conformance.peer.runner import PeerRunner
             from sequencer.testing.devnet.user_node import parse_command
@@ -97,6 +110,7 @@ def conformance(
             reject_options("cannot be used with --peer", command=command, rpc=rpc, vectors=vectors)
             runner = PeerRunner(parse_command(peer, "--peer"), timeout or DEFAULT_TIMEOUT_SECONDS)
             checks = runner.checks
+            run_selected = runner.run
         elif rpc is not None:
             from sequencer.testing.conformance.rpc.checks import bind_checks
             from sequencer.testing.conformance.rpc.client import Client
@@ -110,12 +124,27 @@ def conformance(
             else:
                 process = adapter.Adapter(command, timeout or DEFAULT_TIMEOUT_SECONDS)
                 implementation = stack.enter_context(closing(process))
-            files = read_vectors(vectors or DEFAULT_DIRECTORY)
-            if not files:
-                raise CommandError(f"--vectors: {vectors or DEFAULT_DIRECTORY} has no vector files")
-            checks = results.bind_files(files, implementation, is_regression=regression)
-            exact = results.bind_files(files, implementation, is_regression=True)
-            _require_binding_cases(checks, exact, handler or [], rule or [], case or "")
+            if random is not None:
+                from sequencer.protocol import native
+                from sequencer.testing.conformance.random_runner import RandomRunner
+
+                random_runner = RandomRunner(
+                    implementation=implementation,
+                    case_count=random,
+                    seed=secrets.randbelow(10**9) if seed is None else seed,
+                    directory=save or DEFAULT_SAVE_DIRECTORY,
+                    report_progress=print_diagnostic,
+                    engine_error=native.LOAD_ERROR if command is None else None,
+                )
+                checks = random_runner.checks
+                run_selected = random_runner.run
+            else:
+                files = read_vectors(vectors or DEFAULT_DIRECTORY)
+                if not files:
+                    raise CommandError(f"--vectors: {vectors or DEFAULT_DIRECTORY} has no vector files")
+                checks = results.bind_files(files, implementation, is_regression=regression)
+                exact = results.bind_files(files, implementation, is_regression=True)
+                _require_binding_cases(checks, exact, handler or [], rule or [], case or "")
         known = dict.fromkeys(check.handler for check in checks)
         if unknown := [name for name in handler or () if name not in known]:
             raise CommandError(f"--handler: unknown name {unknown[0]!r}; choose from {', '.join(known)}")
@@ -128,7 +157,7 @@ def conformance(
             option = unused[0] if unused else f"--case {case}"
             raise CommandError(f"{option}: no case matches this and the other filters; remove one of them")
         junit_file = None if junit is None else stack.enter_context(junit.open("wb"))
-        outcomes = runner.run(selected) if runner else [results.run_check(check) for check in selected]
+        outcomes = run_selected(selected) if run_selected else [results.run_check(check) for check in selected]
         if junit_file is not None:
             junit_file.write(report.format_junit(outcomes))
     if as_json:

@@ -30,7 +30,8 @@ def _get_l1_key(name: str) -> bytes:
     return get_seed(f"l1-{name}")
 
 
-def _make_validator(number: int, power: int = 1) -> Validator:
+def make_validator(number: int, power: int = 1) -> Validator:
+    """Return the validator with this number, whose keys `Network` can sign with."""
     name = f"v{number}"
     return Validator(name, get_key(name), power, number, fill(number), get_address(_get_l1_key(name)))
 
@@ -55,11 +56,11 @@ class Network:
             self.genesis = samples.make_continuation(self.genesis, first_epoch, 10 * first_epoch + 2)
         first = self.genesis.committee.validators
         later = (
-            _make_validator(4, 3),
-            _make_validator(5),
+            make_validator(4, 3),
+            make_validator(5),
             first[len(first) // 2],
-            _make_validator(6),
-            _make_validator(7),
+            make_validator(6),
+            make_validator(7),
         )
         self.committees = {
             epoch: make_committee(self.genesis.hash, epoch, each)
@@ -234,7 +235,7 @@ def _list_derived_changes() -> list[Case]:
         change = single.end(1, (0,), next_validators_hash=following.digest)
         return single.give(single.end(0, (0,)), replace(change, next_validators=validators))
 
-    members, constraints = tuple(map(_make_validator, range(3))), Constraints()
+    members, constraints = tuple(map(make_validator, range(3))), Constraints()
     constraints.add("A next validator", "objects#validator", members[0])
     valid += [(subject, rules, elect(each)) for subject, rules, each in constraints.valid]
     invalid += [(subject, rules, elect(each)) for subject, rules, each in constraints.invalid]

@@ -89,7 +89,7 @@ HANDLERS = [
     ),
     Handler(
         "execution_validity",
-        f"Validity rollups.\n{_FORMAT}{EXECUTOR_DESCRIPTION}{validity.PROOF_DESCRIPTION}",
+        f"Validity rollups.\n{_FORMAT}{UPGRADE_DESCRIPTION}{EXECUTOR_DESCRIPTION}{validity.PROOF_DESCRIPTION}",
         run_blocks,
         validity.VALIDITY.list_cases,
     ),
@@ -123,7 +123,8 @@ HANDLERS = [
     ),
     Handler(
         "execution_upgrades",
-        f"The first blocks of continuations.\n{_FORMAT}{UPGRADE_DESCRIPTION}{EXECUTOR_DESCRIPTION}",
+        f"The first blocks of continuations.\n{_FORMAT}{UPGRADE_DESCRIPTION}{EXECUTOR_DESCRIPTION}"
+        f"{SHARES_DESCRIPTION}{CODE_DESCRIPTION}",
         run_blocks,
         upgrades.UPGRADES.list_cases,
     ),

@@ -109,6 +109,11 @@ class Chain:
         interval_ms: int = BLOCK_INTERVAL_MS,
     ) -> list[ItemResult]:
         """Execute the next block, or raise `InvalidError` if it lacks decryption shares or an upstream's value."""
+        self.begin(skipped_views, is_lagging, interval_ms)
+        return self.finish(self.apply(items, get_shares))
+
+    def begin(self, skipped_views: int, is_lagging: bool, interval_ms: int) -> None:
+        """Make the next header and begin its block."""
         parent, height, epochs = self.header, self.header.height + 1, self.state.epochs
         if parent.is_closing:
             parent = make_base_header(parent, epochs.committees[epochs.current].size)
@@ -122,14 +127,20 @@ class Chain:
             flags=compute_flags(parent, parent.time_ms + interval_ms, epochs.closing_time_ms)
             | FLAG_LAGGING * is_lagging,
         )
-        checked = [(item, check_item(item, self.state.genesis)) for item in items]
         header = self.header
         begin_block(
             self.state, BlockPosition(height, header.time_ms, header.is_closing, header.view, parent.view, is_lagging)
         )
+
+    def apply(self, items: list[bytes], get_shares: ShareSource) -> list[ItemResult]:
+        """Apply the items of the block that has begun."""
+        checked = [(item, check_item(item, self.state.genesis)) for item in items]
         decryption = admit_encrypted_bundles(self.state, checked)
-        results = apply_items(self.state, checked, decryption, get_shares(decryption))
-        results += end_block(self.state)
+        return apply_items(self.state, checked, decryption, get_shares(decryption))
+
+    def finish(self, item_results: list[ItemResult]) -> list[ItemResult]:
+        """End the block, and return the results of its items followed by those of its deliveries."""
+        results = item_results + end_block(self.state)
         self.commitment = compute_commitment(self.state, self.header, self.commitment.digest)
         if self.executor is not None:
             admitted = [self.state.items[result.index][1] for result in results if result.status is Status.COMMIT]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Any
@@ -58,12 +59,14 @@ def run(s: Scenario, payer: bytes, name: str, *arguments: Argument, fails: str =
     )
 
 
-def register(s: Scenario, account: bytes, name: str, key: str, l1: str = "", hosts: str = "abc") -> Registration:
-    """Return a registration of the keys with these names. Each letter of `hosts` names one."""
+def register(
+    genesis: Genesis, account: bytes, name: str, key: str, l1: str = "", hosts: Sequence[str] = "abc"
+) -> Registration:
+    """Return a registration of the keys with these names. Each element of `hosts` names one."""
     l1_key, encryption_key = get_seed(l1 or key), get_seed(f"{l1 or key} encryption")
     host_keys: Any = tuple(map(get_key, hosts))
     keys = (get_key(key), get_address(l1_key), PrivateKey(encryption_key).public_key.to_compressed_bytes())
-    messages = list_possession_bytes(s.genesis.network_id, account, (*keys, *host_keys))
+    messages = list_possession_bytes(genesis.network_id, account, (*keys, *host_keys))
     host_proofs: Any = tuple(map(sign, map(get_seed, hosts), messages[3:]))
     return Registration(
         name,
@@ -79,13 +82,13 @@ def register(s: Scenario, account: bytes, name: str, key: str, l1: str = "", hos
 
 def set_keys(s: Scenario, account: bytes, name: str, key: str, fails: str = "", **keys: str) -> None:
     """Add a `set_keys` with valid proofs."""
-    run(s, account, "set_keys", encode(register(s, account, name, key, **keys)), fails=fails)
+    run(s, account, "set_keys", encode(register(s.genesis, account, name, key, **keys)), fails=fails)
 
 
-def equivocate(s: Scenario, key: str, epoch: int, rule: int = 1) -> ConsensusOffence:
+def equivocate(genesis: Genesis, key: str, epoch: int, rule: int = 1) -> ConsensusOffence:
     """Return two conflicting signatures of the key with this name."""
     first, second = (
-        (digest, sign(get_seed(key), compute_signing_bytes(s.genesis.hash, epoch, kind, 7, digest)))
+        (digest, sign(get_seed(key), compute_signing_bytes(genesis.hash, epoch, kind, 7, digest)))
         for kind, digest in zip(EQUIVOCATIONS[rule], (fill(0), fill(1)), strict=True)
     )
     return ConsensusOffence(get_key(key), rule, epoch, 7, first, second)
@@ -219,11 +222,11 @@ def _(s: Scenario) -> None:
 
 @STAKING.case("a registration without six valid proofs is inadmissible", "K2.1")
 def _(s: Scenario) -> None:
-    own, other = register(s, CAROL, "carol", "c1"), register(s, CAROL, "carol", "c2", hosts="abd")
+    own, other = register(s.genesis, CAROL, "carol", "c1"), register(s.genesis, CAROL, "carol", "c2", hosts="abd")
     for field in ("public_key", "l1_address", "encryption_key", "hosts"):
         run(s, CAROL, "set_keys", encode(replace(own, **{field: getattr(other, field)})), expect="BAD_SIGNATURE")
     run(s, BOB, "set_keys", encode(own), expect="BAD_SIGNATURE")
-    run(s, CAROL, "set_keys", encode(register(s, CAROL, "carol", "c1", hosts="aab")), expect="MALFORMED")
+    run(s, CAROL, "set_keys", encode(register(s.genesis, CAROL, "carol", "c1", hosts="aab")), expect="MALFORMED")
     run(s, CAROL, "set_keys", encode(replace(own, address="a b")), expect="MALFORMED")
     run(s, CAROL, "set_keys", 1, expect="MALFORMED")
 
@@ -244,15 +247,15 @@ def _(s: Scenario) -> None:
 @STAKING.case("each kind of equivocation is slashable once", "K1.4 K1.6 K3.1 K3.2 K3.3 K3.4", powers=(1,) * 6)
 def _(s: Scenario) -> None:
     for rule in range(1, 7):
-        accuse(s, equivocate(s, f"v{rule - 1}", 0, rule), f"X{rule}")
-    accuse(s, equivocate(s, "v0", 1), "v0 again", "DUPLICATE")
+        accuse(s, equivocate(s.genesis, f"v{rule - 1}", 0, rule), f"X{rule}")
+    accuse(s, equivocate(s.genesis, "v0", 1), "v0 again", "DUPLICATE")
 
 
 @STAKING.case("a slashed validator leaves a committee of four and cannot return", "K1.3 K1.8 K3.3 K4.4")
 def _(s: Scenario) -> None:
     run(s, ALICE, "unbond", 5)
-    run(s, BOB, "accuse", encode(equivocate(s, "v0", 0)))
-    run(s, CAROL, "accuse", encode(equivocate(s, "v0", 0)), fails="SLASHED")
+    run(s, BOB, "accuse", encode(equivocate(s.genesis, "v0", 0)))
+    run(s, CAROL, "accuse", encode(equivocate(s.genesis, "v0", 0)), fails="SLASHED")
     run(s, ALICE, "bond", UNIT, fails="SLASHED")
     run(s, ALICE, "unbond", 1, fails="SLASHED")
     run(s, ALICE, "unjail", fails="SLASHED")
@@ -261,7 +264,7 @@ def _(s: Scenario) -> None:
 
 @STAKING.case("an accusation is admitted although the state is full", "K3.4", system_state_quota=1)
 def _(s: Scenario) -> None:
-    accuse(s, equivocate(s, "v0", 0), "X1")
+    accuse(s, equivocate(s.genesis, "v0", 0), "X1")
 
 
 @STAKING.case(
@@ -270,23 +273,23 @@ def _(s: Scenario) -> None:
 def _(s: Scenario) -> None:
     run(s, ALICE, "unbond", 1)
     set_keys(s, ALICE, "v0", "a1")
-    run(s, ALICE, "set_keys", encode(register(s, ALICE, "v0", "a2")), expect="STATE_FULL")
-    run(s, CAROL, "set_keys", encode(register(s, CAROL, "carol", "c1", hosts="def")), expect="STATE_FULL")
+    run(s, ALICE, "set_keys", encode(register(s.genesis, ALICE, "v0", "a2")), expect="STATE_FULL")
+    run(s, CAROL, "set_keys", encode(register(s.genesis, CAROL, "carol", "c1", hosts="def")), expect="STATE_FULL")
     run(s, CAROL, "bond", UNIT, expect="STATE_FULL")
 
 
 @STAKING.case("a false accusation has no effect", "K3.1 K3.2")
 def _(s: Scenario) -> None:
-    real = equivocate(s, "v0", 0)
+    real = equivocate(s.genesis, "v0", 0)
     accuse(s, replace(real, second=real.first), "the same vote twice", "MALFORMED")
     accuse(s, replace(real, rule=3, first=real.second), "a nullify vote with a digest", "MALFORMED")
     accuse(s, replace(real, key=get_key("v1")), "another key", "BAD_SIGNATURE")
-    accuse(s, equivocate(s, "unregistered", 0), "an unregistered key", "STALE")
-    accuse(s, equivocate(s, "v0", 2), "an epoch whose committee is not fixed", "STALE")
+    accuse(s, equivocate(s.genesis, "unregistered", 0), "an unregistered key", "STALE")
+    accuse(s, equivocate(s.genesis, "v0", 2), "an epoch whose committee is not fixed", "STALE")
     checkpoints = (sign_checkpoint("v0", 0, 1), sign_checkpoint("v0", 0, 2))
     accuse(s, L1Offence(get_address(get_seed("v0")), 0, *checkpoints), "checkpoints without an L1", "WRONG_CHAIN")
     run(s, BOB, "accuse", encode(replace(real, epoch=1)), expect="BAD_SIGNATURE")
-    run(s, BOB, "accuse", encode(equivocate(s, "unregistered", 0)), fails="NOT_LIABLE")
+    run(s, BOB, "accuse", encode(equivocate(s.genesis, "unregistered", 0)), fails="NOT_LIABLE")
 
 
 @STAKING.case("two L1 checkpoints for one epoch are slashable", "K3.1 K3.3", has_l1=True)
@@ -303,7 +306,7 @@ def _(s: Scenario) -> None:
     run(s, ALICE, "unbond", UNIT)
     set_keys(s, ALICE, "v0", "a1")
     s.advance(5)
-    accuse(s, equivocate(s, "v0", 1), "the retired key")
+    accuse(s, equivocate(s.genesis, "v0", 1), "the retired key")
 
 
 @STAKING.case("stake is released and its key expires after the unbonding time", "K3.2 K4.1 K4.2 K4.4", powers=FIVE)
@@ -311,7 +314,7 @@ def _(s: Scenario) -> None:
     run(s, ALICE, "unbond", UNIT)
     s.advance(5)
     s.advance(restart=True)
-    accuse(s, equivocate(s, "v0", 1), "the expired key", "STALE")
+    accuse(s, equivocate(s.genesis, "v0", 1), "the expired key", "STALE")
 
 
 @STAKING.case("stake is held for three epochs after its last", "K4.2 K4.4", powers=FIVE, unbonding_ms=1)
@@ -325,7 +328,7 @@ def _(s: Scenario) -> None:
 def _(s: Scenario) -> None:
     run(s, ALICE, "unbond", UNIT)
     s.advance(10)
-    accuse(s, equivocate(s, "v0", 1), "the retired key")
+    accuse(s, equivocate(s.genesis, "v0", 1), "the retired key")
 
 
 def _release_by(entry: bytes, s: Scenario) -> None:
@@ -353,8 +356,8 @@ def _(s: Scenario) -> None:
     set_keys(s, ALICE, "v0", "a1")
     set_keys(s, ALICE, "alice", "a1")
     s.advance()
-    accuse(s, equivocate(s, "a1", 1), "the new key in an earlier epoch", "STALE")
-    accuse(s, equivocate(s, "a1", 2), "the new key in its first epoch")
+    accuse(s, equivocate(s.genesis, "a1", 1), "the new key in an earlier epoch", "STALE")
+    accuse(s, equivocate(s.genesis, "a1", 2), "the new key in its first epoch")
 
 
 # The steps of an election

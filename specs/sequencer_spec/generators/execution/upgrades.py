@@ -76,11 +76,11 @@ def _(s: Scenario) -> None:
 
 @UPGRADES.case("only signatures under the new genesis prove an offence", "U4.1 G2", **_STAKING)
 def _(s: Scenario) -> None:
-    old = staking.equivocate(s, "v1", 0)
+    old = staking.equivocate(s.genesis, "v1", 0)
     _upgrade(s)
     staking.accuse(s, old, "v1 under the old genesis", "BAD_SIGNATURE")
-    staking.accuse(s, staking.equivocate(s, "v1", 0), "v1 under the new genesis", "STALE")
-    staking.accuse(s, staking.equivocate(s, "w1", 0), "w1")
+    staking.accuse(s, staking.equivocate(s.genesis, "v1", 0), "v1 under the new genesis", "STALE")
+    staking.accuse(s, staking.equivocate(s.genesis, "w1", 0), "w1")
 
 
 @UPGRADES.case("clients' signatures outlast an upgrade, but executors sign again", "U4.1 G2", has_executors=True)

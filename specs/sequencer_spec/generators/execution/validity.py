@@ -10,6 +10,7 @@ from typing import Any
 
 from sequencer_spec.encoding import encode
 from sequencer_spec.execution.security.execution import make_true_assertion
+from sequencer_spec.execution.state import ChainState
 from sequencer_spec.generators.execution.network import ALICE, ALPHA, BOB, CAROL, DELTA, EPSILON, GAMMA, ZETA, balance
 from sequencer_spec.generators.execution.scenario import Scenario, Suite, leg, op, put, ref
 from sequencer_spec.generators.execution.security.network import make_secured_genesis
@@ -53,12 +54,12 @@ def _escape(s: Scenario, *legs: Leg) -> None:
     s.advance(2)
 
 
-def _prove(s: Scenario, *rollups: RollupId, is_from_genesis: bool = False) -> ValidityProof:
+def prove(chain: ChainState, *rollups: RollupId, is_from_genesis: bool = False) -> ValidityProof:
     """Return the honest proof of all closed segments."""
     parts, transitions = [], []
     for number in rollups or (DELTA,):
-        rollup = s.state.proven[number]
-        state = ValidityState.from_genesis(s.genesis.network_id, number, dict(rollup.rollup.state))
+        rollup = chain.proven[number]
+        state = ValidityState.from_genesis(chain.genesis.network_id, number, dict(rollup.rollup.state))
         first_segment, first = 0 if is_from_genesis else rollup.final, state.compute_digest()
         for index, segment in enumerate(rollup.segments[: rollup.closed]):
             first = state.compute_digest() if index == first_segment else first
@@ -113,7 +114,7 @@ def _(s: Scenario) -> None:
     s.yes(s.bundle(leg(ALPHA, op("transfer", "usd", BOB, 8)), leg(DELTA, op("transfer", "usd", BOB, ref(0, "amount")))))
     s.advance()
     s.advance(2, restart=True)
-    _expect(s, _prove(s), 1)
+    _expect(s, prove(s.state), 1)
 
 
 @VALIDITY.case("a step that fails whatever the balances is a payment from the key 1", "Z3.2", is_negative=True)
@@ -127,8 +128,8 @@ def _(s: Scenario) -> None:
         leg(DELTA, op("send", GAMMA, "usd", BOB, 5)),
         leg(DELTA, op("withdraw", BOB[:20], 1_000_000)),
     )
-    assert _prove(s).rollups[0].void_steps == tuple(range(6))
-    _expect(s, _prove(s), 1)
+    assert prove(s.state).rollups[0].void_steps == tuple(range(6))
+    _expect(s, prove(s.state), 1)
 
 
 @VALIDITY.case("a proof releases a true transfer, and slashes those who certified a void one", "Z3.2 Z6.2 Z6.3")
@@ -136,7 +137,7 @@ def _(s: Scenario) -> None:
     s.yes(s.bundle(SEND))
     s.yes(s.bundle(OVERDRAFT), is_false=True)
     s.advance(2)
-    _expect(s, proof := _prove(s), 1)
+    _expect(s, proof := prove(s.state), 1)
     s.advance(restart=True)
     s.expected_credits = {4: [7]}
     _upload(s, proof, "UPLOAD_STALE")
@@ -147,7 +148,7 @@ def _(s: Scenario) -> None:
 def _(s: Scenario) -> None:
     _escape(s, SEND, OVERDRAFT, leg(EPSILON, *PAY.operations))
     _escape(s, PAY)
-    proof = _prove(s)
+    proof = prove(s.state)
     for false in (
         *(_change(proof, void_steps=steps) for steps in ((), (0, 1), (1, 3), (1, 2**64 - 1))),
         _change(proof, end_segment=1),
@@ -164,7 +165,7 @@ def _(s: Scenario) -> None:
 @VALIDITY.case("a proof that cannot be decoded loses its deposit", "Z6")
 def _(s: Scenario) -> None:
     _escape(s, OVERDRAFT)
-    proof = _prove(s)
+    proof = prove(s.state)
     for malformed in (
         replace(proof, rollups=()),
         replace(proof, rollups=proof.rollups * 2),
@@ -178,27 +179,27 @@ def _(s: Scenario) -> None:
 @VALIDITY.case("a fold starts from the genesis or a proven state, and any other proof is stale", "Z6.1 Z6.2")
 def _(s: Scenario) -> None:
     _escape(s, OVERDRAFT)
-    _expect(s, _prove(s), 1)
+    _expect(s, prove(s.state), 1)
     _escape(s, PAY)
-    _upload(s, _prove(s))
-    _upload(s, _prove(s), payer=BOB)
+    _upload(s, prove(s.state))
+    _upload(s, prove(s.state), payer=BOB)
     _escape(s, PAY)
     s.bundle(PAY, within=0)
     changes: dict[str, int]
     for changes in ({"first_segment": 3}, {"end_segment": 2}, {"end_segment": 4}, {"rollup": ALPHA}, {"rollup": 7}):
-        _upload(s, _change(_prove(s), **changes), "UPLOAD_STALE")
-    _expect(s, _prove(s, is_from_genesis=True), 3)
+        _upload(s, _change(prove(s.state), **changes), "UPLOAD_STALE")
+    _expect(s, prove(s.state, is_from_genesis=True), 3)
 
 
 @VALIDITY.case("a fold stays current when a shorter proof replaces its first state", "Z6.1 Z6.2 Z6.3")
 def _(s: Scenario) -> None:
     _escape(s, PAY)
-    _expect(s, _prove(s), 1)
+    _expect(s, prove(s.state), 1)
     _escape(s, OVERDRAFT)
     _escape(s, SEND)
-    short = _prove(s)
+    short = prove(s.state)
     _escape(s, OVERDRAFT)
-    longer = _prove(s)
+    longer = prove(s.state)
     _expect(s, short, 3)
     s.advance(restart=True)
     _upload(s, _change(longer, first_segment=2), "UPLOAD_STALE")
@@ -208,10 +209,10 @@ def _(s: Scenario) -> None:
 @VALIDITY.case("one aggregate covers both ends of a transfer between two rollups", "Z6.3 Z7.1")
 def _(s: Scenario) -> None:
     _escape(s, SEND)
-    _expect(s, _prove(s), 1, 0)
+    _expect(s, prove(s.state), 1, 0)
     s.advance()
     _escape(s, PAY, leg(EPSILON, op("transfer", "usd", BOB, 7), signer=CAROL))
-    proof = _prove(s, DELTA, EPSILON, is_from_genesis=True)
+    proof = prove(s.state, DELTA, EPSILON, is_from_genesis=True)
     _expect(s, replace(proof, rollups=proof.rollups[:1]), 1, 0)
     _expect(s, proof, 2, 1)
 
@@ -222,14 +223,14 @@ def _(s: Scenario) -> None:
         s.entry(deposit(DELTA, ALICE, 3_000_000), "deposit")
         s.entry(deposit(DELTA, BOB, 2**62), "deposit that no balance can hold")
     _escape(s, *[leg(DELTA, op("withdraw", BOB[:20], 2_000_000))] * 2)
-    assert _prove(s).rollups[0].void_steps == (1, 3)
-    _expect(s, _prove(s), 1)
+    assert prove(s.state).rollups[0].void_steps == (1, 3)
+    _expect(s, prove(s.state), 1)
 
 
 @VALIDITY.case("an announced proof is paid although its copies arrive first", "W15.1 W15.2 W16.1 W16.2")
 def _(s: Scenario) -> None:
     _escape(s, PAY, PAY)
-    proof = _prove(s)
+    proof = prove(s.state)
     for payer, author in ((BOB, CAROL), (CAROL, CAROL), (BOB, BOB)):
         _upload(s, Announcement(hash_tagged(Tag.UPLOAD, author, encode(proof))), payer=payer)
     _upload(s, proof, payer=BOB)
@@ -245,12 +246,12 @@ def _(s: Scenario) -> None:
 def _(s: Scenario) -> None:
     _escape(s, PAY)
     _upload(s, Announcement(fill(1)))
-    _expect(s, first := _prove(s), 0)
+    _expect(s, first := prove(s.state), 0)
     s.advance(16)
     _escape(s, PAY)
     _upload(s, Announcement(hash_tagged(Tag.UPLOAD, ALICE, encode(first))))
     _upload(s, first, "UPLOAD_STALE")
-    _expect(s, _prove(s), 2)
+    _expect(s, prove(s.state), 2)
 
 
 @VALIDITY.case("each payment takes 1,500,000 gas, whose price rises", "Z8.1 A54.4")
@@ -298,7 +299,7 @@ def _(s: Scenario) -> None:
                 s.entry(deposit(EPSILON, BOB, 1), "deposit")
         s.advance()
     _escape(s, SEND, SEND)
-    _expect(s, _prove(s), 1)
+    _expect(s, prove(s.state), 1)
     s.advance(2)
     assert len(s.state.proven[EPSILON].payments) == 512
 
@@ -308,13 +309,13 @@ def _(s: Scenario) -> None:
     _escape(s, PAY, put(ZETA))
     assertion = replace(make_true_assertion(s.state, DELTA, 0), start_root=s.state.secured[DELTA].asserted_root)
     s.certify(assertion, "assertion", expect="STALE")
-    _upload(s, _change(_prove(s), rollup=ZETA), "UPLOAD_STALE")
+    _upload(s, _change(prove(s.state), rollup=ZETA), "UPLOAD_STALE")
 
 
 @VALIDITY.case("a void step just beyond the segments is refused even if the proof covers it", "Z6.2", is_negative=True)
 def _(s: Scenario) -> None:
     _escape(s, PAY)
-    rollup, proof = s.state.proven[DELTA], _prove(s)
+    rollup, proof = s.state.proven[DELTA], prove(s.state)
     last = rollup.compute_last_state(proof.rollups[0])
     assert last is not None
     last = last._replace(void_chain=hash_elements(*last.void_chain, 1))
@@ -325,16 +326,16 @@ def _(s: Scenario) -> None:
 @VALIDITY.case("a balance that is emptied and credited again keeps its leaf", "Z9")
 def _(s: Scenario) -> None:
     _escape(s, PAY, leg(DELTA, op("transfer", "usd", ALICE, 5), signer=BOB), PAY)
-    _expect(s, _prove(s), 1)
+    _expect(s, prove(s.state), 1)
 
 
 @VALIDITY.case("an earlier state does not stand for another segment with the same slot", "Z6.1")
 def _(s: Scenario) -> None:
     for final in (1, 2):
         _escape(s, PAY)
-        _expect(s, _prove(s), final)
+        _expect(s, prove(s.state), final)
     _escape(s, PAY)
-    _upload(s, _change(_prove(s), first_segment=513), "UPLOAD_STALE")
+    _upload(s, _change(prove(s.state), first_segment=513), "UPLOAD_STALE")
 
 
 def _make_four_rollups(**options: Any) -> Genesis:
@@ -349,4 +350,4 @@ def _make_four_rollups(**options: Any) -> Genesis:
 @VALIDITY.case("an aggregate can cover four rollups", "Z7.1", make=_make_four_rollups)
 def _(s: Scenario) -> None:
     _escape(s, *(replace(PAY, rollup=each) for each in s.state.proven))
-    _expect(s, _prove(s, *s.state.proven), 1, 1, 1, 1)
+    _expect(s, prove(s.state, *s.state.proven), 1, 1, 1, 1)

@@ -167,7 +167,7 @@ class _Answers:
 
     def answer_state(self, namespace: RollupId, key: str) -> Json:
         entry, path = self._prove_roots(namespace)
-        versions = (block.states[namespace] for block in self.blocks.values())
+        versions = (block.states[namespace] for block in reversed(self.blocks.values()))
         state = next(each for each in versions if compute_state_root(each) == entry.state_root)
         proof = KeyProof(
             namespace, key, state.get(key), TreeProof.build(state, key), entry.resolved_height, entry.receipt_root, path

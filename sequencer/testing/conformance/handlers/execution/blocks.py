@@ -14,7 +14,7 @@ from sequencer.protocol.codec import decode
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import DecodeError, LocalError
 from sequencer.protocol.items.attestation import VerdictAttestation
-from sequencer.protocol.items.item import SignedBundle, check_item
+from sequencer.protocol.items.item import CertifiedRange, SignedBundle, check_item
 from sequencer.protocol.items.leaves import ExecutionEntry
 from sequencer.protocol.items.outcome import ItemResult, Status
 from sequencer.protocol.primitives import SYSTEM_NAME, SYSTEM_NAMESPACE, Digest, RollupId
@@ -88,6 +88,8 @@ class Chain:
         )
         checked = [(item, check_item(item, self.engine.genesis.item_rules, verify_ed25519)) for item in items]
         bundles = [each for _, each in checked if isinstance(each, SignedBundle)]
+        forced = [entry for _, item in checked if isinstance(item, CertifiedRange) for _, entry in item.items]
+        bundles += [entry for entry in forced if isinstance(entry, SignedBundle)]
         self.engine.begin(header, checked)
         plaintexts = self.engine.plaintexts  # Execution fills this list.
         if block.get("restart"):  # A restarted node replays its stored blocks in this way.

@@ -1,0 +1,161 @@
+"""Compare an implementation with the executable specification on random inputs (`conformance --random`)."""
+
+from __future__ import annotations
+
+import json
+import shlex
+import time
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import partial
+from itertools import count
+from pathlib import Path
+
+from sequencer.protocol.errors import LocalError
+from sequencer.testing.conformance.results import Check, Implementation, Result, bind_vector, run_check
+from sequencer.testing.conformance.shrinking import shrink
+from sequencer.testing.conformance.vectors import VectorCase
+from sequencer_spec.draws.catalogue import DRAWS, Draw
+from sequencer_spec.draws.sampler import PartId, Sampler
+from sequencer_spec.generators.case import Case, render_vectors
+from sequencer_spec.generators.discovery import find_handlers
+
+PROGRESS_SECONDS = 10
+
+
+@dataclass(frozen=True, slots=True)
+class _Trial:
+    """A drawn case, its parts and its result."""
+
+    case: VectorCase
+    parts: list[PartId]
+    result: Result
+
+    @property
+    def size(self) -> tuple[int, int]:
+        return len(self.parts), len(json.dumps(self.case.input))
+
+
+@dataclass(kw_only=True)
+class RandomRunner:
+    """Runs random cases until one fails, which it shrinks and saves.
+
+    A case depends only on the seed, its draw and its number within that draw, so a filter does not change it.
+    """
+
+    implementation: Implementation
+    case_count: int
+    seed: int
+    directory: Path
+    """Where a failing case is saved, in a subdirectory of its own."""
+    report_progress: Callable[[str], None]
+    engine_error: str | None = None
+    """Why the implementation cannot run EVM and validity rollups, if it cannot."""
+
+    def __post_init__(self) -> None:
+        self._handlers = find_handlers()
+        self._draws = {
+            Check(draw.handler, draw.name, draw.rules, partial(self._run_first, draw)): draw for draw in DRAWS
+        }
+
+    @property
+    def checks(self) -> list[Check]:
+        """The first case of each draw, by which filters select the draw."""
+        return list(self._draws)
+
+    def run(self, checks: Iterable[Check]) -> list[Result]:
+        """Run cases of the draws to which the checks belong. An unsupported draw has one skipped result."""
+        selected = [self._draws[check] for check in checks]
+        self.report_progress(f"drawing {self.case_count} cases with --seed {self.seed}")
+        skipped: dict[Draw, Result] = {}
+        if self.engine_error is not None:
+            for draw in selected:
+                if draw.needs_engine:
+                    reason = f'the draw "{draw.name}" needs the Rust extension'
+                    skipped[draw] = Result(draw.handler, draw.name, draw.rules, "skipped", 0, reason)
+        if skipped:
+            self.report_progress(f"leaving out all inputs with EVM or validity rollups: {self.engine_error}")
+        results: list[Result] = []
+        reported_at = time.monotonic()
+        for draw, number in _take_turns(selected):
+            if len(results) == self.case_count or len(skipped) == len(selected):
+                break
+            if draw in skipped:
+                continue
+            trial = self._try(draw, number, frozenset())
+            if trial.result.status == "failed":
+                results.append(self._shrink_and_save(draw, number, trial))
+                break
+            if trial.result.status == "skipped":
+                skipped[draw] = trial.result
+            else:
+                results.append(trial.result)
+            if time.monotonic() - reported_at >= PROGRESS_SECONDS:
+                reported_at = time.monotonic()
+                self.report_progress(f"{len(results)} of {self.case_count} cases passed")
+        return [*results, *skipped.values()]
+
+    def _run_first(self, draw: Draw) -> None:
+        case, _ = self._make_case(draw, 0, frozenset())
+        bind_vector(draw.handler, case, self.implementation).run()
+
+    def _try(self, draw: Draw, number: int, omitted: frozenset[PartId]) -> _Trial:
+        case, parts = self._make_case(draw, number, omitted)
+        return _Trial(case, parts, run_check(bind_vector(draw.handler, case, self.implementation)))
+
+    def _make_case(self, draw: Draw, number: int, omitted: frozenset[PartId]) -> tuple[VectorCase, list[PartId]]:
+        name = f"{draw.name}, case {number} of seed {self.seed}"
+        sampler = Sampler(f"{draw.handler}: {name}", omitted)
+        try:
+            given = json.loads(json.dumps(draw.make_input(sampler)))
+            expected = json.loads(json.dumps(self._handlers[draw.handler].run(given)))
+        except Exception as error:
+            problem = f'the executable specification raised {error!r} in {draw.handler}, "{name}"'
+            raise LocalError(f"{problem}; report this bug, and choose another --seed") from error
+        case = VectorCase(name=name, rules=draw.rules, negative=False, input=given, expected=expected)
+        return case, sampler.drawn_parts
+
+    def _shrink_and_save(self, draw: Draw, number: int, failure: _Trial) -> Result:
+        directory = self.directory / f"{draw.handler}-{self.seed}-{number}"
+        smallest = failure
+
+        def attempt(omitted: frozenset[PartId]) -> list[PartId] | None:
+            nonlocal smallest
+            trial = self._try(draw, number, omitted)
+            if not _fails_alike(trial.result, failure.result) or trial.size >= smallest.size:
+                return None
+            smallest = trial
+            return trial.parts
+
+        self.report_progress(f"{draw.handler} failed ({failure.case.name}); shrinking it, which Ctrl-C cuts short")
+        try:
+            self._save(draw, failure.case, directory)
+            with suppress(KeyboardInterrupt, LocalError):  # Neither may hide the failure.
+                shrink(failure.parts, attempt)
+            self._save(draw, smallest.case, directory)
+            note = f"saved as a vector; replay it with --vectors {shlex.quote(str(directory))}"
+        except OSError as error:
+            note = f"could not be saved ({error}); choose another directory with --save"
+        summary = f"the input was shrunk from {len(failure.parts)} to {len(smallest.parts)} parts and {note}"
+        return replace(smallest.result, message=f"{summary}\n{smallest.result.message}")
+
+    def _save(self, draw: Draw, case: VectorCase, directory: Path) -> None:
+        cases = [Case(case.name, " ".join(case.rules), case.input)]
+        handler = replace(self._handlers[draw.handler], list_cases=lambda: cases)
+        directory.mkdir(parents=True, exist_ok=True)
+        (directory / f"{draw.handler}.json").write_text(render_vectors(handler))
+
+
+def _take_turns(draws: Sequence[Draw]) -> Iterator[tuple[Draw, int]]:
+    """Yield draws with their case numbers forever, in proportion to their weights."""
+    for cycle in count():
+        for turn in range(max(draw.weight for draw in draws)):
+            yield from ((draw, cycle * draw.weight + turn) for draw in draws if turn < draw.weight)
+
+
+def _fails_alike(result: Result, original: Result) -> bool:
+    """Return whether both are wrong outputs or the same error, so that a dead adapter does not confirm every input."""
+    if result.difference is not None:
+        return original.difference is not None
+    return result.status == "failed" and result.message.partition("\n")[0] == original.message.partition("\n")[0]

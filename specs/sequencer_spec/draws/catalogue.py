@@ -1,0 +1,177 @@
+"""The list of all draws."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import cache, partial
+
+from sequencer_spec.draws import functions, proofs
+from sequencer_spec.draws.corruption import corrupt
+from sequencer_spec.draws.logs.blocks import draw_log
+from sequencer_spec.draws.logs.network import Feature
+from sequencer_spec.draws.sampler import Sampler
+from sequencer_spec.generators.case import Json, from_hex, to_hex
+from sequencer_spec.generators.discovery import find_handlers
+from sequencer_spec.proofs import AbsenceProof, InclusionProof, ListProof, Receipt, StateProof
+
+
+@dataclass(frozen=True)
+class Draw:
+    """One way to draw inputs for a handler."""
+
+    handler: str
+    name: str
+    """What the inputs contain. It is unique within the handler."""
+    sections: str
+    """The ids of the sections at which the inputs aim, separated by spaces."""
+    make_input: Callable[[Sampler], Json]
+    weight: int = 8
+    """The relative number of cases, which is higher for cheap ones."""
+    needs_engine: bool = False
+    """Whether an implementation needs an EVM or the hash of validity proofs."""
+
+    @property
+    def rules(self) -> tuple[str, ...]:
+        return tuple(self.sections.split())
+
+
+def _log(handler: str, name: str, rules: str, features: Feature, optional: Feature, weight: int = 1) -> Draw:
+    return Draw(
+        handler=handler,
+        name=name,
+        sections=rules,
+        make_input=lambda rng: draw_log(rng, features, optional).to_input(),
+        weight=weight,
+        needs_engine=bool((features | optional) & (Feature.EVM | Feature.VALIDITY)),
+    )
+
+
+def _file(handler: str, query: str, file_type: type) -> Draw:
+    make_input = partial(proofs.draw_proof_file, query, file_type)
+    return Draw(handler, "proof from a log", "objects#proof-files", make_input, weight=2)
+
+
+def _corrupted(handler: str, field: str, rules: str) -> Draw:
+    """Return a draw that corrupts one field of a valid hand-written case."""
+
+    @cache
+    def list_inputs() -> list[Json]:
+        return [case.input for case in find_handlers()[handler].list_cases() if not case.is_negative]
+
+    def make_input(rng: Sampler) -> Json:
+        given = rng.choice(list_inputs())
+        return given | {field: to_hex(corrupt(rng, from_hex(given[field])))}
+
+    return Draw(handler, f"corrupted {field}", rules, make_input)
+
+
+_LOAD = Feature.EXTERNAL | Feature.CONGESTION
+_CHANGES = Feature.EPOCHS | Feature.STAKING | Feature.DIRECTORY | Feature.INBOX
+_BUILTIN = _LOAD | _CHANGES | Feature.OPTIMISTIC | Feature.EXECUTOR | Feature.ENCRYPTION
+
+DRAWS = [
+    _log("execution_embedded", "embedded rollups", "A5 A8 A15 A19", Feature.NONE, Feature.CONGESTION | Feature.EPOCHS),
+    _log("execution_external", "external rollups", "A8 A9 A13 A55", Feature.EXTERNAL, Feature.EPOCHS),
+    _log("execution_executor", "executed rollup", "A11 A12", Feature.EXTERNAL | Feature.EXECUTOR, Feature.EPOCHS),
+    _log("execution_prices", "congestion", "A3 A17 A25 A28 A54", _LOAD, Feature.EPOCHS, weight=2),
+    _log("execution_staking", "staking", "E1 K1 K2 K3 K4 K5", Feature.STAKING, Feature.INBOX, weight=3),
+    _log(
+        "execution_directory",
+        "registration",
+        "A50 A51 A52 A53",
+        Feature.DIRECTORY,
+        _LOAD | Feature.INBOX | Feature.OPTIMISTIC,
+        weight=2,
+    ),
+    _log("execution_inbox", "inbox", "B4 B5 B8 S2", Feature.INBOX | Feature.EPOCHS, _LOAD),
+    _log("execution_encrypted", "encryption", "H5 H6 H8 H9", Feature.ENCRYPTION, _LOAD | Feature.STAKING),
+    _log(
+        "execution_security",
+        "optimistic rollups",
+        "W5 W6 W7 W8 W10 W11 W12",
+        Feature.OPTIMISTIC,
+        Feature.EXECUTOR | Feature.INBOX | Feature.EPOCHS,
+        weight=2,
+    ),
+    _log(
+        "execution_validity",
+        "validity rollups",
+        "Z1 Z3 Z6",
+        Feature.VALIDITY,
+        Feature.EXECUTOR | Feature.INBOX | Feature.DIRECTORY | Feature.UPGRADES,
+    ),
+    _log(
+        "execution_devnet",
+        "EVM rollups",
+        "A31 A32 A33 A34 A48",
+        Feature.EVM,
+        Feature.CONGESTION | Feature.INBOX | Feature.EPOCHS,
+    ),
+    _log(
+        "execution_wrappers",
+        "wrappers",
+        "A36 A38 A47 A48",
+        Feature.EVM | Feature.EXTERNAL | Feature.EXECUTOR,
+        Feature.CONGESTION | Feature.INBOX | Feature.OPTIMISTIC,
+    ),
+    _log("execution_development", "test controls", "A43 A44", Feature.EVM | Feature.CONTROLS, Feature.EPOCHS),
+    _log(
+        "execution_upgrades",
+        "upgraded optimistic rollups",
+        "U4",
+        Feature.UPGRADES | Feature.OPTIMISTIC,
+        Feature.EPOCHS | Feature.EXECUTOR,
+    ),
+    _log("execution_upgrades", "all features without an EVM", "U4", Feature.UPGRADES, _BUILTIN),
+    _log("execution_upgrades", "all features with an EVM", "U4", Feature.UPGRADES | Feature.EVM, _BUILTIN),
+    _log(
+        "block_queries",
+        "queries without an EVM",
+        "objects#proof-files",
+        Feature.QUERIES,
+        _LOAD | _CHANGES | Feature.OPTIMISTIC,
+    ),
+    _log(
+        "block_queries", "queries with an EVM", "objects#proof-files", Feature.QUERIES | Feature.EVM, Feature.DIRECTORY
+    ),
+    Draw("thresholds", "weighted signers", "G1", functions.draw_thresholds, weight=24),
+    Draw("leader_schedule", "weighted leaders", "E7", functions.draw_leader_schedule),
+    Draw("batch_order", "uneven lanes", "O3", functions.draw_batch_order),
+    Draw("signed_height", "intervals", "E2", functions.draw_signed_height),
+    Draw("lane_throttling", "useless items", "L9", functions.draw_lane_throttling),
+    Draw("state_price", "growth", "A54", functions.draw_state_price),
+    Draw("merkle_list", "elements", "objects#merkle-lists", functions.draw_merkle_list),
+    Draw("state_tree", "entries", "objects#state-tree", functions.draw_state_tree),
+    Draw("state_tree_updates", "updates", "objects#state-tree", functions.draw_state_tree_updates),
+    Draw("sum_tree_updates", "updates", "S11", functions.draw_sum_tree_updates, weight=4),
+    Draw("inbox_ranges", "entries", "B3 B4", functions.draw_inbox_ranges),
+    Draw("share_allocation", "weighted shares", "H3", functions.draw_share_allocation),
+    Draw("pvss_decryption", "shares", "H2", functions.draw_pvss_decryption, weight=4),
+    Draw("validity_statement", "payments", "Z2 Z4", functions.draw_validity_statement, weight=1, needs_engine=True),
+    Draw("vote_certificate", "weighted signers", "C2 G1", proofs.draw_vote_certificate),
+    Draw("commitment_certificate", "weighted signers", "E2 G1", proofs.draw_commitment_certificate),
+    Draw("epoch_change", "changing committees", "E5", proofs.draw_epoch_change),
+    Draw("light_client", "changing committees", "E8 E9 E10", proofs.draw_light_client, weight=24),
+    _file("inclusion_proof", "inclusion", InclusionProof),
+    _file("receipt_proof", "outcome", Receipt),
+    _file("state_proof", "state", StateProof),
+    _file("list_proof", "list", ListProof),
+    _file("absence_proof", "list", AbsenceProof),
+    _corrupted("receipt_proof", "file", "objects#proof-files"),
+    _corrupted("absence_proof", "file", "objects#proof-files"),
+    _corrupted("effects_proof", "file", "objects#proof-files"),
+    _corrupted("executor_certificate", "file", "objects#proof-files"),
+    _corrupted("solvency_proof", "file", "S8"),
+    _corrupted("data_proof", "proof", "objects#data-proofs"),
+    _corrupted("evidence", "file", "objects#evidence"),
+    _corrupted("merkle_path", "path", "objects#merkle-lists"),
+    _corrupted("tree_proof", "proof", "objects#state-tree"),
+    _corrupted("pvss_verification", "ciphertext", "H1"),
+    _corrupted("genesis", "genesis", "objects#genesis"),
+    _corrupted("item_check", "item", "A3"),
+    _corrupted("evm_item_check", "item", "A29"),
+    _corrupted("object_decoding", "bytes", "objects#encoding"),
+    _corrupted("node_object_decoding", "bytes", "objects#encoding"),
+    _corrupted("peer_message", "bytes", "messages#peer-messages"),
+]

@@ -1,0 +1,159 @@
+"""Draw Ethereum transactions, bundles and wrappers. They run only the programs of `generators.evm_programs`."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from sequencer_spec.draws.logs.bundles import declare_access, draw_legs, draw_terms
+from sequencer_spec.draws.logs.log import Log
+from sequencer_spec.draws.logs.network import PAYEES, SENDERS, USERS
+from sequencer_spec.encoding import encode
+from sequencer_spec.ethereum import MIN_BASE_FEE, PAYER_MARKER_ADDRESS, EvmCondition, EvmTerms, Transaction
+from sequencer_spec.evm_calls import CALLS_ADDRESS
+from sequencer_spec.evm_mailbox import MAILBOX_ADDRESS, Message
+from sequencer_spec.execution.claims import GWEI, WITHDRAWALS_ADDRESS
+from sequencer_spec.generators.evm_programs import MARKER_CONTRACT, encode_crossing, encode_send, encode_take
+from sequencer_spec.generators.execution.wrappers import bind_legs, make_plain_leg
+from sequencer_spec.generators.samples import authorize, bind, sign_as_sender
+from sequencer_spec.types.bundle import Leg
+from sequencer_spec.types.genesis import Rollup
+from sequencer_spec.types.item import EvmBundle
+from sequencer_spec.types.primitives import Digest
+
+
+def add_evm_item(log: Log) -> None:
+    """Add a plain transaction or a bundle on embedded EVM rollups."""
+    if log.state.evms:
+        log.add(draw_evm_item(log)[0], "Ethereum transactions")
+
+
+def draw_evm_item(log: Log, payer_marker: Digest | None = None) -> tuple[bytes, int]:
+    """Return an item of kind 7 and the sum of its gas limits. A plaintext needs a `payer_marker` (H5)."""
+    rng = log.rng
+    rollups = [log.state.genesis.get_rollup(rollup) for rollup in log.state.evms]
+    is_plain = rng.chance(0.4)
+    legs = [_draw_transaction(log, rng.choice(rollups), [], is_plain)] if is_plain else _draw_bundled(log, rollups)[0]
+    if payer_marker is not None:
+        marker = (PAYER_MARKER_ADDRESS, (payer_marker,))
+        legs = [replace(leg, type=leg.type or 1, access_list=(marker,), gas=leg.gas + 4_300) for leg in legs]
+    conditions = tuple(_draw_condition(log, rng.choice(rollups)) for _ in rng.parts(rng.choice((0, 0, 0, 1, 2))))
+    terms = EvmTerms(0 if is_plain else _draw_expiry(log), conditions)
+    signed = [sign_as_sender(legs[0])] if is_plain else bind(terms, *legs, network_id=log.genesis.network_id)
+    return encode((EvmBundle.KIND, terms, [leg.raw for leg in signed])), sum(leg.gas for leg in legs)
+
+
+def add_plain_wrapper(log: Log) -> None:
+    """Publish plain transactions on an external Ethereum rollup."""
+    rng = log.rng
+    rollups = [rollup for rollup in log.state.genesis.rollups if rollup.chain_id and rollup.executors]
+    if not rollups:
+        return
+    rollup = rng.choice(rollups)
+    transactions: list[Transaction] = []
+    for _ in range(1 if rollup.is_secured else rng.randint(1, 3)):
+        transactions.append(_draw_transaction(log, rollup, transactions, is_plain=True))
+    payer = rng.choice(USERS)
+    log.add_bundle(log.make_bundle(payer, [replace(make_plain_leg(*transactions, rollup=rollup.id), signer=payer)]))
+
+
+def add_wrapper(log: Log) -> None:
+    """Add a bundle of transactions on any Ethereum rollups, which may also have legs on built-in VMs."""
+    rng = log.rng
+    rollups = [rollup for rollup in log.state.genesis.rollups if rollup.chain_id]
+    if not rollups:
+        return
+    bundle = log.make_bundle(rng.choice(USERS))
+    transactions, messages = _draw_bundled(log, rollups)
+    others = []
+    if rng.chance(0.4) or not any(rollup.executors for rollup in rollups):
+        others = [declare_access(log, bundle, leg) for leg in draw_legs(log)[:2]]
+    position = rng.randint(0, len(others))
+    parts: list[Leg | Transaction] = [*others[:position], *transactions, *others[position:]]
+    declared = {position + index: [message] for index, message in messages.items() if not log.errs()}
+    legs = bind_legs(log.state.genesis, *parts, messages=declared, until=_draw_expiry(log))
+    legs = [replace(leg, signer=bundle.payer) if leg.gas else leg for leg in legs]
+    log.add_bundle(draw_terms(log, replace(bundle, legs=tuple(legs))))
+
+
+def _draw_expiry(log: Log) -> int:
+    return max(1, log.state.block.time_ms // 1_000 + log.rng.choice((-1, 0, 0, 1, 3, *[1_000] * 8)))
+
+
+def _draw_bundled(log: Log, rollups: Sequence[Rollup]) -> tuple[list[Transaction], dict[int, Message]]:
+    """Return the transactions of a bundle, and the messages that they send by the sender's index."""
+    rng = log.rng
+    legs = [_draw_transaction(log, rng.choice(rollups), [], is_plain=False)]
+    for _ in rng.parts(rng.choice((0, 1, 1, 2, 3))):
+        legs.append(_draw_transaction(log, rng.choice(rollups), legs, is_plain=False))
+    messages = {}
+    unused = rng.shuffled(range(len(legs)))
+    while len(unused) >= 2 and rng.chance(0.35):
+        sender, taker = sorted((unused.pop(), unused.pop()), reverse=log.errs())
+        source = legs[sender].chain_id or 0
+        payload = rng.randbytes(rng.integer(0, 100))
+        message = Message(bytes(20), legs[taker].chain_id or 0, bytes(20), rng.randbytes(32), payload)
+        messages[sender] = message
+        legs[sender] = replace(legs[sender], to=MAILBOX_ADDRESS, data=encode_send(source, message), gas=90_000)
+        if rng.chance(0.85):
+            legs[taker] = replace(legs[taker], to=MAILBOX_ADDRESS, data=encode_take(source, message), gas=90_000)
+    return legs, messages
+
+
+def _read_account(log: Log, rollup: Rollup, address: bytes) -> tuple[int, int]:
+    """Return an account's nonce and its balance in wei."""
+    record = bytes(log.state.get_state(rollup.id, None).get(f"a/{address.hex()}", b""))
+    return int.from_bytes(record[:8]), int.from_bytes(record[8:40])
+
+
+def _draw_transaction(log: Log, rollup: Rollup, earlier: Sequence[Transaction], is_plain: bool) -> Transaction:
+    rng = log.rng
+    sender = max(rng.shuffled(SENDERS), key=lambda address: _read_account(log, rollup, address)[1] > 10**14)
+    nonce, wei = _read_account(log, rollup, sender)
+    nonce += sum((leg.chain_id, leg.sender) == (rollup.chain_id, sender) for leg in earlier)
+    base_fee = log.state.evms[rollup.id].base_fee if rollup.id in log.state.evms else MIN_BASE_FEE
+    max_fee = rng.near(base_fee) if rng.chance(0.15) else base_fee + rng.integer(0, 10 * base_fee)
+    kind = rng.choice((0, 1, 2, 2) if is_plain else (1, 2, 2))
+    transaction = Transaction(
+        type=kind,
+        chain_id=rollup.chain_id,
+        nonce=rng.near(nonce) if log.errs() else nonce,
+        priority_fee=rng.integer(0, max_fee) if kind == 2 else max_fee,
+        max_fee=max_fee,
+        gas=rng.integer(30_000, 8_000_000) if rng.chance(0.25) else rng.randint(90_000, 160_000),
+        to=rng.choice((*PAYEES, *SENDERS[:2], rng.randbytes(20))),
+        sender=sender,
+    )
+    if is_plain and rng.chance(0.15):
+        # No transaction calls Carol, so her code never runs.
+        own_nonce = _read_account(log, rollup, SENDERS[2])[0] + (sender == SENDERS[2])
+        delegate = rng.choice((MARKER_CONTRACT, bytes(20)))
+        authorization = authorize("carol", rng.near(own_nonce), delegate, rng.choice((0, rollup.chain_id, 2**50)))
+        transaction = replace(transaction, type=4, authorizations=(authorization,))
+    marker = rng.randbytes(33 if rng.chance(0.15) else 32)  # The contract reverts after a surplus byte.
+    others = [evm.chain_id for evm in log.state.evms.values() if evm.chain_id != rollup.chain_id]
+    if rng.chance(0.3):
+        return replace(transaction, to=MARKER_CONTRACT, data=marker)
+    if others and rollup.id in log.state.evms and rng.chance(0.3):
+        data = encode_crossing(rng.choice(others), marker)
+        return replace(transaction, to=CALLS_ADDRESS, data=data, value=int(log.errs()), gas=transaction.gas + 50_000)
+    if rollup.is_secured and rng.chance(0.4):
+        value = GWEI * rng.near(rng.choice((10**6, 10**7))) + log.errs()
+        return replace(transaction, to=WITHDRAWALS_ADDRESS, data=bytes(12) + rng.choice(PAYEES), value=value)
+    value = rng.near(wei - transaction.gas * max_fee) if rng.chance(0.06) else rng.integer(0, wei // 8)
+    return replace(transaction, value=value, data=bytes(rng.choices((0, 7), k=rng.integer(0, 200))))
+
+
+def _draw_condition(log: Log, rollup: Rollup) -> EvmCondition:
+    rng = log.rng
+    kind = rng.randint(1, 8)
+    if kind <= 4:
+        value = log.state.evms[rollup.id].head.number + 1 if kind <= 2 else log.state.block.time_ms // 1_000
+        return EvmCondition(rollup.chain_id, kind, rng.near(value).to_bytes(32))
+    slots = sorted(key for key in log.state.base[rollup.id] if key.startswith(f"s/{MARKER_CONTRACT.hex()}"))
+    if slots and rng.chance(0.4):
+        slot = bytes.fromhex(rng.choice(slots)[-64:])
+        return EvmCondition(rollup.chain_id, kind, rng.near(1).to_bytes(32), MARKER_CONTRACT, slot)
+    address = rng.choice(SENDERS)
+    value = rng.choice((0, *_read_account(log, rollup, address)))
+    return EvmCondition(rollup.chain_id, kind, rng.near(value).to_bytes(32), address)

@@ -1,0 +1,158 @@
+"""Draw system operations: payments, staking, accusations and changes to the directory."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from sequencer_spec.draws.logs.log import Log
+from sequencer_spec.draws.logs.network import PAYEES, SENDERS, USERS, Feature, list_kinds
+from sequencer_spec.encoding import encode
+from sequencer_spec.ethereum import get_address
+from sequencer_spec.execution.admission import compute_admission_fee
+from sequencer_spec.execution.directory import NO_KEY
+from sequencer_spec.execution.staking import Stake
+from sequencer_spec.generators.execution import staking
+from sequencer_spec.generators.execution.scenario import leg, op
+from sequencer_spec.generators.samples import get_seed
+from sequencer_spec.types.directory import ExecutorKey, RollupRequest, compute_possession_bytes
+from sequencer_spec.types.genesis import Security
+from sequencer_spec.types.primitives import Address
+from sequencer_spec.types.staking import Accusation, L1Offence, Offence
+
+
+def _draw_account(log: Log) -> Address:
+    return log.rng.choice([*USERS, *log.state.staking.stakes])
+
+
+def add_payment(log: Log) -> None:
+    """Pay a part of a fee balance, or so much that the rest covers few fees or none."""
+    rng = log.rng
+    payer = _draw_account(log)
+    recipient = rng.randbytes(32) if rng.chance(0.2) else _draw_account(log)
+    held = log.state.fee_balances.get(payer, 0)
+    bundle = log.make_bundle(payer, [leg(0, op("pay", recipient, held), signer=payer)])
+    amount = rng.integer(1, held // 2 + 1)
+    if rng.chance(0.15):
+        amount = rng.near(held - compute_admission_fee(log.state, bundle) * rng.integer(1, 50))
+    log.add_bundle(replace(bundle, legs=(leg(0, op("pay", recipient, amount), signer=payer),)))
+
+
+def add_exit_address(log: Log) -> None:
+    """Set the L1 address to which a user's claims are payable."""
+    log.add_system_item(log.rng.choice(USERS), op("set_exit", log.rng.choice(PAYEES)))
+
+
+def add_stake_change(log: Log) -> None:
+    """Bond or unbond so that a stake is near a minimum, near another stake, or anywhere."""
+    rng = log.rng
+    account = _draw_account(log)
+    stakes = log.state.staking.stakes
+    bonded = stakes.get(account, Stake()).bonded
+    other = rng.choice(list(stakes.values())).bonded
+    parameters = log.state.parameters
+    targets = (
+        0,
+        parameters.stake_unit,
+        parameters.executor_bond,
+        other,
+        rng.randint(0, 3 * other),
+        rng.integer(1, 2**56),
+    )
+    change = rng.near(rng.choice(targets)) - bonded
+    log.add_system_item(account, op("bond" if change > 0 else "unbond", abs(change) + log.errs()))
+
+
+def add_validator_keys(log: Log) -> None:
+    """Register a candidate with enough stake, or change the keys of a validator."""
+    rng = log.rng
+    account = _draw_account(log)
+    owner = log.key_names[account]
+    key = rng.choice(list(log.key_names.values())) if log.errs() else f"{owner}-key{rng.randrange(6)}"
+    log.add_key(key)
+    hosts = [f"{rng.choice((owner, key))}-host{index}" if log.errs() else f"{owner}-host{index}" for index in range(3)]
+    if rng.chance(0.4):
+        hosts = [f"{key}-host{index}" for index in range(3)]
+    name = rng.choice(("v0", "shared")) if rng.chance(0.1) else owner
+    log.add_system_item(account, op("set_keys", encode(staking.register(log.genesis, account, name, key, hosts=hosts))))
+    if account not in log.state.staking.stakes:
+        amount = log.state.parameters.stake_unit + rng.randint(0, log.state.staking.staked // 2)
+        log.add_system_item(account, op("bond", amount))
+
+
+def add_unjail(log: Log) -> None:
+    """Release a jailed validator."""
+    jailed = sorted(account for account, service in log.state.staking.services.items() if service.is_jailed)
+    if jailed or log.errs():
+        log.add_system_item(log.rng.choice(jailed) if jailed else _draw_account(log), op("unjail"))
+
+
+def add_accusation(log: Log) -> None:
+    """Accuse a past, present or future validator of equivocation."""
+    rng = log.rng
+    committee = rng.choice(list(log.state.epochs.committees.values()))
+    key = log.key_names[rng.choice(committee.validators).public_key]
+    epoch = rng.near(committee.epoch)
+    offence: Offence = staking.equivocate(log.genesis, key, epoch, rule=rng.randint(1, 6))
+    if Feature.INBOX in log.features and rng.chance(0.4):
+        first, second = (staking.sign_checkpoint(key, epoch, content) for content in (1, 2))
+        offence = L1Offence(get_address(get_seed(key)), epoch, first, second)
+    if rng.chance(0.5):
+        log.add_system_item(_draw_account(log), op("accuse", encode(offence)))
+    else:
+        accuser = rng.choice((_draw_account(log), rng.randbytes(32)))
+        log.add(Accusation(accuser, offence).item_bytes, f"accusation of {key} in epoch {epoch}")
+
+
+def add_registration(log: Log) -> None:
+    """Register a rollup of any kind that the log may use."""
+    rng = log.rng
+    vm, security = rng.choice(list_kinds(log.features))
+    is_ethereum = vm in ("evm", "geth")
+    request = RollupRequest(
+        name=f"new{rng.randrange(6)}",
+        vm=vm,
+        funded_address=rng.choice((b"", *SENDERS)) if is_ethereum else b"",
+        recovery_address=rng.choice((b"", *PAYEES)),
+    )
+    if security is not None:
+        has_rate = is_ethereum or security is not Security.ATTESTED
+        rate = rng.integer(4_000_000, 50_000_000) if has_rate else 0
+        seats = tuple(rng.choices(USERS, k=rng.randint(1, 3)))
+        request = replace(request, seats=seats, security=security, gas_per_second=rate)
+    elif vm != "data":
+        quota = rng.choice((rng.integer(1, 1 << 37), rng.near(rng.randint(1, 8) << 28)))
+        request = replace(request, state_quota=quota, call_group=rng.choice((0, 1, 1, 2)) if is_ethereum else 0)
+    log.add_system_item(rng.choice(USERS), op("register", encode(request)))
+    if request.is_secured:
+        for account in request.seats:
+            log.add_system_item(account, op("bond", log.state.parameters.executor_bond))
+
+
+def add_renewal(log: Log) -> None:
+    """Pay the rent of a registered rollup."""
+    directory = log.state.directory
+    if rollups := list(directory.rollups if log.errs() else directory.requests):
+        log.add_system_item(log.rng.choice(USERS), op("renew", log.rng.choice(rollups)))
+
+
+def add_seat_changes(log: Log) -> None:
+    """Give keys to the seats that lack one, and occasionally replace a key, offer a seat or accept an offer."""
+    rng = log.rng
+    directory = log.state.directory
+    for rollup, entry in directory.rollups.items():
+        for seat in rng.parts(len(entry.rollup.executors)):
+            payer = rng.choice(USERS) if rng.chance(0.1) else entry.rollup.seat_accounts[seat]
+            offer = bytes(directory.entries.get(f"seat/{rollup}/{seat}/offer", b""))
+            key = directory.next_keys.get((rollup, seat), entry.rollup.executors[seat].public_key)
+            if offer in log.key_names and rng.chance(0.6):
+                _set_executor(log, offer, rollup, seat)
+            elif key == NO_KEY or rng.chance(0.08):
+                _set_executor(log, payer, rollup, seat + log.errs())
+            elif rng.chance(0.08):
+                log.add_system_item(payer, op("transfer_seat", rollup, seat + log.errs(), rng.choice(USERS)))
+
+
+def _set_executor(log: Log, payer: Address, rollup: int, seat: int) -> None:
+    key = log.rng.choice(list(log.key_names)) if log.errs() else log.add_key(f"seat{log.rng.getrandbits(32)}")
+    proof = log.sign(key, compute_possession_bytes(log.genesis.network_id, payer, key))
+    log.add_system_item(payer, op("set_executor", encode(ExecutorKey(rollup, seat, key, proof))))

@@ -1,0 +1,47 @@
+"""Draw the genesis of a continuation."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from sequencer_spec.continuation.exports import VerifiedExport
+from sequencer_spec.continuation.genesis import name_predecessor, verify_genesis
+from sequencer_spec.draws.logs.log import Log
+from sequencer_spec.draws.logs.network import draw_allowed, draw_parameters, draw_validators
+from sequencer_spec.encoding import InvalidError
+from sequencer_spec.execution.upgrade import resume
+
+
+def try_upgrade(log: Log) -> bool:
+    """Resume under new validators, parameters and quotas. Return False if the drawn genesis may not follow (U3)."""
+    rng = log.rng
+    old = log.genesis
+    commitment = log.chain.commitment
+    export = VerifiedExport(old, commitment, log.state.epochs.current, log.state.system_state)
+    accounts = rng.shuffled(sorted(log.state.staking.stakes.keys() - old.bonded_accounts))
+    validators = []
+    for validator in draw_validators(rng, log.features, f"h{commitment.height}-"):
+        log.add_key(validator.name)
+        validators.append(replace(validator, account=accounts.pop() if accounts and rng.chance(0.5) else None))
+    rollups = [
+        replace(rollup, state_quota=rng.integer(1 << 12, 1 << 32)) if rng.option(0.2) else rollup
+        for rollup in old.rollups
+    ]
+    genesis = replace(
+        old,
+        time_ms=commitment.time_ms + rng.integer(0, 10**6),
+        validators=tuple(validators),
+        rollups=tuple(rollups),
+        parameters=draw_parameters(rng, log.features, old.parameters, probability=0.25),
+        allowed_validators=draw_allowed(rng),
+        predecessor=name_predecessor(export),
+    )
+    try:
+        genesis.validate()
+        verify_genesis(genesis, export)
+    except InvalidError:
+        return False
+    resume(log.state, genesis)
+    log.genesis = genesis
+    log.chain.header = genesis.header
+    return True
