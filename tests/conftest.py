@@ -21,6 +21,7 @@ from hypothesis import HealthCheck, settings
 from sequencer.api import keys
 from sequencer.protocol.native import FAILURE, LOAD_ERROR
 from sequencer.testing.devnet.l1.anvil import Anvil, run_l1_anvil
+from sequencer.testing.simulation.runtime.scratch import remove_new_directories
 from tests.support.clock import run_test
 from tests.support.guides import list_steps
 from tests.support.repository import ROOT
@@ -126,6 +127,12 @@ def _cheap_key_encryption() -> None:
 @pytest.fixture(scope="session", autouse=True)
 def _default_hangup() -> None:
     signal.signal(signal.SIGHUP, signal.SIG_DFL)  # Under nohup, nodes would ignore the signal that some tests send.
+
+
+@pytest.fixture(autouse=True)
+def _remove_simulated_disks() -> Iterator[None]:
+    with remove_new_directories():
+        yield
 
 
 @pytest.fixture(autouse=True)

@@ -111,8 +111,7 @@ def test_I1_I5_conflicting_block_and_different_batch_order_are_reported() -> Non
     other = harness.make_child(harness.genesis.header, 1, time_ms=2)
     orders = ((header, batches), (header, batches), (header, batches[::-1]), (other, batches))
     for node, (chosen, order) in enumerate(orders):
-        harness.nodes[node].store.append(FinalizedBlock(chosen, None, order))
-        harness.observers.on_durable(harness.nodes[node], *harness.nodes[node].store.sync())
+        harness.store(node, FinalizedBlock(chosen, None, order))
     assert harness.rules == ["I5", "I1"]
 
 
@@ -121,8 +120,7 @@ def test_I5_I10_height_gap_and_future_block_time_are_reported() -> None:
     harness.observers.add(PrefixChecker(harness.history, 4))
     first = harness.make_child(harness.genesis.header, 1)
     late = harness.make_child(first, 2, time_ms=60_000)
-    harness.nodes[0].store.append(FinalizedBlock(late, None, ()))
-    harness.observers.on_durable(harness.nodes[0], *harness.nodes[0].store.sync())
+    harness.store(0, FinalizedBlock(late, None, ()))
     assert harness.rules == ["I5", "I10"]
 
 
@@ -337,8 +335,7 @@ def test_I12_validator_without_new_blocks_after_healing_is_reported() -> None:
     for view in range(1, 4):
         header = harness.make_child(header, view)
         for node in harness.nodes[:3]:
-            node.store.append(FinalizedBlock(header, None, ()))
-            harness.observers.on_durable(node, *node.store.sync())
+            harness.store(node.index, FinalizedBlock(header, None, ()))
     progress.check_after_heal(harness.nodes[:3])
     assert harness.rules == []
     progress.check_after_heal(harness.nodes)
@@ -367,8 +364,7 @@ def test_E2_uncertified_signed_height_is_reported_once_it_is_overdue() -> None:
     commitments.check_end(harness.nodes)
     assert harness.rules == []
     harness.scheduler.run_until(20 * SECOND, 1)
-    harness.nodes[0].store.append(CommitmentCertificate(0, 1, A, encode_signers((0, 1, 2)), (bytes(64),) * 3))
-    harness.nodes[0].store.sync()
+    harness.store(0, CommitmentCertificate(0, 1, A, encode_signers((0, 1, 2)), (bytes(64),) * 3))
     commitments.check_end(harness.nodes[:2])
     assert [(violation.rule, violation.node) for violation in harness.history.violations] == [("E2", 1)]
 
@@ -398,8 +394,7 @@ def test_L7_node_without_a_snapshot_for_over_two_intervals_is_reported() -> None
 def store_block(harness: CheckerHarness, nodes: Iterable[int], header: BlockHeader) -> None:
     """Store an empty finalized block on the given nodes."""
     for node in nodes:
-        harness.nodes[node].store.append(FinalizedBlock(header, None, ()))
-        harness.observers.on_durable(harness.nodes[node], *harness.nodes[node].store.sync())
+        harness.store(node, FinalizedBlock(header, None, ()))
 
 
 def test_I13_batch_is_reported_only_while_it_is_undelivered() -> None:
@@ -412,8 +407,7 @@ def test_I13_batch_is_reported_only_while_it_is_undelivered() -> None:
     header = harness.make_child(harness.genesis.header, 1)
     for tips, expected in (({}, ["I13"]), ({0: Tip(1, batch.digest)}, ["I13"])):
         header = harness.make_child(header, header.view + 1, tips)
-        harness.nodes[1].store.append(FinalizedBlock(header, None, ()))
-        harness.observers.on_durable(harness.nodes[1], *harness.nodes[1].store.sync())
+        harness.store(1, FinalizedBlock(header, None, ()))
         inclusion.check_end(harness.nodes)
         assert harness.rules == expected
 

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import random
-
 import msgspec
 import pytest
 
@@ -18,10 +16,9 @@ from sequencer.testing.simulation.faults.roles import Roles
 from sequencer.testing.simulation.options import SimulationOptions
 from sequencer.testing.simulation.runner import run_seed
 from sequencer.testing.simulation.runtime.clock import NodeClock
-from sequencer.testing.simulation.runtime.crash_points import CRASH_POINTS, CrashPoint, ScheduledCrash, Survival
+from sequencer.testing.simulation.runtime.crash_points import CRASH_POINTS, CrashPoint, ScheduledCrash
 from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import HEAL_US, MILLISECOND, SECOND, Scheduler
-from sequencer.testing.simulation.runtime.store import SimulatedStore
 from sequencer.testing.simulation.simulator import Simulation
 
 ROLES = Roles(frozenset(), frozenset({1}))
@@ -45,13 +42,6 @@ class ReceiverObserver(Observer):
     def on_received(self, node: SimulatedNode, peer: int, message: PeerMessage) -> None:
         if message is self._message:
             self._receivers.append(node.index)
-
-
-def make_store(records: int) -> SimulatedStore:
-    store = SimulatedStore()
-    for view in range(1, records + 1):
-        store.append_vote(PersistVote(VoteRecord(RecordKind.NOTARIZE, 0, view, bytes([view]) * 32)))
-    return store
 
 
 def test_excluding_one_kind_leaves_the_rest_of_the_plan_unchanged() -> None:
@@ -100,57 +90,6 @@ def test_D1_crash_at_each_crash_point_causes_no_violation(point: int) -> None:
     assert (result.violations, result.fired["crash_point"], result.restarts) == ((), 4, 4)
 
 
-def test_torn_write_leaves_a_prefix_of_whole_records() -> None:
-    survivors = set()
-    for seed in range(80):
-        store = make_store(3)
-        votes, _, lost = store.crash(random.Random(seed), Survival.TORN)
-        assert [vote.number for vote in votes] == list(range(1, len(votes) + 1))
-        assert store.load().observer_reason is None  # The torn write must not be mistaken for corruption.
-        assert len(votes) + lost == 3
-        survivors.add(len(votes))
-    assert survivors == {0, 1, 2}
-
-
-def test_vote_log_corruption_is_detected_or_marks_the_validator_as_faulty() -> None:
-    """Corruption in the last write is indistinguishable from a torn write."""
-    outcomes = set()
-    for seed in range(60):
-        store = make_store(3)
-        store.sync()
-        store.append_vote(PersistVote(VoteRecord(RecordKind.NULLIFY, 0, 4, bytes(32))))
-        store.sync()
-        assert store.corrupt_vote_log(random.Random(seed))
-        reason = store.load().observer_reason
-        assert store.has_lost_votes is (reason is None)
-        assert len(store.vote_log) == (4 if reason else 3)
-        outcomes.add(reason is None)
-    assert outcomes == {True, False}
-
-
-def test_lost_fsync_drops_only_the_last_sync() -> None:
-    store = make_store(2)
-    store.sync()
-    store.append_vote(PersistVote(VoteRecord(RecordKind.NULLIFY, 0, 3, bytes(32))))
-    store.sync()
-    assert store.lose_last_sync() == 1
-    assert ([vote.number for vote in store.vote_log], store.has_lost_votes) == ([1, 2], True)
-    assert len(store.durable.votes) == 2
-
-
-@pytest.mark.slow
-def test_recovery_truncates_at_a_corrupt_block_unless_a_snapshot_covers_it() -> None:
-    simulation = Simulation(1, SimulationOptions(faults=()))
-    simulation.run()
-    store = simulation.nodes[0].store
-    newest = max(store.durable.blocks)
-    assert store.corrupt_record(random.Random(3))
-    unreadable = [height for height in store.durable.blocks if not store.read_blocks(height, 1)]
-    store.drop_unreadable()
-    kept = max(store.durable.blocks)
-    assert unreadable == [] or kept < newest or unreadable[0] <= store.load().snapshot_header.height  # type: ignore[union-attr] # a snapshot exists at this height
-
-
 def test_fast_clock_reaches_timers_early_and_stays_monotonic() -> None:
     scheduler = Scheduler()
     clock = NodeClock(scheduler, 1_000_000)
@@ -180,11 +119,13 @@ def test_crash_during_a_broadcast_prevents_later_writes() -> None:
     simulation.start()
     simulation.advance(SECOND)
     node = simulation.nodes[0]
-    before = node.store.unsynced_count, len(node.store.vote_log)
     node.scheduled_crash = ScheduledCrash(CrashPoint.SENDING, 0, node.crash)
     record = VoteRecord(RecordKind.NULLIFY, 0, 1_000, ZERO_DIGEST)
     node._perform((Broadcast(Have((), (0,) * 4)), PersistVote(record)))
-    assert (node.is_running, (node.store.unsynced_count, len(node.store.vote_log))) == (False, before)
+    assert not node.is_running
+    node.boot()
+    simulation.advance(SECOND)
+    assert record not in node.store.durable.votes
 
 
 def test_crash_during_a_broadcast_delivers_it_to_only_some_peers() -> None:

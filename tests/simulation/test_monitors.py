@@ -321,8 +321,7 @@ def test_actual_view_stays_between_the_models_certain_and_possible_views(monkeyp
 def test_L2b_hello_after_a_push_needs_a_resend_only_on_a_new_connection(is_reconnected: bool, rules: list[str]) -> None:
     harness, batch = CheckerHarness(), make_batch(0, 1)
     node, monitor, model = harness.nodes[0], LaneMonitor(harness.epoch, 4), ModelTracker(harness.epoch, 4).models[0]
-    node.store.append(batch)
-    node.store.sync()
+    node.store.durable.add(batch)
     monitor.on_decided(node, model, None, ())
     monitor.on_push(node, model, 1, batch)
     if is_reconnected:

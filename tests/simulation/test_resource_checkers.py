@@ -4,15 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from sequencer.protocol.host.effects import Broadcast, PersistVote, Send
-from sequencer.protocol.host.peer_messages import Batches, GetBatches, Have, PeerMessage, SyncRequest
-from sequencer.protocol.host.recovery import RecordKind, VoteRecord
+from sequencer.protocol.host.effects import Send
+from sequencer.protocol.host.peer_messages import Batches, GetBatches, PeerMessage, SyncRequest
 from sequencer.protocol.parameters import Parameters
 from sequencer.testing.simulation.checkers.amplification import MAX_REQUESTS, WINDOW_RETRIES, AmplificationChecker
 from sequencer.testing.simulation.faults.clocks import RATES
-from sequencer.testing.simulation.runtime.crash_points import CrashPoint, ScheduledCrash
 from sequencer.testing.simulation.runtime.scheduler import MILLISECOND
-from sequencer.testing.simulation.scenarios import ScenarioHarness
 from tests.support.core.checkers import CheckerHarness, make_batch
 
 A = bytes([1]) * 32
@@ -106,16 +103,3 @@ def test_I14_requests_delayed_by_a_slow_disk_count_when_they_were_emitted() -> N
     harness.scheduler.now_us += WINDOW_US // 2
     send_request(harness, MAX_REQUESTS)
     assert harness.rules == []
-
-
-def test_D1_node_that_crashes_while_sending_performs_no_later_write() -> None:
-    harness = ScenarioHarness()
-    harness.advance(0.2)
-    node = harness.nodes[0]
-    node._is_syncing = False
-    before = node.store.unsynced_count
-    node.scheduled_crash = ScheduledCrash(CrashPoint.SENDING, 0, lambda: harness.crash(0))
-    record = VoteRecord(RecordKind.NOTARIZE, 0, 9, A)
-    node._perform((Broadcast(Have((), (0,) * 4)), PersistVote(record)))
-    assert not node.is_running
-    assert node.store.unsynced_count == 0, before

@@ -33,6 +33,7 @@ from sequencer.protocol.host.stored_data import StoreRequest, load_requested
 from sequencer.protocol.primitives import Height
 from sequencer.replica.certification.evidence_pool import MAX_RELAYED_EVIDENCE_BYTES
 from sequencer.replica.sync.servers import (
+    is_block_awaited,
     make_response,
 )
 
@@ -235,11 +236,9 @@ class FollowerServer:
         if self._cached_response is not None and self._cached_response[:2] == (pending.request, seen_height):
             return self._cached_response[2]
         response = await trio.to_thread.run_sync(self._load, pending.request, limiter=self._limiter)
-        if isinstance(response, SyncResponse) and isinstance(pending.request, SyncRequest):
-            is_pruned = pending.request.from_height < response.oldest
-            if not response.blocks and not is_pruned and trio.current_time() < pending.deadline:
-                pending.seen_height = seen_height
-                return None
+        if is_block_awaited(pending.request, response) and trio.current_time() < pending.deadline:
+            pending.seen_height = seen_height
+            return None
         payload = encode_message(response)
         if isinstance(response, SyncResponse) and response.blocks:
             self._cached_response = (pending.request, seen_height, payload)

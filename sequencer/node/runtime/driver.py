@@ -189,7 +189,7 @@ class Driver:
             nursery.start_soon(self._drive)
 
     async def _drive(self) -> None:
-        self._dispatch(self._core.start(self._read_clocks()))
+        self.group_commit.submit(self._core.start(self._read_clocks()))
         while True:
             await self.group_commit.wait_for_capacity()
             # Exactly one task switch per round, because at low load a switch costs more than most events.
@@ -242,7 +242,7 @@ class Driver:
             effects.extend(self._core.handle(TimerFired(), now))
         self.counters["turns"] += 1
         if effects:
-            self._dispatch(effects)
+            self.group_commit.submit(effects)
 
     def _run_slice(self) -> None:
         """Do some bulk work, preferring the work that is closest to completion."""
@@ -256,26 +256,17 @@ class Driver:
             self._checker.run_slice()
 
     def _handle(self, event: Event) -> None:
-        self._dispatch(self._core.handle(event, self._read_clocks()))
-
-    def _dispatch(self, effects: Sequence[Effect]) -> None:
-        """Start effects that do not depend on the disk, and submit the others to the group commit."""
-        outgoing = []
-        for effect in effects:
-            match effect:
-                case Continue() if (wait := self.find_execution_wait()) is not None:
-                    self._start(self._continue_after, wait)
-                case Continue():
-                    self._is_executing = True
-                case CheckItems():
-                    self._checker.add(effect)
-                case _:
-                    outgoing.append(effect)
-        self.group_commit.submit(outgoing)
+        self.group_commit.submit(self._core.handle(event, self._read_clocks()))
 
     def _release(self, effect: Effect) -> None:
-        """Perform an effect after all preceding writes are complete."""
+        """Perform an effect that waits for no write any more."""
         match effect:
+            case Continue() if (wait := self.find_execution_wait()) is not None:
+                self._start(self._continue_after, wait)
+            case Continue():
+                self._is_executing = True
+            case CheckItems():
+                self._checker.add(effect)
             case Send(peer, message):
                 self._sink.send(peer, message)
             case Broadcast(message):

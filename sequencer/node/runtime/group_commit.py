@@ -1,7 +1,7 @@
-"""Delay the replica's effects until the writes that precede them are complete (D2).
+"""Write the groups of an `EffectQueue` under trio, and release the effects that have waited for them (D2).
 
-This ensures that a vote is on disk before it is sent. While the writer thread writes one group of effects, the driver
-keeps submitting new ones. These form the next group and share its syncs. After a failed write, no effect is released.
+While the writer thread writes one group of effects, the driver keeps submitting new ones. These form the next group and
+share its syncs. After a failed write, no effect is released.
 
 The thread is fed through a queue, because `trio.to_thread.run_sync` takes several scheduler rounds per call, and each
 round can contain bulk work. Even so, handing a group over and back takes longer than a sync on a fast disk. While the
@@ -20,12 +20,11 @@ from queue import SimpleQueue
 import trio
 from prometheus_client import CollectorRegistry, Histogram
 
+from sequencer.node.runtime.effect_queue import MAX_DEFERRED_BYTES, EffectQueue
 from sequencer.node.store.interface import Store, StoreEffect
 from sequencer.protocol.host.effects import (
     Effect,
     InstallSnapshot,
-    PersistBatch,
-    PersistBlock,
     PersistClaims,
     StoreStateNodes,
 )
@@ -33,9 +32,6 @@ from sequencer.protocol.host.effects import (
 MAX_PENDING_EFFECTS = 4_096
 MAX_PENDING_BYTES = 64 << 20
 """The backlog, in effects or in bytes of batches and tree nodes, at which the driver pauses the replica."""
-MAX_DEFERRED_BATCHES = 16
-MAX_DEFERRED_BYTES = 64 << 10
-"""Up to these limits, batches are written only when another effect follows them, so that they share one sync."""
 FAST_WRITE_SECONDS = 0.001
 SLOW_WRITE_SECONDS = 0.05
 RECENT_WRITES = 16
@@ -67,13 +63,7 @@ class GroupCommit:
         self._store = store
         self._release = release
         self._coalesce = coalesce
-        self._waiting: deque[Effect] = deque()
-        """The unreleased effects. The first is always a write."""
-        self._waiting_bytes = 0
-        self._deferred: list[StoreEffect] = []
-        """The waiting writes that the thread has not received yet."""
-        self._queued_writes = 0
-        """The number of writes that the thread has received and not reported as complete."""
+        self._effects = EffectQueue()
         self._recent_seconds = deque([SLOW_WRITE_SECONDS] * RECENT_WRITES, RECENT_WRITES)
         self._queue: SimpleQueue[list[StoreEffect]] = SimpleQueue()
         self._drained = trio.lowlevel.ParkingLot()
@@ -82,29 +72,16 @@ class GroupCommit:
 
     def submit(self, effects: Iterable[Effect]) -> None:
         """Queue effects. An effect with no write ahead of it is released immediately. `run` raises any failure."""
-        is_awaited, ready = False, list[Effect]()
-        for effect in effects:
-            if isinstance(effect, StoreEffect):
-                self._deferred.append(effect)
-                self._waiting_bytes += _count_payload_bytes(effect)
-            elif not self._waiting:
-                ready.append(effect)
-                continue
-            self._waiting.append(effect)
-            is_awaited = is_awaited or not isinstance(effect, PersistBatch)
-        is_due = is_awaited or self._waiting_bytes > MAX_DEFERRED_BYTES or len(self._deferred) > MAX_DEFERRED_BATCHES
-        self._release_all(ready)
-        if self._deferred and is_due:
-            group, self._deferred = self._deferred, []
-            is_inline = self._may_write_inline(group)
-            self._queued_writes += len(group)
-            if is_inline:
+        self._release_all(self._effects.submit(effects))
+        is_idle = not self._effects.writes_in_progress
+        if group := self._effects.take_group():
+            if is_idle and self._may_write_inline(group):
                 self._write_inline(group)
             else:
                 self._queue.put(group)
 
     def _may_write_inline(self, group: list[StoreEffect]) -> bool:
-        if self._queued_writes or self._waiting_bytes > MAX_DEFERRED_BYTES or self._stopped.is_set():
+        if self._effects.payload_bytes > MAX_DEFERRED_BYTES or self._stopped.is_set():
             return False
         if any(isinstance(effect, (InstallSnapshot, PersistClaims, StoreStateNodes)) for effect in group):
             return False  # Their duration depends on the size of the state.
@@ -126,7 +103,7 @@ class GroupCommit:
 
     async def wait_for_capacity(self) -> None:
         """Wait until the backlog is below its limits. If it already is, this does not yield to other tasks."""
-        while len(self._waiting) >= MAX_PENDING_EFFECTS or self._waiting_bytes >= MAX_PENDING_BYTES:
+        while len(self._effects) >= MAX_PENDING_EFFECTS or self._effects.payload_bytes >= MAX_PENDING_BYTES:
             self.waits += 1
             await self._drained.park()
 
@@ -160,19 +137,10 @@ class GroupCommit:
 
     def _on_written(self, count: int, seconds: float) -> None:
         """Release the oldest `count` writes and all effects that waited only for them."""
-        ready = []
-        self._queued_writes -= count
         self._recent_seconds.append(seconds)
         try:
-            while self._waiting and not self._stopped.is_set():
-                effect = self._waiting[0]
-                if isinstance(effect, StoreEffect):
-                    if count == 0:
-                        break
-                    count -= 1
-                    self._waiting_bytes -= _count_payload_bytes(effect)
-                ready.append(self._waiting.popleft())
-            self._release_all(ready)
+            if not self._stopped.is_set():
+                self._release_all(self._effects.complete(count))
         except Exception as error:  # noqa: BLE001  # Raising in this callback would crash trio itself.
             self._fail(error)
         self._write_seconds.observe(seconds)
@@ -189,14 +157,3 @@ class GroupCommit:
     def _fail(self, error: BaseException) -> None:
         self._failure = self._failure or error
         self._stopped.set()
-
-
-def _count_payload_bytes(effect: StoreEffect) -> int:
-    match effect:
-        case PersistBatch(batch):
-            return len(batch.payload)
-        case PersistBlock(block):
-            return sum(len(batch.payload) for batch in block.batches)
-        case StoreStateNodes(_, nodes):
-            return sum(len(preimage) for _, preimage in nodes)
-    return 0

@@ -49,6 +49,7 @@ from sequencer.protocol.primitives import Digest, Height
 from sequencer.protocol.results.executed import ExecutedBlock
 
 BLOCK_DIRECTORY = "blocks"
+INDEX_FILE = "index.sqlite"
 DAMAGE_MARKER_FILE = "index.damaged"
 """Makes the next start rebuild the index, which it would not check in time if the index is large."""
 MAX_BACKLOG_FRAMES = 8_192
@@ -82,7 +83,7 @@ class BlockStore:
         self._disk = disk
         self._damage_marker = home / DAMAGE_MARKER_FILE
         self.directory = home / BLOCK_DIRECTORY
-        self.index_path = home / "index.sqlite"
+        self.index_path = home / INDEX_FILE
         self.counters: Counter[str] = Counter()
         """The number of corruptions and repairs, by kind."""
         self._index_lock = threading.RLock()
@@ -117,7 +118,7 @@ class BlockStore:
         if not self.index_path.exists() and self._writer.end > FrameLocation(1, 0, 0):
             return self._replace_index("index_missing")
         try:
-            index = BlockIndex(self.index_path)
+            index = BlockIndex(self.index_path, is_protected=self._disk.protects_index)
             reason = self._find_mismatch(index)
         except CorruptIndexError as error:
             return self._replace_index("index_altered" if error.check == "index.checksum" else "index_unreadable")
@@ -139,7 +140,7 @@ class BlockStore:
         for suffix in ("", "-wal", "-shm"):
             remove_file(self.index_path.with_name(self.index_path.name + suffix))
         remove_file(self._damage_marker)
-        return BlockIndex(self.index_path)
+        return BlockIndex(self.index_path, is_protected=self._disk.protects_index)
 
     def _index_tail(self) -> None:
         """Index the frames that the index lacks, and truncate a corrupt tail of the active file."""

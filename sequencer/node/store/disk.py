@@ -1,4 +1,4 @@
-"""File operations for the store. Tests inject a sync function into `Disk` to simulate failures.
+"""File operations for the store. Tests inject a sync function into `Disk`, and the simulator subclasses it.
 
 A failed sync must never be retried. The kernel may have discarded the dirty pages, so a second sync could succeed
 without storing them. The resulting `StoreError` stops the node instead (D2).
@@ -11,8 +11,8 @@ import errno
 import fcntl
 import os
 import sys
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
@@ -24,6 +24,7 @@ PADDING_BYTES = 128 << 10
 """The zeros that a padded file is extended with at a time."""
 MAX_PADDED_WRITE_BYTES = 16 << 10
 """A larger write adds no padding, which would double the data written under heavy load."""
+TEMPORARY_SUFFIX = ".tmp"
 SyncFile = Callable[[int], None]
 """A function that syncs a file descriptor's data or raises `OSError`."""
 
@@ -52,17 +53,28 @@ class Durability(enum.Enum):
             sync_data(descriptor)
 
 
-@contextmanager
-def wrap_os_errors(action: str, path: Path) -> Iterator[None]:
-    """Convert `OSError` to a `StoreError` that names the action and the path."""
-    try:
-        yield
-    except OSError as error:
-        raise StoreError(f"cannot {action} {path}: {error.strerror or error}", check=f"disk.{action}") from error
+class wrap_os_errors:  # It encloses every write, and a class is cheaper than `contextmanager`.
+    """A context that converts `OSError` to a `StoreError` that names the action and the path."""
+
+    def __init__(self, action: str, path: Path) -> None:
+        self._action = action
+        self._path = path
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        if isinstance(error, OSError):
+            message = f"cannot {self._action} {self._path}: {error.strerror or error}"
+            raise StoreError(message, check=f"disk.{self._action}") from error
 
 
 class Disk:
     """Syncs and replaces files with the configured durability."""
+
+    padding_bytes = PADDING_BYTES
+    protects_index = True
+    """Whether the block index syncs its checkpoints and keeps a checksum. Its I/O does not pass through this class."""
 
     def __init__(self, durability: Durability = Durability.FSYNC, sync_file: SyncFile | None = None) -> None:
         """`sync_file` replaces `durability.sync`, so it can fail even where syncs are skipped."""
@@ -71,8 +83,8 @@ class Disk:
         """The number of successful file syncs, excluding directories."""
         self._sync_file = sync_file or durability.sync
 
-    def sync(self, descriptor: int) -> None:
-        """Make the file's data durable, unless durability is `os`."""
+    def sync(self, descriptor: int, path: Path) -> None:
+        """Make the data of the open file at `path` durable, unless durability is `os`."""
         self._sync_file(descriptor)
         if self.durability is Durability.FSYNC:
             self.sync_count += 1
@@ -102,21 +114,25 @@ class Disk:
                 return
             file.seek(0)
             write_all(file.fileno(), data)
-            self.sync(file.fileno())
+            self.sync(file.fileno(), path)
 
     def replace(self, path: Path, *parts: bytes) -> None:
         """Atomically and durably create or replace the file at `path`."""
-        temporary = path.with_name(path.name + ".tmp")
+        temporary = path.with_name(path.name + TEMPORARY_SUFFIX)
         with wrap_os_errors("write", temporary):
-            descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
+            descriptor = os.open(temporary, os.O_RDWR | os.O_CREAT | os.O_TRUNC, 0o600)
             try:
                 for part in parts:
                     write_all(descriptor, part)
-                self.sync(descriptor)
+                self.sync(descriptor, temporary)
             finally:
                 os.close(descriptor)
-            os.replace(temporary, path)
+            self.rename(temporary, path)
         self.sync_directory(path.parent)
+
+    def rename(self, source: Path, target: Path) -> None:
+        """Rename a file atomically, or raise `OSError`. The new name is durable once its directory is synced."""
+        os.replace(source, target)
 
 
 class AppendFile:
@@ -144,20 +160,20 @@ class AppendFile:
         with wrap_os_errors("write", self.path):
             write_all(self._descriptor, data)
             if self._is_padded and end > self._padded_size and len(data) <= MAX_PADDED_WRITE_BYTES:
-                write_all(self._descriptor, bytes(PADDING_BYTES))
-                self._padded_size = os.lseek(self._descriptor, end, os.SEEK_SET) + PADDING_BYTES
+                write_all(self._descriptor, bytes(self._disk.padding_bytes))
+                self._padded_size = os.lseek(self._descriptor, end, os.SEEK_SET) + self._disk.padding_bytes
         self.size = end
 
     def sync(self) -> None:
         """Make all appended data durable."""
         with wrap_os_errors("sync", self.path):
-            self._disk.sync(self._descriptor)
+            self._disk.sync(self._descriptor, self.path)
 
     def truncate(self, size: int) -> None:
         """Durably truncate the file to `size` bytes."""
         with wrap_os_errors("truncate", self.path):
             os.ftruncate(self._descriptor, os.lseek(self._descriptor, size, os.SEEK_SET))
-            self._disk.sync(self._descriptor)
+            self._disk.sync(self._descriptor, self.path)
         self.size = self._padded_size = size
 
     def close(self) -> None:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator
+from functools import lru_cache
 from pathlib import Path
 from typing import NamedTuple
 
@@ -174,6 +175,7 @@ def list_files(directory: Path) -> list[int]:
     return sorted(int(path.stem) for path in directory.glob("[0-9]" * 8 + ".seg"))
 
 
+@lru_cache(MAX_OPEN_FILES)
 def get_file_path(directory: Path, number: int) -> Path:
     """Return the path of a file."""
     return directory / f"{number:08d}.seg"

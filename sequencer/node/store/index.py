@@ -129,15 +129,19 @@ def check_index(db: sqlite3.Connection) -> None:
 class BlockIndex:
     """The index's only writer. This class is not thread-safe."""
 
-    def __init__(self, path: Path) -> None:
-        """Open or create the index. Raise `CorruptIndexError` if it is corrupt or has another schema version."""
+    def __init__(self, path: Path, *, is_protected: bool = True) -> None:
+        """Open or create the index. Raise `CorruptIndexError` if it is corrupt or has another schema version.
+
+        An index that is not protected skips its syncs and its checksum, which only a simulated disk can afford.
+        """
+        self._is_protected = is_protected
         with wrap_sqlite_errors("open"), ExitStack() as opened:
             self._db = sqlite3.connect(
                 path.absolute(), isolation_level=None, check_same_thread=False, cached_statements=64
             )
             opened.callback(self._db.close)
+            self._db.execute(f"PRAGMA synchronous = {'NORMAL' if is_protected else 'OFF'}")
             self._db.execute("PRAGMA journal_mode = WAL")
-            self._db.execute("PRAGMA synchronous = NORMAL")
             self._db.execute("PRAGMA fullfsync = ON")
             (version,) = self._db.execute("PRAGMA user_version").fetchone()
             if version == 0:
@@ -145,15 +149,18 @@ class BlockIndex:
             elif version != SCHEMA_VERSION:
                 raise CorruptIndexError(f"block index has version {version}, expected {SCHEMA_VERSION}")
             (self._verified_version,) = self._db.execute("PRAGMA data_version").fetchone()
-            self.is_checked = path.stat().st_size <= MAX_STARTUP_CHECK_BYTES
+            self.is_checked = not is_protected or path.stat().st_size <= MAX_STARTUP_CHECK_BYTES
             """False if the caller must still run `check_index`."""
-            if self.is_checked:
-                check_index(self._db)
-            index_checksum.track_changes(self._db)
+            if is_protected:
+                if self.is_checked:
+                    check_index(self._db)
+                index_checksum.track_changes(self._db)
             opened.pop_all()
 
     def verify(self) -> None:
         """Raise `CorruptIndexError` if rows were altered. Later calls are cheap unless another program has written."""
+        if not self._is_protected:
+            return
         with wrap_sqlite_errors("read"):
             (version,) = self._db.execute("PRAGMA data_version").fetchone()
             if version != self._verified_version and not index_checksum.is_checksum_valid(self._db):
@@ -166,7 +173,8 @@ class BlockIndex:
         with wrap_sqlite_errors("write"), self._db:
             self._db.execute("BEGIN IMMEDIATE")
             yield
-            index_checksum.update_checksum(self._db)
+            if self._is_protected:
+                index_checksum.update_checksum(self._db)
 
     def set_indexed_end(self, end: FrameLocation, top_height: Height) -> None:
         """Record that all frames before `end` are indexed and that their file reaches `top_height`."""

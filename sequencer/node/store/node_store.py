@@ -26,7 +26,7 @@ from sequencer.node.store.archive import Archive
 from sequencer.node.store.block_reader import BlockReader
 from sequencer.node.store.block_store import BLOCK_DIRECTORY, BlockStore, StoredValue
 from sequencer.node.store.claims import ClaimStore
-from sequencer.node.store.database import RocksDatabase
+from sequencer.node.store.database import Database, RocksDatabase
 from sequencer.node.store.disk import Disk, wrap_os_errors
 from sequencer.node.store.encoding import VoteLogPosition
 from sequencer.node.store.epoch_changes import EpochChangeStore
@@ -37,6 +37,7 @@ from sequencer.node.store.interface import PersistEffect, StoreEffect
 from sequencer.node.store.snapshots import SnapshotStore, find_provable_snapshot
 from sequencer.node.store.states import DEFAULT_CACHE_BYTES, REMEDY, STATE_DIRECTORY, StateStore
 from sequencer.node.store.vote_log import (
+    MAX_FILE_RECORDS,
     VIEW_KINDS,
     UnusableVoteLogError,
     VoteLog,
@@ -84,7 +85,7 @@ from sequencer.protocol.host.stored_data import StoredBlocks
 from sequencer.protocol.light.follower import MAX_RECENT_EPOCHS
 from sequencer.protocol.primitives import Digest, Epoch, Height, RollupId, View
 from sequencer.protocol.results.executed import ExecutedBlock
-from sequencer.protocol.state.storage import StateList
+from sequencer.protocol.state.storage import MAX_INLINE_STATE_BYTES, StateList
 
 MAX_LOAD_BYTES = 3 << 20
 """A soft limit on the batch payloads or the proofs that are loaded for one response."""
@@ -100,6 +101,7 @@ DEFAULT_RETAIN_BYTES = 2 << 30
 MIN_RETAIN_BYTES = 1 << 20
 VOTE_LOG_DIRECTORY = "votes"
 EPOCH_DIRECTORY = "epochs"
+SNAPSHOT_DIRECTORY = "snapshots"
 EVIDENCE_FILE = "evidence.log"
 LOCK_FILE = "lock"
 FORMAT_FILE = "store_format"
@@ -126,6 +128,10 @@ class StoreOptions:
     """Whether the store prunes nothing and keeps the history of the state."""
     state_cache_bytes: int = DEFAULT_CACHE_BYTES
     """The memory for recently used nodes of large states."""
+    max_inline_bytes: int = MAX_INLINE_STATE_BYTES
+    """The size above which a state is kept in the database instead of the snapshot file."""
+    max_vote_log_records: int = MAX_FILE_RECORDS
+    """The number of records after which the vote log is rotated."""
 
     def get_file_limits(self) -> tuple[int, int, int]:
         """Return the bytes, the heights and the blocks with content after which a block file is rotated."""
@@ -161,8 +167,12 @@ class NodeStore:
         is_validator: bool = True,
         options: StoreOptions | None = None,
         is_consistent: Callable[[ExecutedBlock], bool] = lambda _: True,
+        database: Database | None = None,
     ) -> None:
-        """Open the store. Queries withhold the execution results that `is_consistent` rejects."""
+        """Open the store. Queries withhold the execution results that `is_consistent` rejects.
+
+        Large states go to `database`, or by default to RocksDB in the home directory.
+        """
         self.home = home
         self._disk = disk
         self._options = options or StoreOptions()
@@ -179,9 +189,9 @@ class NodeStore:
             self.archive: Archive | None = None
             if self._options.is_archive:
                 self.archive = opened.enter_context(closing(Archive(home, disk.durability)))
-            self._snapshots = SnapshotStore(home / "snapshots", disk)
-            self._database = opened.enter_context(closing(RocksDatabase(home / STATE_DIRECTORY, disk)))
-            self.states = StateStore(self._database, self._options.state_cache_bytes)
+            self._snapshots = SnapshotStore(home / SNAPSHOT_DIRECTORY, disk)
+            self._database = database or opened.enter_context(closing(RocksDatabase(home / STATE_DIRECTORY, disk)))
+            self.states = StateStore(self._database, self._options.state_cache_bytes, self._options.max_inline_bytes)
             self._evidence = opened.enter_context(closing(EvidenceLog(home / EVIDENCE_FILE, disk)))
             self._epoch_changes = EpochChangeStore(home / EPOCH_DIRECTORY, disk)
             self._claims = ClaimStore(home, disk, self.states)
@@ -326,6 +336,7 @@ class NodeStore:
         if self._vote_log is None:
             return ()
         floor = max(finalized_view, self._vote_log.mark.view)
+        # mutant: store_forgets_votes
         return tuple(r for r in self._vote_log.records if r.kind not in VIEW_KINDS or r.number > floor)
 
     def _get_headers(self, finalized_view: View) -> tuple[BlockHeader, ...]:
@@ -334,6 +345,7 @@ class NodeStore:
 
     def _get_certificates(self, finalized_view: View) -> tuple[Certificate, ...]:
         certificates = () if self._vote_log is None else self._vote_log.certificates
+        # mutant: store_forgets_certificates
         return tuple(certificate for certificate in certificates if certificate.view > finalized_view)
 
     def perform(self, effects: Sequence[StoreEffect]) -> None:
@@ -351,7 +363,7 @@ class NodeStore:
                         self._vote_log.start_epoch(effect.epoch)
             self._write_group(effects[start:])
             if self._vote_log is not None and self._newest_mark is not None:
-                self._vote_log.rotate_if_full(self._newest_mark)
+                self._vote_log.rotate_if_full(self._newest_mark, self._options.max_vote_log_records)
             self._evidence.flush()
             self._has_failed = False
 

@@ -94,7 +94,9 @@ class VoteLog:
 
     def _write(self, frames: bytes) -> None:
         """Append a write marker and the frames, and sync them."""
+        # mutant: sync_before_write.1
         self._file.write(encode_write_marker(self._file.size) + frames)
+        # mutant: sync_before_write.2
         self._file.sync()
         self.position = VoteLogPosition(self.position.file, self._file.size)
 
@@ -156,10 +158,10 @@ class VoteLog:
         self._appended_count += len(self._buffer)
         self._buffer.clear()
 
-    def rotate_if_full(self, mark: FinalizedMark) -> None:
+    def rotate_if_full(self, mark: FinalizedMark, max_records: int = MAX_FILE_RECORDS) -> None:
         """Replace a full file with one that starts at `mark`, provided that the mark is newer and all is synced."""
         is_newer = mark.epoch == self.mark.epoch and mark.view > self.mark.view
-        if self._appended_count < MAX_FILE_RECORDS or self._buffer or not is_newer:
+        if self._appended_count < max_records or self._buffer or not is_newer:
             return
         carried = select_live_records(self._records.values(), mark)
         headers = [header for header in self._headers.values() if header.view >= mark.view]

@@ -96,6 +96,13 @@ def make_response(data: StoredData, paused: tuple[FinalizedBlock, ...] = ()) -> 
     return response
 
 
+def is_block_awaited(request: StoreRequest, response: PeerMessage) -> bool:
+    """Return whether a follower has asked for a block that the store cannot serve yet, and has not pruned either."""
+    if not isinstance(request, SyncRequest) or not isinstance(response, SyncResponse):
+        return False
+    return not response.blocks and request.from_height >= response.oldest
+
+
 def make_blocks_response(loaded: StoredBlocks) -> SyncResponse:
     """Build a response with the longest prefix of blocks that fits and ends in a finalization.
 

@@ -22,6 +22,7 @@ from sequencer.testing.simulation.features import FEATURES
 from sequencer.testing.simulation.options import SimulationOptions
 from sequencer.testing.simulation.refusals import count_refusals, list_refusals
 from sequencer.testing.simulation.runtime.node import SimulatedNode
+from sequencer.testing.simulation.runtime.scratch import remove_new_directories
 from sequencer.testing.simulation.simulator import SeedResult, Simulation
 
 Mutate = Callable[[], AbstractContextManager[object]]
@@ -165,7 +166,7 @@ class CampaignResult:
 
 def run_seed(seed: int, options: SimulationOptions, mutate: Mutate | None = None) -> SeedResult:
     """Run one seed, optionally with a mutant applied. An exception is reported as a violation of rule `RAISED`."""
-    with deferred_gc(), mutate() if mutate is not None else nullcontext():
+    with deferred_gc(), remove_new_directories(), mutate() if mutate is not None else nullcontext():
         return run_simulation(Simulation(seed, options))
 
 

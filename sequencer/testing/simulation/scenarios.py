@@ -18,7 +18,6 @@ from sequencer.protocol.chain.block import Proposal
 from sequencer.protocol.chain.evidence import SignedDigest
 from sequencer.protocol.chain.vote import Certificate, Vote, VoteKind
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
-from sequencer.protocol.host.effects import PersistVote
 from sequencer.protocol.host.peer_messages import (
     MAX_SYNC_BLOCKS,
     Batches,
@@ -256,9 +255,7 @@ def late_notarization(harness: ScenarioHarness) -> bool:
     for node in range(4):
         harness.crash(node)
     records = (VoteRecord(RecordKind.NOTARIZE, 0, 3, digest), VoteRecord(RecordKind.NULLIFY, 0, 5, ZERO_DIGEST))
-    for record in records:
-        harness.nodes[0].store.append_vote(PersistVote(record))
-    harness.nodes[0].store.sync()
+    harness.nodes[0].store.plant_votes(records)
     harness.nodes[0].boot()
     message = compute_signing_bytes(harness.simulation.genesis.hash, 0, SignatureKind.NOTARIZE, 3, digest)
     signers = [peer.config.keys[0].signer for peer in harness.nodes[1:]]
@@ -456,8 +453,7 @@ def log_of_another_epoch(harness: ScenarioHarness) -> bool:
     harness.advance(0.1)
     harness.crash(0)
     for kind in (RecordKind.NOTARIZE, RecordKind.FINALIZE):
-        harness.nodes[0].store.append_vote(PersistVote(VoteRecord(kind, 7, 1_000, bytes([7]) * 32)))
-    harness.nodes[0].store.sync()
+        harness.nodes[0].store.plant_votes([VoteRecord(kind, 7, 1_000, bytes([7]) * 32)])
     harness.restart(0)
     harness.advance(20)
     return all(harness.get_height(node) >= 3 for node in range(4)) and not harness.has_logged(

@@ -82,10 +82,10 @@ class Recorder(Observer):
         """Also hears of each message that is sent and each block that is executed."""
 
     def on_boot(self, node: SimulatedNode) -> None:
-        self._add(node.index, Action.BOOT, len(node.store.vote_log))
+        self._add(node.index, Action.BOOT, len(node.store.durable.votes))
 
     def on_crash(self, node: SimulatedNode) -> None:
-        self._add(node.index, Action.CRASH, len(node.store.vote_log))
+        self._add(node.index, Action.CRASH, len(node.store.durable.votes))
 
     def on_durable(self, node: SimulatedNode, votes: Sequence[VoteRecord], records: Sequence[StoreRecord]) -> None:
         for vote in votes:

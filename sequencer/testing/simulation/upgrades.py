@@ -26,8 +26,8 @@ from sequencer.protocol.chain.genesis import Genesis, GenesisValidator, ItemRule
 from sequencer.protocol.crypto.pvss import derive_public_key
 from sequencer.protocol.errors import SequencerError
 from sequencer.protocol.ethereum.transaction import get_address
+from sequencer.protocol.host.effects import SaveSnapshot
 from sequencer.protocol.host.events import Event
-from sequencer.protocol.host.recovery import EMPTY_RECOVERY
 from sequencer.protocol.items.bundle import SET_KEYS
 from sequencer.protocol.items.item import CheckedItem, ClientItem, check_item, check_plaintext
 from sequencer.protocol.items.outcome import ItemResult, Status
@@ -308,20 +308,16 @@ class Upgrades(Observer):
 
 def _replay(node: SimulatedNode, height: Height) -> ExecutionEngine | None:
     """Return a node's state after a block, or None if its disk lacks the data."""
-    snapshots = node.store.durable.snapshots
-    base = max((each for each in snapshots if each <= height), default=0)
-    stored = replace(EMPTY_RECOVERY, blocks=node.store.read_blocks(base + 1, height - base), storage=node.store.states)
-    if base:
-        stored = replace(stored, snapshot=snapshots[base].state, snapshot_header=snapshots[base].header)
-    engine = recover(node.config, stored, lambda block, executed: None).engine
+    with node.store.borrow() as store:
+        engine = recover(node.config, store.load_until(height), lambda block, executed: None).engine
     return engine if engine.height == height else None
 
 
 def _save(node: SimulatedNode, snapshot: EngineSnapshot) -> None:
     if (last := snapshot.decided[-1].commitment).height:
         header = replace(node.config.genesis.header, height=last.height)
-        node.store.append_snapshot(header, last, snapshot.split(node.store.states.max_inline_bytes))
-        node.store.sync()
+        with node.store.borrow() as store:
+            store.save_snapshot(SaveSnapshot(header, snapshot, last))
 
 
 def _can_download(node: Executor, current: Sequence[Executor]) -> bool:

@@ -22,7 +22,6 @@ from sequencer.testing.simulation.options import SIMULATION_PARAMETERS, Simulati
 from sequencer.testing.simulation.runtime.network import SimulatedNetwork
 from sequencer.testing.simulation.runtime.node import SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import SECOND
-from sequencer.testing.simulation.runtime.store import SimulatedStore
 from sequencer.testing.simulation.simulator import Simulation
 
 pytestmark = pytest.mark.slow
@@ -111,11 +110,11 @@ def alter_chunk(message: PeerMessage) -> PeerMessage:
 def test_R2_lagging_validator_installs_a_snapshot_and_resumes_voting(harness: StateSyncScenario) -> None:
     harness.fall_behind()
     harness.advance(10)
-    votes = len(harness.node.store.vote_log)
+    votes = len(harness.node.store.durable.votes)
     harness.advance(5)
     assert harness.node.snapshots_installed == 1
     assert harness.heights[LAGGING] >= harness.heights[0] - 1
-    assert len(harness.node.store.vote_log) > votes
+    assert len(harness.node.store.durable.votes) > votes
     assert (harness.get_faulty_peers(), harness.violations) == ({}, [])
 
 
@@ -123,11 +122,14 @@ def test_L7_store_prunes_only_old_blocks_that_a_certified_snapshot_covers(harnes
     for _ in range(12):
         harness.advance(3)
         for node in harness.simulation.nodes:
-            durable = node.store.durable
-            if durable.blocks and min(durable.blocks) > 1:
-                assert min(durable.blocks) <= max(durable.blocks) - RETAIN + 1
-                assert min(durable.blocks) <= sorted(durable.snapshots)[-2] + 1 <= durable.certified_height + 1
-    assert min(harness.simulation.nodes[0].store.durable.blocks) > 1
+            store = node.store.opened
+            oldest, newest = store.reader.get_block_heights()
+            if oldest > 1:
+                certificate = store.reader.get_newest_certificate(newest)
+                assert certificate is not None
+                assert oldest <= newest - RETAIN + 1
+                assert oldest - 1 <= min(store.snapshot_heights[-2], certificate.height)
+    assert harness.simulation.nodes[0].blocks_pruned
     assert harness.violations == []
 
 
@@ -218,15 +220,10 @@ def test_D1_R2_validator_with_only_a_vote_log_recovers_by_snapshot_without_equiv
 ) -> None:
     harness.advance(20)
     harness.crash()
-    log = harness.node.store.vote_log
+    log = harness.node.store.durable.votes
     signed = {record.number for record in log if record.kind is RecordKind.OWN_BATCH}
     assert signed
-    store = SimulatedStore()
-    store.is_corrupted = True
-    store.vote_log, store.durable.votes = log, harness.node.store.durable.votes
-    store.durable.headers = harness.node.store.durable.headers
-    store.durable.certificates = harness.node.store.durable.certificates
-    harness.node.store = store
+    harness.node.store.lose_chain()
     harness.advance(15)
     harness.restart()
     assert harness.node.replica is not None
@@ -243,7 +240,7 @@ def test_D1_R2_validator_with_only_a_vote_log_recovers_by_snapshot_without_equiv
 def find_digests(node: SimulatedNode, kind: RecordKind) -> dict[int, set[Digest]]:
     """Return the digests that the node signed for each view or position."""
     found: dict[int, set[Digest]] = {}
-    for record in node.store.vote_log:
+    for record in node.store.durable.votes:
         if record.kind is kind:
             found.setdefault(record.number, set()).add(record.digest)
     return found

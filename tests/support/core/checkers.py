@@ -16,6 +16,7 @@ from sequencer.protocol.primitives import Digest, Tip
 from sequencer.protocol.private_keys import PrivateKeys
 from sequencer.replica.config import ReplicaConfig
 from sequencer.testing.simulation.checkers.history import RunHistory
+from sequencer.testing.simulation.runtime.durable import StoreRecord
 from sequencer.testing.simulation.runtime.network import DelayProfile, SimulatedNetwork
 from sequencer.testing.simulation.runtime.node import Environment, SimulatedNode
 from sequencer.testing.simulation.runtime.observers import Observers
@@ -65,8 +66,14 @@ class CheckerHarness:
 
     def log_vote(self, node: int, kind: RecordKind, number: int, digest: Digest = ZERO_DIGEST) -> None:
         """Make a vote record durable."""
-        self.nodes[node].store.append_vote(PersistVote(VoteRecord(kind, 0, number, digest)))
-        self.observers.on_durable(self.nodes[node], *self.nodes[node].store.sync())
+        record = VoteRecord(kind, 0, number, digest)
+        self.nodes[node].store.durable.votes.add(record)
+        self.observers.on_durable(self.nodes[node], [record], [])
+
+    def store(self, node: int, record: StoreRecord) -> None:
+        """Tell the checkers that a record is durable."""
+        self.nodes[node].store.durable.add(record)
+        self.observers.on_durable(self.nodes[node], [], [record])
 
     def decide_notarize(self, node: int, header: BlockHeader) -> None:
         """Emit a notarize decision without syncing or sending the vote."""
@@ -100,8 +107,7 @@ class CheckerHarness:
     def store_batch(self, node: int, batch: Batch) -> None:
         """Store a batch durably on a node."""
         self.observers.on_handled(self.nodes[node], None, (PersistBatch(batch),))
-        self.nodes[node].store.append(batch)
-        self.observers.on_durable(self.nodes[node], *self.nodes[node].store.sync())
+        self.store(node, batch)
 
 
 def make_batch(lane: int, position: int, parent: Digest = ZERO_DIGEST, payload: bytes = b"\x90") -> Batch:

@@ -14,7 +14,8 @@ import trio
 from prometheus_client import CollectorRegistry
 
 from sequencer.node.runtime import group_commit
-from sequencer.node.runtime.group_commit import MAX_DEFERRED_BYTES, MAX_PENDING_BYTES, RECENT_WRITES, GroupCommit
+from sequencer.node.runtime.effect_queue import MAX_DEFERRED_BYTES
+from sequencer.node.runtime.group_commit import MAX_PENDING_BYTES, RECENT_WRITES, GroupCommit
 from sequencer.node.store.interface import StoreEffect
 from sequencer.protocol.errors import StoreError
 from sequencer.protocol.host.effects import Effect, InstallSnapshot, PersistBatch, PersistClaims, StoreStateNodes

@@ -138,7 +138,7 @@ class PrefixChecker(Observer):
 
     def on_boot(self, node: SimulatedNode) -> None:
         """Rewind to the stored chain, because a node redelivers the blocks that it lost in a crash."""
-        self._newest[node.index] = node.store.get_newest_header() or self._history.genesis.header
+        self._newest[node.index] = node.store.durable.header or self._history.genesis.header
 
     def on_stored(self, node: SimulatedNode, record: StoreRecord) -> None:
         if isinstance(record, FinalizedBlock):

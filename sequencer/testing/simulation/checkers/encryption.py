@@ -22,9 +22,9 @@ from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.protocol.share_allocation import ShareAllocation, ValidatorShares, allocate_shares
 from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.encryption import EncryptingClients, Submission
-from sequencer.testing.simulation.runtime.corruption import StoreRecord, frame_record
 from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import SECOND, Scheduler
+from sequencer.testing.simulation.runtime.store import StoreRecord
 
 MAX_WAIT_SECONDS = 8
 """How long a node may wait for one block's shares once the faults have ended. It allows for faulty sync peers."""
@@ -105,8 +105,10 @@ class SecrecyChecker(Observer):
             self._released[message.height].append((node.index, ValidatorShares(index, message.shares)))
             self._check_released(message.height)
 
+    def on_synced(self, node: SimulatedNode, data: bytes) -> None:
+        self._search(node, data, "stored")
+
     def on_stored(self, node: SimulatedNode, record: StoreRecord) -> None:
-        self._search(node, frame_record(record), "stored")
         if isinstance(record, FinalizedBlock):
             expected = self._expected.get(record.header.height)
             if expected is not None and not expected.can_decrypt(record.shares):

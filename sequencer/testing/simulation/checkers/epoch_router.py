@@ -24,7 +24,7 @@ from sequencer.testing.simulation.checkers.epoch_history import EpochHistory
 from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
 from sequencer.testing.simulation.runtime.observers import Observers
-from sequencer.testing.simulation.runtime.store import SimulatedStore, StoreRecord
+from sequencer.testing.simulation.runtime.store import StoreHarness, StoreRecord
 
 _OUTSIDER = -1
 """The index of a peer that is not a member."""
@@ -40,7 +40,7 @@ class _Member:
         self._epoch = epoch
 
     @property
-    def store(self) -> SimulatedStore:
+    def store(self) -> StoreHarness:
         return self._node.store
 
     @property

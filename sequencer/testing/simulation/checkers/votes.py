@@ -49,7 +49,7 @@ class DoubleSignChecker(Observer):
         self._logged[node.index] = frozenset(node.store.durable.votes)
         views = [
             record.number
-            for record in node.store.vote_log
+            for record in node.store.durable.votes
             if record.kind in _VIEW_KINDS and record.epoch == self._history.number
         ]
         self._floor[node.index] = self._view[node.index] = max(views, default=0)

@@ -12,7 +12,6 @@ from sequencer.testing.simulation.faults.fault import Fault, FaultContext, Fault
 from sequencer.testing.simulation.runtime.crash_points import Survival
 from sequencer.testing.simulation.runtime.node import SlowSync
 from sequencer.testing.simulation.runtime.scheduler import MILLISECOND
-from sequencer.testing.simulation.runtime.store import make_empty_disk
 
 
 def _draw_slow_fsync(context: PlanContext) -> FaultFields:
@@ -55,9 +54,9 @@ def _draw_corruption(context: PlanContext) -> FaultFields:
 def _inject_lost_fsync(fault: Fault, context: FaultContext) -> None:
     """Crash the node and undo its last vote log sync. It has already sent those votes, so it may equivocate."""
     for node in fault.nodes:
-        if context.nodes[node].is_running and context.nodes[node].store.lose_last_sync():
+        context.crash(node, Survival.NOTHING, fault.end_us)
+        if context.nodes[node].store.lose_last_sync():
             context.mark_faulty(node)
-            context.crash(node, Survival.NOTHING, fault.end_us)
             context.record_fired()
 
 
@@ -94,7 +93,7 @@ def _inject_empty_disk(fault: Fault, context: FaultContext) -> None:
     """Restart the node on an empty disk. Without a vote log it must sync as a non-voting observer."""
     for node in fault.nodes:
         context.crash(node, Survival.NOTHING, fault.end_us)
-        context.nodes[node].store = make_empty_disk(context.nodes[node].store.states.max_inline_bytes)
+        context.nodes[node].store.erase()
         context.record_fired(node)
 
 

@@ -75,9 +75,9 @@ def _inject_in_sync(survival: Survival, fault: Fault, context: FaultContext) -> 
 def _kill_in_sync(survival: Survival, context: FaultContext, fault: Fault, node: int) -> None:
     """Crash the node, and count the fault as fired only if a record was lost."""
     store = context.nodes[node].store
-    lost_before = store.lost_count
+    lost_before = store.disk.lost_bytes
     context.crash(node, survival, fault.end_us)
-    if store.lost_count > lost_before:
+    if store.disk.lost_bytes > lost_before:
         context.record_fired(node)
 
 

@@ -267,6 +267,15 @@ _LIVENESS = (
     Mutant("certificate_not_awaited", "T3", Edit("$_ if $_ else $SHORT", "$SHORT"), seed=8),
     Mutant("inactive_too_soon", "T5", Edit("$AGE <= $_", "$AGE <= 1")),
     Mutant("resend_too_soon", "T4", Edit("$_ * $TIMEOUT", "$TIMEOUT")),
+    Mutant("store_forgets_votes", "R1", Edit("$_", "()")),
+    Mutant("store_forgets_certificates", "R1", Edit("$_", "()")),
+    Mutant("store_forgets_batches", "R1", Edit("$_", "()")),
+    Mutant("sync_before_write", "D1", (Edit("$FILE.write($_)", "($FILE.sync(), $MATCH)"), DROP)),
+    Mutant(
+        "vote_sent_before_sync",
+        "D1",
+        Edit("$_", "$MATCH and 'Vote(' not in repr(effect)"),
+    ),
     Mutant("torn_write_as_corruption", "D1", Edit("$A and $_", "$A"), seed=7),
     Mutant(
         "old_epoch_wal",

@@ -30,13 +30,13 @@ CRASH_POINTS: tuple[CrashPoint, ...] = tuple(CrashPoint)
 
 
 class Survival(str, enum.Enum):
-    """Which unsynced records survive a crash."""
+    """Which unsynced bytes of a file survive a crash."""
 
     PREFIX = "prefix"
     """A random prefix."""
     NOTHING = "nothing"
     TORN = "torn"
-    """The complete records before a random byte offset."""
+    """All but one sector, as if the disk had reordered its writes."""
 
 
 @dataclass(slots=True)

@@ -9,23 +9,26 @@ from __future__ import annotations
 from typing import Protocol
 
 from sequencer.protocol.host.peer_messages import (
+    PeerMessage,
     SyncRequest,
+    SyncResponse,
 )
 from sequencer.protocol.host.stored_data import StoreRequest, load_requested
+from sequencer.protocol.primitives import Height
 from sequencer.replica.sync.servers import (
-    make_blocks_response,
+    is_block_awaited,
     make_response,
 )
 from sequencer.testing.simulation.runtime.network import SimulatedNetwork
 from sequencer.testing.simulation.runtime.scheduler import MILLISECOND, Scheduler
-from sequencer.testing.simulation.runtime.store import SimulatedStore
+from sequencer.testing.simulation.runtime.store import StoreHarness
 
 LONG_POLL_US = 1_500 * MILLISECOND
 
 
 class _Validator(Protocol):
     index: int
-    store: SimulatedStore
+    store: StoreHarness
     is_paused: bool
 
 
@@ -37,6 +40,9 @@ class SimulatedFollowerServer:
         self._scheduler = scheduler
         self._network = network
         self._requests: dict[int, SyncRequest] = {}
+        self._height = 0
+        self._cached: tuple[SyncRequest, PeerMessage] | None = None
+        """The latest response with blocks at this height. Followers at the head all send the same request."""
 
     def receive(self, peer: int, request: StoreRequest) -> None:
         """Respond to a request, or start its long poll if it is for blocks."""
@@ -45,10 +51,12 @@ class SimulatedFollowerServer:
             self._respond(peer, request, False)
             self._scheduler.call_after(LONG_POLL_US, self._respond, peer, request, True)
         else:
-            self._network.send(self._node.index, peer, make_response(load_requested(self._node.store, request)))
+            self._network.send(self._node.index, peer, make_response(load_requested(self._node.store.opened, request)))
 
-    def on_block(self) -> None:
+    def on_block(self, height: Height) -> None:
         """Respond to the requests that were waiting for a newly stored block."""
+        self._height = height
+        self._cached = None
         for peer, request in list(self._requests.items()):
             self._respond(peer, request, False)
 
@@ -59,7 +67,14 @@ class SimulatedFollowerServer:
     def _respond(self, peer: int, request: SyncRequest, is_due: bool) -> None:
         if self._requests.get(peer) is not request or self._node.is_paused:
             return
-        response = make_blocks_response(self._node.store.load_blocks(request))
-        if response.blocks or is_due or request.from_height < response.oldest:
+        if request.from_height > self._height and not is_due:
+            return
+        if self._cached is not None and self._cached[0] == request:
+            response = self._cached[1]
+        else:
+            response = make_response(load_requested(self._node.store.opened, request))
+        if isinstance(response, SyncResponse) and response.blocks:
+            self._cached = request, response
+        if is_due or not is_block_awaited(request, response):
             del self._requests[peer]
             self._network.send(self._node.index, peer, response)

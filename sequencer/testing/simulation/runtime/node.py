@@ -1,19 +1,21 @@
 """Drive one replica with a simulated disk, network and clock, and report its actions to an observer.
 
-This is the simulator's counterpart of `sequencer.node`. It performs the replica's effects in order. Effects that follow
-a write wait until the write is synced, and one sync covers all waiting writes (group commit, G5). `PersistEpoch` is a
-barrier and has a sync of its own (E5). A crash discards the
-replica, the waiting effects and some of the unsynced records.
+This is the simulator's counterpart of `sequencer.node`. It uses the node's own store, and the node's own `EffectQueue`
+decides which effects wait for a write (G5). A write takes virtual time and reaches the store when that time has passed.
+A crash discards the replica and the waiting effects, and cuts the disk's power in the middle of the writes in progress.
 """
 
 from __future__ import annotations
 
 import random
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from typing import ClassVar
 
+from sequencer.node.runtime.effect_queue import EffectQueue
+from sequencer.node.store.interface import PersistEffect, StoreEffect
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate
 from sequencer.protocol.chain.evidence import Evidence
@@ -27,12 +29,6 @@ from sequencer.protocol.host.effects import (
     Effect,
     InstallSnapshot,
     LoadForPeer,
-    PersistBatch,
-    PersistBlock,
-    PersistClaims,
-    PersistEpoch,
-    PersistEpochChange,
-    PersistVote,
     PublishExecutorVotes,
     PublishItems,
     RaiseAlarm,
@@ -66,7 +62,7 @@ from sequencer.protocol.host.stored_data import StoreRequest, load_requested
 from sequencer.protocol.items.item import CheckedItem
 from sequencer.protocol.primitives import Instant, PublicKey
 from sequencer.protocol.results.executed import ExecutedBlock
-from sequencer.protocol.state.storage import MAX_INLINE_STATE_BYTES, SplitSnapshot
+from sequencer.protocol.state.storage import MAX_INLINE_STATE_BYTES
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.replica import Replica
 from sequencer.testing.simulation.runtime.clock import NodeClock
@@ -75,17 +71,19 @@ from sequencer.testing.simulation.runtime.follower_server import SimulatedFollow
 from sequencer.testing.simulation.runtime.network import Link, Route, SimulatedNetwork
 from sequencer.testing.simulation.runtime.peers import PeerDirectory
 from sequencer.testing.simulation.runtime.scheduler import MILLISECOND, Scheduler
-from sequencer.testing.simulation.runtime.store import SimulatedStore, StoreRecord
+from sequencer.testing.simulation.runtime.store import StoreHarness, StoreRecord
 
 SYNC_US = (300, 3 * MILLISECOND)
 """The range of the duration of a sync on a healthy disk."""
 MAX_CHECK_US = 5 * MILLISECOND
 """The longest time that the simulated worker threads need to validate items."""
 PROBE_US = 2_000 * MILLISECOND
-
-_RECORDS = frozenset({PersistVote, PersistBatch, PersistBlock, PersistClaims, PersistEpochChange, PersistEpoch})
-"""The effects that need no further action after the sync."""
-_PERSIST = _RECORDS | {InstallSnapshot, StoreStateNodes}
+WRITE_US = 50
+"""The duration of a write that needs no sync."""
+SNAPSHOT_US = (MILLISECOND, 100 * MILLISECOND)
+"""The range of the time that saving a snapshot takes. Other writes continue meanwhile."""
+MAINTENANCE_US = 10_000 * MILLISECOND
+"""The shortest interval at which the store indexes and prunes."""
 
 
 class Observer:
@@ -114,6 +112,9 @@ class Observer:
 
     def on_effect(self, node: SimulatedNode, effect: Effect) -> None:
         """The replica returned this effect. Called for each effect before `on_handled`."""
+
+    def on_synced(self, node: SimulatedNode, data: bytes) -> None:
+        """These bytes of a file were synced or survived a crash. `on_durable` has reported the records in them."""
 
     def on_durable(self, node: SimulatedNode, votes: Sequence[VoteRecord], records: Sequence[StoreRecord]) -> None:
         """These records, in write order, were synced or survived a crash."""
@@ -187,7 +188,7 @@ class SimulatedNode:
 
     def __init__(self, environment: Environment, config: ReplicaConfig, index: int, wall_offset_ms: int) -> None:
         self.index = index
-        self.store = SimulatedStore(environment.max_inline_bytes, config.genesis.first_epoch)
+        self.store = StoreHarness(config.genesis, environment.max_inline_bytes, is_validator=config.executor is None)
         self.on_damaged_state: Callable[[], None] | None = None
         """Called when the replica stops because of damage that a fault has caused."""
         self.replica: Replica | None = None
@@ -217,8 +218,13 @@ class SimulatedNode:
         self.directory = PeerDirectory(environment.owners, config.genesis.committee.size)
         self._followers = SimulatedFollowerServer(self, environment.scheduler, environment.network)
         self._incarnation = 0
-        self._waiting: list[Effect] = []
-        self._is_syncing = False
+        self._effects = EffectQueue()
+        self._group: list[StoreEffect] = []
+        """The writes in progress."""
+        self._snapshot: SaveSnapshot | None = None
+        """The snapshot that is being saved."""
+        self._maintenance_us = MAINTENANCE_US
+        """When the store is next due for maintenance."""
         self._timer_us: int | None = None
         """When the next TimerFired is scheduled."""
         self._timer_ms = 0
@@ -249,11 +255,13 @@ class SimulatedNode:
         """Start a replica from the store's durable contents."""
         self._incarnation += 1
         self.is_running = True
-        self._waiting, self._is_syncing, self._timer_us = [], False, None
-        self.store.drop_unreadable()
-        self._environment.observer.on_boot(self)
+        self._timer_us = None
+        self._discard_effects()
         try:
-            self.replica = Replica(self.config, self.store.load())
+            recovered = self.store.start()
+            self._environment.observer.on_boot(self)
+            self.replica = Replica(self.config, recovered)
+            self._followers.on_block(self.replica.engine.height)
             effects = self._start_replica(self.replica)
         except SequencerError as error:
             self._fail(error)
@@ -269,15 +277,35 @@ class SimulatedNode:
 
     def crash(self, survival: Survival = Survival.PREFIX, rng: random.Random | None = None) -> None:
         """Kill the process, discarding the replica and all effects that wait for a sync."""
-        self.is_running = self.is_paused = self._is_syncing = False
+        self.is_running = self.is_paused = False
         self.replica = None
         self.scheduled_crash = None
-        self._waiting = []
         self._event_queue.clear()
         self._followers.clear()
-        votes, records, _ = self.store.crash(rng or self._rng, survival)
-        self._environment.observer.on_durable(self, votes, records)
+        disk_rng = random.Random((rng or self._rng).random())  # Other faults must not depend on the files.
+        try:
+            self.store.crash(disk_rng, survival, self._list_store_work(disk_rng))
+        except SequencerError as error:
+            self._fail(error)
+        self._discard_effects()
+        self._report_durable()
         self._environment.observer.on_crash(self)
+
+    def _list_store_work(self, rng: random.Random) -> Iterator[Callable[[], None]]:
+        """Yield the calls that a crash interrupts. Each has its own thread in a real node, so any may be first."""
+        store = self.store.opened
+        work: list[Callable[[], None]] = [partial(store.perform, self._group)] if self._group else []
+        if not self.store.database.damaged:  # Otherwise these calls may only repeat the error that stopped the node.
+            if self._snapshot is not None:
+                work.append(partial(store.save_snapshot, self._snapshot))
+            if rng.random() < 0.25:
+                work.append(store.maintain)
+        yield from rng.sample(work, len(work))
+
+    def _discard_effects(self) -> None:
+        self._effects = EffectQueue()
+        self._group = []
+        self._snapshot = None
 
     def heal(self) -> None:
         """Cancel any scheduled crash, full disk, damaged state or pause. A crashed node still needs `boot`."""
@@ -410,36 +438,34 @@ class SimulatedNode:
         self._perform(effects)
 
     def _perform(self, effects: tuple[Effect, ...]) -> None:
-        if self._is_syncing:
-            self._waiting.extend(effects)
-            return
-        for position, effect in enumerate(effects):
+        self._release(self._effects.submit(effects))
+        self._start_write()
+
+    def _release(self, effects: Sequence[Effect]) -> None:
+        for effect in effects:
             if not self.is_running:  # The node crashed during a broadcast.
                 return
-            if type(effect) in _PERSIST:
-                self._waiting = list(effects[position:])
-                self._start_sync()
-                return
-            self._actions[type(effect)](effect)
+            if type(effect) in self._actions or not isinstance(effect, StoreEffect):
+                self._actions[type(effect)](effect)
 
-    def _start_sync(self) -> None:
-        """Write the waiting records up to the next barrier and start one sync for them (G5, D1, E5)."""
-        barrier = next((at for at, effect in enumerate(self._waiting) if type(effect) is PersistEpoch), None)
-        covered = len(self._waiting) if barrier is None else barrier or 1
-        writes = [effect for effect in self._waiting[:covered] if type(effect) in _PERSIST]
+    def _start_write(self) -> None:
+        """Start to write the next group, if one is due and the disk is idle."""
+        if self._group or not self.is_running or not (writes := self._effects.take_group()):
+            return
         crash = self.scheduled_crash
         if crash is not None and crash.trigger is not None and any(map(crash.trigger, writes)):
             crash.trigger = None
         if self._maybe_crash(CrashPoint.WRITING):
             return
-        for effect in writes:
-            self._write(effect)
+        self._group = writes
         if self.on_disk_full is not None:
             self.on_disk_full()
             return
         if self._maybe_crash(CrashPoint.WRITTEN):
             return
-        self._is_syncing = True
+        if not any(isinstance(effect, PersistEffect) for effect in writes):
+            self._call_after(WRITE_US, self._finish_write)
+            return
         duration_us = self._rng.randint(*self.sync_us)
         for slow in self.slow_syncs:
             duration_us += int(slow.rng.random() * slow.max_extra_us)
@@ -448,7 +474,7 @@ class SimulatedNode:
             self._scheduler.call_after(
                 self._rng.randint(0, duration_us - 1), self._crash_during_sync, self._incarnation
             )
-        self._scheduler.call_after(duration_us, self._on_synced, self._incarnation, covered)
+        self._call_after(duration_us, self._finish_write)
 
     def _crash_during_sync(self, incarnation: int) -> None:
         if incarnation == self._incarnation:
@@ -466,42 +492,47 @@ class SimulatedNode:
         crash.kill()
         return not self.is_running
 
-    def _write(self, effect: Effect) -> None:
-        if isinstance(effect, PersistVote):
-            self.store.append_vote(effect)
-        elif isinstance(effect, PersistBatch):
-            self.store.append(effect.batch)
-        elif isinstance(effect, PersistBlock):
-            self.store.append(effect.block)
-        elif isinstance(effect, PersistEpochChange):
-            self.store.append(effect.change)
-        elif isinstance(effect, PersistEpoch):
-            self.store.append(effect)
-        elif isinstance(effect, InstallSnapshot):
-            self.store.append(effect.manifest.chain.certificate)
-            snapshot = SplitSnapshot(effect.snapshot, effect.states)
-            self.store.append_snapshot(effect.manifest.header, effect.manifest.commitment, snapshot)
+    def _call_after(self, delay_us: int, work: Callable[[], None]) -> None:
+        """Schedule work on the store. A crash cancels it, a pause delays it, and an error in it stops the node."""
+        self._scheduler.call_after(delay_us, self._call_if_current, self._incarnation, work)
 
-    def _on_synced(self, incarnation: int, covered: int) -> None:
+    def _call_if_current(self, incarnation: int, work: Callable[[], None]) -> None:
         if incarnation != self._incarnation or not self.is_running:
             return
         if self.is_paused:
-            self._defer(self._on_synced, incarnation, covered)
+            self._defer(self._call_if_current, incarnation, work)
             return
-        self._is_syncing = False
-        self._environment.observer.on_durable(self, *self.store.sync())
-        self.blocks_pruned += self.store.prune(self.config.genesis.parameters.retain_heights)
+        try:
+            work()
+        except SequencerError as error:
+            self._fail(error)
+
+    def _finish_write(self) -> None:
+        group = self._group
+        self._group = []
+        self.store.opened.perform(group)
+        self._report_durable()
         if self._maybe_crash(CrashPoint.SYNCED):
             return
-        released, later = self._waiting[:covered], self._waiting[covered:]
-        self._waiting = []
-        for effect in released:
-            if not self.is_running:
-                return
-            if type(effect) not in _RECORDS:
-                self._actions[type(effect)](effect)
-        if self.is_running and not self._maybe_crash(CrashPoint.SENT) and later:
-            self._perform(tuple(later))
+        self._release(self._effects.complete(len(group)))
+        if not self.is_running or self._maybe_crash(CrashPoint.SENT):
+            return
+        if self._scheduler.now_us >= self._maintenance_us:
+            self._maintain_store()
+        self._start_write()
+
+    def _maintain_store(self) -> None:
+        self._maintenance_us = self._scheduler.now_us + MAINTENANCE_US
+        store = self.store.opened
+        oldest, _ = store.reader.get_block_heights()
+        store.maintain()
+        self.blocks_pruned += max(0, store.reader.get_block_heights()[0] - oldest)
+        self._report_durable()
+
+    def _report_durable(self) -> None:
+        for write in self.store.take_durable_writes():
+            self._environment.observer.on_durable(self, write.votes, write.records)
+            self._environment.observer.on_synced(self, write.data)
 
     # Effects
 
@@ -527,32 +558,35 @@ class SimulatedNode:
             self._environment.network.broadcast(self.index, effect.message)
 
     def _on_store_execution(self, effect: StoreExecution) -> None:
-        self.store.store_commitment(effect.block.header.height, effect.block.commitment)
         self._environment.observer.on_executed(self, effect.block)
-        self._followers.on_block()
+        self._followers.on_block(effect.block.header.height)
 
     def _on_store_certificate(self, effect: StoreCommitmentCertificate) -> None:
-        self.store.append(effect.certificate)
         self._environment.observer.on_certified(self, effect.certificate)
 
     def _on_store_evidence(self, effect: StoreEvidence) -> None:
-        self.store.append(effect.evidence)
         self._environment.observer.on_evidence(self, effect.evidence)
 
     def _on_save_snapshot(self, effect: SaveSnapshot) -> None:
-        self.store.append_snapshot(effect.header, effect.commitment, effect.split(self.store.states.max_inline_bytes))
+        if self._snapshot is None:
+            self._call_after(self._rng.randint(*SNAPSHOT_US), self._finish_snapshot)
+        self._snapshot = effect
+
+    def _finish_snapshot(self) -> None:
+        assert self._snapshot is not None
+        self.store.opened.save_snapshot(self._snapshot)
+        self._snapshot = None
+        self._report_durable()
 
     def _on_store_state_nodes(self, effect: StoreStateNodes) -> None:
-        """Write only after the disk's delay, so that a replica that reads the nodes too early fails."""
-        self.store.states.store_nodes(effect)
         self._scheduler.call_after(1, self._handle_if_current, self._incarnation, StateNodesStored())
 
     def _on_installed(self, effect: InstallSnapshot) -> None:
         """Notify the replica that a snapshot from state sync is durable (R2)."""
         self.snapshots_installed += 1
         self._environment.observer.on_installed(self, effect.manifest.header, effect.manifest.commitment)
-        event = SnapshotInstalled(self.store.load())
-        self._scheduler.call_after(MILLISECOND, self._handle_if_current, self._incarnation, event)
+        self._call_after(MILLISECOND, lambda: self.handle(SnapshotInstalled(self.store.opened.load())))
+        self._followers.on_block(effect.manifest.header.height)
 
     def _on_check_items(self, effect: CheckItems) -> None:
         rules = (self.config if self.replica is None else self.replica.engine).genesis.item_rules
@@ -561,7 +595,7 @@ class SimulatedNode:
         self._scheduler.call_after(delay_us, self._handle_if_current, self._incarnation, event)
 
     def _on_load(self, effect: LoadForPeer) -> None:
-        event = LoadedForPeer(effect.peer, effect.request, load_requested(self.store, effect.request))
+        event = LoadedForPeer(effect.peer, effect.request, load_requested(self.store.opened, effect.request))
         self._scheduler.call_after(MILLISECOND, self._handle_if_current, self._incarnation, event)
 
     def _on_publish_items(self, effect: PublishItems) -> None:

@@ -52,6 +52,7 @@ class Observers(Observer):
         self._effect = Hooks("effect")
         self._crash: list[Callable[..., None]] = []
         self._durable: list[Callable[..., None]] = []
+        self._synced: list[Callable[..., None]] = []
         self._stored = Hooks("stored")
         self._sent = Hooks("sent")
         self._received = Hooks("received")
@@ -72,6 +73,7 @@ class Observers(Observer):
             "handled",
             "crash",
             "durable",
+            "synced",
             "executed",
             "installed",
             "certified",
@@ -104,6 +106,10 @@ class Observers(Observer):
     def on_crash(self, node: SimulatedNode) -> None:
         for hook in self._crash:
             hook(node)
+
+    def on_synced(self, node: SimulatedNode, data: bytes) -> None:
+        for hook in self._synced:
+            hook(node, data)
 
     def on_durable(self, node: SimulatedNode, votes: Sequence[VoteRecord], records: Sequence[StoreRecord]) -> None:
         for hook in self._durable:

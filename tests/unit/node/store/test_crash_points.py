@@ -16,7 +16,6 @@ from typing import Any
 
 import pytest
 
-from sequencer.node.store import vote_log
 from sequencer.node.store.block_store import BlockStore
 from sequencer.node.store.disk import AppendFile, Disk
 from sequencer.node.store.files import FileWriter
@@ -110,7 +109,6 @@ def injector(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest
     instrument(BlockStore, "prune")
     # The injector models durability, so real syncs would only slow the test down.
     monkeypatch.setattr(os, "fsync", lambda descriptor: None)
-    monkeypatch.setattr(vote_log, "MAX_FILE_RECORDS", 12)
     return injector
 
 
@@ -134,7 +132,7 @@ def make_workload(chain: ChainBuilder) -> Iterator[list[StoreEffect] | SaveSnaps
 
 def open_store_unsynced(home: Path) -> NodeStore:
     disk = Disk(sync_file=lambda descriptor: None)
-    return NodeStore(home, disk, options=StoreOptions(**OPTIONS))
+    return NodeStore(home, disk, options=StoreOptions(**OPTIONS, max_vote_log_records=12))
 
 
 def perform_until_killed(injector: CrashInjector, chain: ChainBuilder) -> tuple[list[StoreEffect | SaveSnapshot], bool]:

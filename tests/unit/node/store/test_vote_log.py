@@ -172,15 +172,12 @@ def test_V11_nullify_after_notarize_is_allowed(tmp_path: Path) -> None:
     assert len(log.records) == 2
 
 
-def test_C4_rotation_retains_votes_from_the_mark_onwards_and_own_batches_and_commitments(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(vote_log, "MAX_FILE_RECORDS", 10)
+def test_C4_rotation_retains_votes_from_the_mark_onwards_and_own_batches_and_commitments(tmp_path: Path) -> None:
     log = make_log(tmp_path, views=10)
     log.append(make_vote(RecordKind.OWN_BATCH, 1))
     log.append(make_vote(RecordKind.COMMITMENT, 1))
     log.sync()
-    log.rotate_if_full(FinalizedMark(0, 8, 4, make_digest(8), None))
+    log.rotate_if_full(FinalizedMark(0, 8, 4, make_digest(8), None), max_records=10)
     log.close()
 
     reopened = open_vote_log(tmp_path / "votes", Disk())
@@ -205,11 +202,10 @@ def test_L4_rotation_retains_only_haves_above_the_finalized_cut() -> None:
     assert [record.number for record in vote_log.select_live_records(records, mark)] == numbers[1:]
 
 
-def test_crash_during_rotation_recovers_from_the_new_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(vote_log, "MAX_FILE_RECORDS", 4)
+def test_crash_during_rotation_recovers_from_the_new_file(tmp_path: Path) -> None:
     log = make_log(tmp_path, views=4)
     old = vote_log.get_file_path(tmp_path / "votes", 1).read_bytes()
-    log.rotate_if_full(FinalizedMark(0, 2, 1, make_digest(2), None))
+    log.rotate_if_full(FinalizedMark(0, 2, 1, make_digest(2), None), max_records=4)
     log.close()
     vote_log.get_file_path(tmp_path / "votes", 1).write_bytes(old)
 
@@ -219,10 +215,7 @@ def test_crash_during_rotation_recovers_from_the_new_file(tmp_path: Path, monkey
     assert [path.name for path in (tmp_path / "votes").iterdir()] == ["00000002.log"]
 
 
-def test_R1_headers_and_certificates_survive_rotation_and_restart(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(vote_log, "MAX_FILE_RECORDS", 4)
+def test_R1_headers_and_certificates_survive_rotation_and_restart(tmp_path: Path) -> None:
     headers = [block.header for block in ChainBuilder().grow(3)]
     log = make_log(tmp_path)
     certificates = [
@@ -231,7 +224,7 @@ def test_R1_headers_and_certificates_survive_rotation_and_restart(
     for header, certificate in zip(headers, certificates, strict=True):
         log.append(VoteRecord(NOTARIZE, 0, header.view, header.digest), header, [certificate])
     log.sync()
-    log.rotate_if_full(FinalizedMark(0, headers[1].view, 2, headers[1].digest, None, headers[1]))
+    log.rotate_if_full(FinalizedMark(0, headers[1].view, 2, headers[1].digest, None, headers[1]), max_records=4)
     log.close()
 
     reopened = open_vote_log(tmp_path / "votes", Disk())
@@ -241,10 +234,9 @@ def test_R1_headers_and_certificates_survive_rotation_and_restart(
     assert reopened.mark.header == headers[1]
 
 
-def test_full_file_is_not_rotated_without_a_newer_mark(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(vote_log, "MAX_FILE_RECORDS", 4)
+def test_full_file_is_not_rotated_without_a_newer_mark(tmp_path: Path) -> None:
     log = make_log(tmp_path, views=4)
-    log.rotate_if_full(make_genesis_mark(GENESIS.digest))
+    log.rotate_if_full(make_genesis_mark(GENESIS.digest), max_records=4)
     assert log.position.file == 1
 
 

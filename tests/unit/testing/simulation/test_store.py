@@ -1,75 +1,133 @@
-"""The simulated disk preserves synced records and loses a suffix of the others in a crash."""
+"""The simulated disk keeps what was synced, and the checkers' record agrees with what the node's store recovers."""
 
+import os
 import random
+from contextlib import closing
+from functools import partial
+from pathlib import Path
 
-from sequencer.protocol.chain.batch import Batch, BatchHeader, compute_payload_hash
-from sequencer.protocol.chain.block import BlockHeader, FinalizedBlock, make_genesis_header
-from sequencer.protocol.host.effects import PersistVote
-from sequencer.protocol.host.recovery import EMPTY_RECOVERY, RecordKind, VoteRecord
-from sequencer.protocol.primitives import Tip
-from sequencer.testing.simulation.runtime.store import SimulatedStore
+import pytest
 
-
-def make_record(view: int) -> VoteRecord:
-    return VoteRecord(RecordKind.NOTARIZE, 0, view, bytes([view]) * 32)
-
-
-def make_batch(position: int) -> Batch:
-    header = BatchHeader(0, 0, position, bytes(32), compute_payload_hash(b""), 0, 0)
-    return Batch(header, bytes(64), b"")
-
-
-def test_crash_loses_a_suffix_of_the_unsynced_records() -> None:
-    survivors = set()
-    for seed in range(50):
-        store = SimulatedStore()
-        store.append_vote(PersistVote(make_record(1)))
-        store.sync()
-        for view in (2, 3):
-            store.append_vote(PersistVote(make_record(view)))
-        store.crash(random.Random(seed))
-        assert store.vote_log == [make_record(view) for view in range(1, len(store.vote_log) + 1)]
-        survivors.add(len(store.vote_log))
-    assert survivors == {1, 2, 3}
+from sequencer.node.store.disk import AppendFile
+from sequencer.node.store.interface import StoreEffect
+from sequencer.protocol.chain.block import FinalizedBlock
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.host.effects import PersistBatch, PersistBlock, PersistEpoch, PersistVote
+from sequencer.protocol.host.recovery import RecordKind, VoteRecord
+from sequencer.testing.simulation.runtime.crash_points import Survival
+from sequencer.testing.simulation.runtime.scratch import PREFIX, remove_abandoned, remove_new_directories
+from sequencer.testing.simulation.runtime.store import StoreHarness
+from tests.support.core.checkers import CheckerHarness
+from tests.support.store import make_batch
 
 
-def test_I5_batches_become_durable_before_votes_and_votes_before_blocks() -> None:
-    genesis = make_genesis_header(0, bytes(32), 1, 1)
-    block = FinalizedBlock(BlockHeader(0, 1, 1, 0, genesis.digest, 2, 0, genesis.cut), None, ())
-    kept = set()
-    for seed in range(50):
-        store = SimulatedStore()
-        store.append(block)
-        store.append_vote(PersistVote(make_record(1)))
-        store.append(make_batch(1))
-        store.crash(random.Random(seed))
-        kept.add((len(store.durable.batches), len(store.vote_log), len(store.durable.blocks)))
-    assert kept == {(0, 0, 0), (1, 0, 0), (1, 1, 0), (1, 1, 1)}
+@pytest.fixture
+def genesis() -> Genesis:
+    return CheckerHarness().genesis
 
 
-def test_crash_counts_lost_records() -> None:
-    store = SimulatedStore()
-    for view in range(1, 6):
-        store.append_vote(PersistVote(make_record(view)))
-    votes, _, lost = store.crash(random.Random(1))
-    assert len(votes) + lost == 5
+def make_vote(view: int, epoch: int = 0) -> PersistVote:
+    return PersistVote(VoteRecord(RecordKind.NOTARIZE, epoch, view, bytes([view]) * 32))
 
 
-def test_store_without_durable_records_loads_as_empty() -> None:
-    store = SimulatedStore()
-    store.append_vote(PersistVote(make_record(1)))
-    assert store.load() == EMPTY_RECOVERY
+def start_store(genesis: Genesis, *views: int) -> StoreHarness:
+    """Return a running store that has synced a vote in each view separately."""
+    store = StoreHarness(genesis)
+    store.start()
+    for view in views:
+        store.opened.perform([make_vote(view)])
+    store.update_durable()
+    return store
 
 
-def test_load_returns_only_undelivered_batches() -> None:
-    store = SimulatedStore()
-    batches = [make_batch(1), make_batch(2)]
-    for batch in batches:
-        store.append(batch)
-    genesis = make_genesis_header(0, bytes(32), 1, 1)
-    header = BlockHeader(0, 1, 1, 0, genesis.digest, 2, 0, (Tip(1, batches[0].digest),))
-    store.append(FinalizedBlock(header, None, (batches[0],)))
-    store.sync()
-    recovery = store.load()
-    assert recovery.batches == (batches[1],)
-    assert [block.header.height for block in recovery.blocks] == [1]
+@pytest.mark.parametrize(
+    ("survival", "expected"), [(Survival.NOTHING, {1}), (Survival.PREFIX, {1, 2, 3}), (Survival.TORN, {1, 2, 3})]
+)
+def test_D1_crash_loses_only_a_suffix_of_the_unsynced_votes(
+    genesis: Genesis, survival: Survival, expected: set[int]
+) -> None:
+    counts = set()
+    for seed in range(20):
+        store = start_store(genesis, 1)
+        store.crash(random.Random(seed), survival, [partial(store.opened.perform, [make_vote(2), make_vote(3)])])
+        recovered = store.start()
+        assert recovered.observer_reason is None
+        assert [vote.number for vote in recovered.votes] == [1, 2, 3][: len(recovered.votes)]
+        assert store.durable.votes == set(recovered.votes)
+        counts.add(len(recovered.votes))
+    assert counts == expected
+
+
+def test_I5_E5_batches_votes_blocks_and_the_next_epoch_become_durable_in_this_order(genesis: Genesis) -> None:
+    block = FinalizedBlock(CheckerHarness().make_child(genesis.header, 1), None, ())
+    batch = make_batch(0, 1)
+    group: list[StoreEffect] = [
+        PersistBlock(block),
+        make_vote(1),
+        PersistBatch(batch),
+        PersistEpoch(1),
+        make_vote(1, 1),
+    ]
+    store = start_store(genesis)
+    store.opened.perform(group)
+    synced = [[*write.votes, *write.records] for write in store.take_durable_writes()]
+    assert synced == [[batch], [make_vote(1).record], [block], [PersistEpoch(1)], [make_vote(1, 1).record]]
+
+
+def test_power_loss_undoes_changes_to_a_directory_that_was_not_synced(genesis: Genesis) -> None:
+    store = start_store(genesis)
+    root = store.disk.root
+    with closing(AppendFile(root / "old", store.disk)) as file:
+        file.write(b"synced")
+        file.sync()
+    store.disk.rename(root / "old", root / "new")
+    store.crash(random.Random(0), Survival.NOTHING)
+    assert (root / "old").read_bytes() == b"synced"
+    assert not (root / "new").exists()
+
+
+def test_D1_vote_log_corruption_is_detected_unless_it_is_in_the_last_write(genesis: Genesis) -> None:
+    outcomes = set()
+    for seed in range(20):
+        store = start_store(genesis, 1, 2)
+        store.close()
+        assert store.corrupt_vote_log(random.Random(seed))
+        assert store.has_lost_votes is (store.start().observer_reason is None)
+        outcomes.add(store.has_lost_votes)
+    assert outcomes == {True, False}
+
+
+def test_lost_fsync_drops_only_the_last_sync(genesis: Genesis) -> None:
+    store = start_store(genesis, 1, 2)
+    store.close()
+    assert store.lose_last_sync() == 1
+    assert set(store.start().votes) == store.durable.votes == {make_vote(1).record}
+
+
+def test_bit_rot_makes_a_record_unreadable(genesis: Genesis) -> None:
+    store = start_store(genesis)
+    store.opened.perform([PersistBatch(make_batch(0, 1))])
+    assert store.corrupt_record(random.Random(0))
+    assert store.start().batches == ()
+    assert not store.durable.batches
+
+
+def test_disk_leaves_no_file_or_descriptor_behind(genesis: Genesis) -> None:
+    before = set(os.listdir("/dev/fd"))
+    with remove_new_directories():
+        store = start_store(genesis, 1)
+    unreferenced = start_store(genesis, 1).disk.root
+    assert not store.disk.root.exists()
+    assert not unreferenced.exists()
+    assert len(os.listdir("/dev/fd")) <= len(before)
+
+
+def test_only_the_directory_of_a_dead_process_counts_as_abandoned(genesis: Genesis, tmp_path: Path) -> None:
+    store = start_store(genesis)
+    abandoned = tmp_path / f"{PREFIX}dead"
+    abandoned.mkdir()
+    for path in (abandoned, store.disk.root):
+        os.utime(path, (0, 0))
+        remove_abandoned(path.parent)
+    assert store.disk.root.exists()
+    assert not abandoned.exists()

@@ -10,6 +10,8 @@ from hashlib import sha256
 from itertools import count, product
 
 from sequencer.api.encoding import to_hex
+from sequencer.node.store.interface import StoreEffect
+from sequencer.node.store.node_store import ALARM_FILE
 from sequencer.ordering.mempool.window import compute_weight
 from sequencer.protocol.chain.batch import Batch, decode_payload
 from sequencer.protocol.chain.block import FinalizedBlock
@@ -36,13 +38,12 @@ from sequencer.protocol.items.attestation import (
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.inbox import InboxRange, RangeVote
 from sequencer.protocol.items.item import SignedBundle, check_items, estimate_decoded_bytes
-from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.light.trust import TrustedEpoch
 from sequencer.protocol.primitives import Digest, Instant
 from sequencer.protocol.private_keys import PrivateKeys
 from sequencer.protocol.security.uploads import AccountAssertion, Challenge, UploadContent
 from sequencer.protocol.state.state_tree import build_tree
-from sequencer.protocol.state.storage import MAX_INLINE_STATE_BYTES, SplitSnapshot
+from sequencer.protocol.state.storage import MAX_INLINE_STATE_BYTES
 from sequencer.replica.attestation.attester import ExecutorIdentity
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.replica import Replica
@@ -54,7 +55,8 @@ from sequencer.testing.conformance.handlers.replica.validator_steps import (
     read_message,
 )
 from sequencer.testing.conformance.vectors import Json, from_hex
-from sequencer.testing.simulation.runtime.store import DurableIndex, SimulatedStore
+from sequencer.testing.simulation.runtime.scratch import remove_new_directories
+from sequencer.testing.simulation.runtime.store import StoreHarness
 
 _MAX_REQUEST_WAIT_MS = 10_000
 _VOTES_STREAM = tuple(kind for _, kind, stream in messages.MESSAGE_TYPES if stream is messages.Stream.VOTES)
@@ -80,9 +82,10 @@ class _Driver(ReplicaDriver):
     """Performs the replica's effects at once and in order (G5)."""
 
     def __init__(self, given: Json) -> None:
-        config, self._store = _read_config(given), SimulatedStore(given.get("max_inline_bytes", MAX_INLINE_STATE_BYTES))
+        config = _read_config(given)
+        self._store = StoreHarness(config.genesis, given.get("max_inline_bytes", MAX_INLINE_STATE_BYTES))
         if given.get("observer"):
-            self._store.lose_vote_log("the case makes the validator an observer")
+            self._store.lose_vote_log()
         self._genesis, self._time_ms, self._observed = config.genesis, given["start_ms"], given["observe"]
         self._peers: set[int] = set()
         self._sent: list[tuple[int, messages.PeerMessage]] = []
@@ -103,8 +106,6 @@ class _Driver(ReplicaDriver):
         """The largest sizes of the tables that are empty again by the end of a step."""
         self._voted: set[tuple[int, int]] = set()
         """The epoch and view of each vote that the node has sent."""
-        self._admitted: defaultdict[Digest, set[int]] = defaultdict(set)
-        self._alarm: str | None = None
         self._needed_state: Json = None
         self._is_installing, self._responses = False, 0
         self._client, self._keys = ScriptedClient(), config.keys
@@ -117,23 +118,20 @@ class _Driver(ReplicaDriver):
                 self._handle(events.MessageReceived(peer, make_first_hello(config.genesis)))
 
     def _boot(self, config: ReplicaConfig) -> None:
-        stored = replace(
-            self._store.load(), alarm=self._alarm, get_admitted_items=lambda header: self._admitted[header.digest]
-        )
-        self._replica, self._has_vote_log = Replica(config, stored), stored.observer_reason is None
+        self._replica = Replica(config, self._store.start())
         self._membership = self._replica.membership
         self._perform(self._replica.start(self._now))
 
     def _restart(self, kind: object) -> None:
         if kind == "without_blocks":
-            old = self._store.durable
-            self._store.durable = DurableIndex(old.votes, old.headers, old.certificates, epoch=old.epoch)
+            self._store.lose_chain()
         elif kind == "without_alarm":
-            self._alarm = None
+            self._store.disk.delete(ALARM_FILE)
         elif kind == "as_observer":
-            self._store.lose_vote_log("the case makes the validator an observer")
+            self._store.lose_vote_log()
         peers = sorted(self._peers)
-        if self._alarm is None:  # Otherwise the results should also show what the node signs before any peer connects.
+        # After an alarm, the results should also show what the node signs before any peer connects.
+        if not (self._store.disk.root / ALARM_FILE).exists():
             self._peers.clear()
         self._boot(replace(self._replica.config, keys=()) if kind == "without_keys" else self._replica.config)
         for peer in peers:
@@ -164,7 +162,7 @@ class _Driver(ReplicaDriver):
         self._apply_local_events(step)
         if self._is_installing and not step.get("merge"):
             self._is_installing = False
-            self._handle(events.SnapshotInstalled(self._store.load()))
+            self._handle(events.SnapshotInstalled(self._store.opened.load()))
         self._advance(self._time_ms + step.get("wait", 0))
         return None if step.get("merge") else result | self._report(step.get("observe", self._observed))
 
@@ -273,7 +271,6 @@ class _Driver(ReplicaDriver):
             assert isinstance(pending[0], out.Effect)  # A real host fails on anything else.
             self._send(pending[0])
             self._write(pending[0])
-            self._store.sync()
             if (response := self._respond(pending.popleft())) is not None:
                 pending.extend(self._replica.handle(response, self._now))
 
@@ -303,37 +300,15 @@ class _Driver(ReplicaDriver):
 
     def _write(self, effect: out.Effect) -> None:
         """Perform an effect's output to the disk."""
+        if isinstance(effect, StoreEffect):
+            self._store.opened.perform([effect])
         match effect:
-            case out.RaiseAlarm(reason):
-                self._alarm = reason
-            case out.StoreExecution(block):
-                self._admitted[block.header.digest] = {
-                    each.index for each in block.results if each.status is not Status.INADMISSIBLE
-                }
-            case out.SaveSnapshot(header, _, commitment):
-                self._store.append_snapshot(header, commitment, effect.split(self._store.states.max_inline_bytes))
-            case out.PersistClaims(claims):
-                assert claims is not None  # A real store fails without them.
-            case out.PersistVote():
-                assert self._has_vote_log  # An observer's real store cannot write a vote.
-                self._store.append_vote(effect)
-            case (
-                out.PersistBatch(record)
-                | out.PersistBlock(record)
-                | out.PersistEpochChange(record)
-                | out.StoreCommitmentCertificate(record)
-                | (out.PersistEpoch() as record)
-            ):
-                self._store.append(record)
+            case out.SaveSnapshot():
+                self._store.opened.save_snapshot(effect)
             case out.StoreEvidence(evidence):
-                self._store.append(evidence)
                 self._evidence.append(to_hex(compute_evidence_id(evidence)))
-            case out.StoreStateNodes():
-                self._store.states.store_nodes(effect)
-            case out.InstallSnapshot(manifest, snapshot, states):
+            case out.InstallSnapshot():
                 self._is_installing = True
-                self._store.append(manifest.chain.certificate)
-                self._store.append_snapshot(manifest.header, manifest.commitment, SplitSnapshot(snapshot, states))
 
     def _respond(self, effect: out.Effect) -> events.Event | None:
         """Return the event that an effect causes, if any."""
@@ -353,7 +328,7 @@ class _Driver(ReplicaDriver):
             case out.CallExecutionClient(call):
                 return self._client.respond(call)
             case out.LoadForPeer(peer, request):
-                return events.LoadedForPeer(peer, request, load_requested(self._store, request))
+                return events.LoadedForPeer(peer, request, load_requested(self._store.opened, request))
         return None
 
     def _list_exceeded(self) -> list[str]:
@@ -375,6 +350,7 @@ class _Driver(ReplicaDriver):
         return list_exceeded({name: (max(size, sizes[name]), bound) for name, (size, bound) in bounds.items()})
 
     def _report(self, observed: list[str]) -> Json:
+        self._store.update_durable()
         replica, sent, items = self._replica, dict[str, set[int]](), list[bytes]()
         for peer, message in self._sent:
             if (fields := _describe(message))[0] in observed:
@@ -495,6 +471,7 @@ def _describe(message: messages.PeerMessage) -> tuple[object, ...]:
     return (type(message).__name__,)
 
 
+@remove_new_directories()
 def _run_steps(given: Json) -> Json:
     driver = _Driver(given)
     return {"start": driver.step({}), "steps": [*filter(None, map(driver.step, given["steps"]))]}

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections import Counter, deque
 from collections.abc import Iterable
-from dataclasses import replace
 
 from sequencer.api.encoding import to_hex
+from sequencer.node.store.interface import StoreEffect
 from sequencer.protocol.chain.batch import Batch
 from sequencer.protocol.chain.block import BlockHeader, FinalizedBlock, Proposal
 from sequencer.protocol.chain.commitment import CommitmentVote
@@ -26,7 +26,8 @@ from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.replica import Replica
 from sequencer.testing.conformance.handlers.replica.driver import CLOCK_ORIGIN_MS, ReplicaDriver
 from sequencer.testing.conformance.vectors import Json, from_hex
-from sequencer.testing.simulation.runtime.store import SimulatedStore
+from sequencer.testing.simulation.runtime.scratch import remove_new_directories
+from sequencer.testing.simulation.runtime.store import StoreHarness
 
 CERTIFICATE_NAMES = {
     VoteKind.NOTARIZE: "notarization",
@@ -43,20 +44,22 @@ class _Driver(ReplicaDriver):
         signer = Ed25519Signer(from_hex(given["secret_key"]))
         self._config = ReplicaConfig(self._genesis, (PrivateKeys(signer),), verify_ed25519)
         self._peers = sorted(set(range(self._genesis.committee.size)) - {given["validator"], *given.get("offline", ())})
-        self._store = SimulatedStore()
-        for each in given.get("vote_log", ()):
-            record = VoteRecord(RecordKind(each["kind"]), each["epoch"], int(each["number"]), from_hex(each["digest"]))
-            self._store.append_vote(out.PersistVote(record))
-        for each in given.get("batches", ()):
-            self._store.append(decode(from_hex(each), Batch, "batches"))
-        for each in given.get("blocks", ()):
-            self._store.append(decode(from_hex(each), FinalizedBlock, "blocks"))
-        self._store.sync()
+        self._store = StoreHarness(self._genesis)
+        self._store.plant_votes(
+            VoteRecord(RecordKind(vote["kind"]), vote["epoch"], int(vote["number"]), from_hex(vote["digest"]))
+            for vote in given.get("vote_log", ())
+        )
+        batches = [out.PersistBatch(decode(from_hex(data), Batch, "batches")) for data in given.get("batches", ())]
+        blocks = [
+            out.PersistBlock(decode(from_hex(data), FinalizedBlock, "blocks")) for data in given.get("blocks", ())
+        ]
+        if batches or blocks:
+            with self._store.borrow() as store:
+                store.perform([*batches, *blocks])
         self._report = _Report(self._store, given["observe"], self._genesis.committee.size)
         self._checks_bounds = "bounds" in given["observe"]
         self._step: Json = {}
         self._fetches: Counter[Digest] = Counter()
-        self._alarm: str | None = None
         self._time_ms = self._wall_offset_ms = self._requests = self._fetches_ms = 0
 
     @property
@@ -107,7 +110,7 @@ class _Driver(ReplicaDriver):
         return None
 
     def _boot(self) -> None:
-        self._replica = Replica(self._config, replace(self._store.load(), alarm=self._alarm))
+        self._replica = Replica(self._config, self._store.start())
         self._perform(self._replica.start(self._now))
         for peer in self._peers:
             self._handle(events.PeerConnected(peer))
@@ -118,7 +121,6 @@ class _Driver(ReplicaDriver):
         pending = deque(effects)
         while pending:
             response = self._perform_one(pending.popleft())
-            self._store.sync()
             if response is not None:
                 pending.extend(self._replica.handle(response, self._now))
 
@@ -131,12 +133,9 @@ class _Driver(ReplicaDriver):
                 self._report.on_sent("all", message)
             case out.BanPeer(peer):
                 self._report.banned.add(peer)
-            case out.RaiseAlarm(reason):
-                self._alarm = reason
-            case out.PersistVote():
-                self._store.append_vote(effect)
-            case out.PersistBatch(record) | out.PersistBlock(record) | out.StoreEvidence(record):
-                self._store.append(record)
+            case _ if isinstance(effect, StoreEffect):
+                self._store.opened.perform([effect])
+                self._store.update_durable()
             case out.CheckItems(request, items):
                 return events.ItemsChecked(request, check_items(items, self._genesis.item_rules, verify_ed25519))
             case out.Continue():
@@ -147,7 +146,7 @@ class _Driver(ReplicaDriver):
 class _Report:
     """Builds the result of each step from the messages sent and the contents of the disk."""
 
-    def __init__(self, store: SimulatedStore, observed: list[str], lanes: int) -> None:
+    def __init__(self, store: StoreHarness, observed: list[str], lanes: int) -> None:
         self._durable, self._observed = store.durable, observed
         self.sent: list[Json] = []
         self.banned: set[int] = set()
@@ -351,6 +350,7 @@ def _name_tips(entries: Iterable[messages.HaveEntry]) -> Json:
     return sorted([entry.lane, entry.position, to_hex(entry.digest)] for entry in entries)
 
 
+@remove_new_directories()
 def run_steps(given: Json) -> Json:
     """Start a replica and return the results of its startup and of each step."""
     driver = _Driver(given)

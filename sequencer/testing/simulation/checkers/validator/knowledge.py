@@ -206,6 +206,8 @@ class ModelTracker(Observer):
             model.installed_view = durable.snapshot.header.view
         certified = (block.finalization for block in durable.blocks.values() if block.finalization is not None)
         final = [certificate.view for certificate in certified if certificate.epoch == epoch]
+        if durable.epoch == epoch and durable.marked_view:
+            final.append(durable.marked_view)
         # The replica may resume from a stored finalization that is older than its snapshot.
         model.certain_finalized_view = max(final, default=model.installed_view)
         model.finalized_view = max(model.certain_finalized_view, model.installed_view)
