@@ -8,6 +8,7 @@ unread while it is in debt.
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
@@ -38,6 +39,7 @@ USEFUL_WORK_WEIGHT: Final = 0.2
 """The fraction of its CPU time that is charged for an accepted message."""
 PACKET_SECONDS: Final = 0.000_3
 """The estimated CPU time for waiting for a packet and for its turn."""
+RELAY_SECONDS: Final = 60.0
 RELAYED: Final = "relayed"
 """The address under which untrusted origins are charged for items that a trusted peer forwards."""
 
@@ -117,7 +119,13 @@ class GossipService:
         self._trusted = self._allowed | {peer.open.peer_id for peer in peers}
         self._replay_window.set_origins(self._trusted)
         self._router.known = self._trusted
-        self._router.upstream = frozenset(peer.open.peer_id for peer in peers if peer.votes is None)
+        upstream = [peer.open.peer_id for peer in peers if peer.votes is None]
+        self._router.upstream = {peer_id: self._router.upstream.get(peer_id, -math.inf) for peer_id in upstream}
+
+    def relay_from(self, peer_id: str) -> None:
+        """Forward the gossip of a validator or seed peer to the others for `RELAY_SECONDS`."""
+        if peer_id in self._router.upstream:
+            self._router.upstream[peer_id] = trio.current_time() + RELAY_SECONDS
 
     @property
     def peer_count(self) -> int:

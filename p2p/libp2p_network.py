@@ -159,6 +159,15 @@ class Libp2pNetwork:
     def publish(self, data: bytes, topic: TopicName = "items") -> bool:
         return topic in self._topics and self._topics[topic].publish(data)
 
+    def accept_responses_from(self, name: str) -> None:
+        follower = self._followers.get(name)
+        if follower is not None and (session := follower.get_session("open")) is not None:
+            session.allow_full_messages()
+
+    def relay_gossip_from(self, name: str) -> None:
+        if self._gossip is not None and name in self._links:
+            self._gossip.relay_from(self._links[name]["open"].dialer.remote.peer_id)
+
     def report_misbehaviour(self, name: str) -> None:
         for peer_id in self._admission.get_peer_ids(name):
             if self._admission.report_misbehaviour(peer_id, trio.current_time()):

@@ -287,6 +287,15 @@ class Network(Protocol):
             ConfigurationError: The data exceeds 64 KiB.
         """
 
+    def accept_responses_from(self, name: str) -> None:
+        """Let a connected follower send messages of the `open` stream's full size, so that it can serve blocks."""
+
+    def relay_gossip_from(self, name: str) -> None:
+        """For the next minute, forward a known peer's gossip to the other known peers too.
+
+        A node outside the mesh otherwise assumes that they are connected to each other.
+        """
+
     def report_misbehaviour(self, name: str) -> None:
         """Give a peer a strike for an invalid message. The third strike bans it for 60 s."""
 

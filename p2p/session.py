@@ -70,6 +70,13 @@ class Session:
         self._outgoing.enqueue(payload)
         return True
 
+    def allow_full_messages(self) -> None:
+        """Lift the lower size limit that applies to the messages of an untrusted peer."""
+        full_limits = LIMITS[self.stream]
+        if self.is_usable and self._limits != full_limits:
+            self._incoming.extend_window(full_limits.max_message_bytes - self._limits.max_message_bytes)
+            self._limits = full_limits
+
     def flush(self) -> None:
         """Write queued messages now. Those that flow control holds back follow without another call."""
         self.connection.muxer.flush()

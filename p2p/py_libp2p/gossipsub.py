@@ -262,11 +262,12 @@ class PeerQueue(RpcQueue):
 class HardenedRouter(GossipSub):
     """A gossipsub router that bounds the cost of control messages.
 
-    `known` lists validators and allowed peers. `upstream` lists the validators that a full node follows. It does not
-    relay between them, because they are connected to each other and would charge it for the duplicates.
+    `known` lists validators and allowed peers. `upstream` has the validators and seed peers that a full node follows.
+    They are normally connected to each other and would charge it for duplicates, so it relays between them only until
+    the time that `upstream` gives for the forwarder.
     """
 
-    def __init__(self, known: frozenset[str] = frozenset(), upstream: frozenset[str] = frozenset()) -> None:
+    def __init__(self, known: frozenset[str] = frozenset()) -> None:
         super().__init__(
             [_PROTOCOL],
             degree=8,
@@ -277,7 +278,7 @@ class HardenedRouter(GossipSub):
             max_pending_messages_per_peer=MAX_PENDING_MESSAGES,
         )
         self.known = known
-        self.upstream = upstream
+        self.upstream: dict[str, float] = {}
         self._iwant_limiter = GossipLimiter()
 
     def _get_peers_to_send(
@@ -288,7 +289,8 @@ class HardenedRouter(GossipSub):
         if self.pubsub is not None and origin == self.pubsub.my_id:
             subscribed = [self.pubsub.peer_topics.get(topic, set()) for topic in topic_ids]
             recipients.update(peer for peer in set().union(*subscribed) if str(peer) in self.known)
-        if str(msg_forwarder) in self.upstream:
+        relayed_until = self.upstream.get(str(msg_forwarder))
+        if relayed_until is not None and trio.current_time() >= relayed_until:
             return {peer for peer in recipients if str(peer) not in self.upstream}
         return recipients
 

@@ -318,7 +318,7 @@ async def _run_services(
             serve = partial(serve_rpc, backend, rpc, evm=evm, executor=executor, registry=registry)
             rpc_port = await nursery.start(serve)
         for task in (
-            router.probe_peers,
+            partial(router.route_fallbacks, lambda: replica.is_cut_off),
             partial(watch_key_sets, home, driver.event_queue.put_nowait, log),
             gossip.run,
             verdicts.run,

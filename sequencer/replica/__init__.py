@@ -11,5 +11,6 @@ and therefore does not. A node also stops signing when it raises the *alarm*, ha
 certification   collects signatures on results, evidence and decryption shares
 attestation     signs and collects the verdicts of external rollups
 relays          puts items that no client submits into the log
+links           works around missing connections between validators
 sync            catches up with peers
 """

@@ -19,21 +19,23 @@ from sequencer.protocol.chain.batch import Batch
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.epoch_change import Membership
 from sequencer.protocol.chain.evidence import SignedDigest
+from sequencer.protocol.chain.link_report import LinkReport
 from sequencer.protocol.committee import Committee
 from sequencer.protocol.errors import UnknownEpochError
 from sequencer.protocol.host.effects import BanPeer, Effect, Send
 from sequencer.protocol.host.peer_messages import GetBatches
 from sequencer.protocol.host.recovery import RecordKind, RecoveredState
 from sequencer.protocol.light.follower import CommitteeFollower
-from sequencer.protocol.primitives import Tip, ValidatorIndex
+from sequencer.protocol.primitives import Instant, Tip, ValidatorIndex
 from sequencer.protocol.private_keys import PrivateKeys
-from sequencer.protocol.signing import SignatureKind
+from sequencer.protocol.signing import SignatureKind, encode_signers
 from sequencer.replica.certification.certifier import CommitmentCertifier
 from sequencer.replica.certification.epoch_end import EpochEnd
 from sequencer.replica.certification.evidence_pool import EvidencePool
 from sequencer.replica.certification.l1_certifier import L1Certifier
 from sequencer.replica.certification.share_exchange import ShareExchange
 from sequencer.replica.config import ReplicaConfig
+from sequencer.replica.links.forwarder import Forwarder
 from sequencer.replica.pipeline import ExecutionPipeline
 from sequencer.replica.recovery import find_own_tip, select_epochs
 from sequencer.replica.relays.accuser import Accuser
@@ -197,6 +199,9 @@ class EpochComponents:
             observer_reason,
         )
 
+        self.forwarder = Forwarder(
+            config=config, committee=committee, links=services.links, consensus=self.consensus, certifier=self.certifier
+        )
         self.delivery = DeliveryQueue(committee.seed, head, self.lanes)
         self.l1_certifier = L1Certifier(committee, index)
         self.epoch_end = EpochEnd(config, committee, follower, self.engine, self.certifier, self.l1_certifier)
@@ -283,6 +288,21 @@ class EpochComponents:
             committees.append(self.services.follower.committee)
         validators = {validator.id: validator for committee in committees for validator in committee.validators}
         return Membership(self.committee, self.index, tuple(validators[each] for each in sorted(validators)))
+
+    def make_link_report(self, now: Instant) -> LinkReport:
+        """Return this member's report of the validators that it cannot reach, signed if it may sign (F7)."""
+        assert self.index is not None
+        report = LinkReport(
+            epoch=self.committee.epoch,
+            author=self.index,
+            unreachable_bitmap=encode_signers(self.services.links.unreachable),
+            needs_reports=self.guard.needs_confirmations,
+            time_ms=now.wall_ms,
+            view=self.consensus.view,
+            positions=self.lanes.get_positions(),
+        )
+        keys = self.guard.keys
+        return report if keys is None else report.sign(self.config.genesis.hash, keys.signer)
 
     def address(self, effects: list[Effect]) -> list[Effect]:
         """Replace the index of the peer with its id in the effects of this epoch's components."""

@@ -17,9 +17,8 @@ from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.committee import Committee
 from sequencer.protocol.host.effects import Broadcast, PersistVote
-from sequencer.protocol.host.peer_messages import Have
 from sequencer.protocol.host.recovery import RecordKind, VoteRecord
-from sequencer.protocol.primitives import Epoch, Instant, ValidatorIndex
+from sequencer.protocol.primitives import Epoch, Instant, Position, ValidatorIndex
 from sequencer.protocol.private_keys import PrivateKeys
 from sequencer.replica.certification.certifier import CommitmentCertifier
 from sequencer.replica.config import ReplicaConfig
@@ -73,12 +72,18 @@ class SigningGuard:
         if self._lanes.own is not None:
             self._lanes.own.is_paused = not rollback.is_lane_confirmed
 
-    def confirm_lane(self, peer: ValidatorIndex, have: Have, now: Instant) -> None:
-        """Let this validator sign once a quorum's HELLOs report no batch that it has forgotten (D3)."""
+    @property
+    def needs_confirmations(self) -> bool:
+        """Whether this validator has yet to hear from a quorum before it creates batches (D3)."""
+        rollback = self._vote_signer.rollback
+        return rollback is not None and not rollback.is_lane_confirmed
+
+    def confirm_lane(self, peer: ValidatorIndex, position: Position, now: Instant) -> None:
+        """Record how far a peer holds this validator's lane, and start signing once a quorum holds no more (D3)."""
         rollback, own = self._vote_signer.rollback, self._lanes.own
         if rollback is not None and not rollback.is_lane_confirmed:
             was_paused = self._vote_signer.is_paused
-            rollback.on_have(peer, have, U64_MAX if own is None else own.top.position)
+            rollback.on_position(peer, position, U64_MAX if own is None else own.top.position)
             self._pause_until_confirmed(rollback)
             if was_paused and not self._vote_signer.is_paused:
                 self._consensus.recheck(now)
@@ -101,6 +106,7 @@ class SigningGuard:
         self._stop_signing()
         unsent = self._consensus.output.effects  # Votes that were cast just before the detection may conflict too.
         unsent[:] = [effect for effect in unsent if not isinstance(effect, Broadcast)]
+        self._consensus.output.obtained.clear()
         return (PersistVote(record),)
 
     @property

@@ -60,6 +60,14 @@ class SyncScheduler:
             )
             effects.extend(() if request is None else (request,))
 
+    def probe_peers(self) -> None:
+        """Ask the peers whether the chain has advanced, although none has said so (F9)."""
+        services = self._services
+        services.block_sync.probe(services.peers)
+        for peer, hello in services.peers.items():
+            if hello is None:  # It may refuse this validator's mesh connection because the committee has changed (E6).
+                services.epoch_sync.on_claim(peer, services.follower.epoch + 1)
+
     @property
     def _may_sync_blocks(self) -> bool:
         """Whether blocks could be of use. Those after a closing block cannot be verified before the next epoch."""

@@ -149,6 +149,12 @@ class MemoryNetwork:
         self.banned_until[name] = trio.current_time() + seconds
         self._hub.disconnect(self.name, self._get_peer_id(name))
 
+    def accept_responses_from(self, name: str) -> None:
+        """Do nothing, because this network has one size limit for all peers."""
+
+    def relay_gossip_from(self, name: str) -> None:
+        """Do nothing, because this network does not filter gossip by its forwarder."""
+
     def reconnect(self, name: str) -> None:
         self._hub.reconnect(self.name, self._get_peer_id(name))
 

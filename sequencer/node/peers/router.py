@@ -5,8 +5,7 @@ queue. Requests from followers (full nodes and executors) go to the `FollowerSer
 message is banned (G4).
 
 The replica sees at most one connection per peer, its route. A validator's route is the mesh. A node outside the mesh
-uses the `open` stream. So does a validator that has fallen so far behind that its peers refuse its mesh connections.
-It notices that by asking for epoch changes on the `open` stream (E6).
+uses the `open` stream. A node that is cut off uses that stream too, also towards one of its own followers (F9).
 """
 
 from __future__ import annotations
@@ -14,6 +13,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Collection
 from dataclasses import dataclass
+from itertools import cycle
 from typing import TYPE_CHECKING, Literal
 
 import trio
@@ -38,6 +38,7 @@ from p2p.protocols import BAN_SECONDS, StreamName
 from sequencer.node.home.peer_directory import PeerDirectory
 from sequencer.node.logs import WireRecorder
 from sequencer.node.peers.event_queue import EventQueue
+from sequencer.node.peers.fallback import FallbackRotation
 from sequencer.node.peers.follower_server import FollowerServer
 from sequencer.node.peers.gossip import OtherDirectoryError, check_gossiped_items
 from sequencer.node.peers.peer_limiter import PeerLimiter
@@ -53,8 +54,6 @@ from sequencer.protocol.host.events import (
     PeerDisconnected,
 )
 from sequencer.protocol.host.peer_messages import (
-    EpochChanges,
-    GetEpochChanges,
     PeerMessage,
     Stream,
     decode_message,
@@ -69,21 +68,21 @@ if TYPE_CHECKING:
     from trio_typing import TaskStatus  # libp2p installs outdated trio stubs.
 
 _BULK_SOURCES: tuple[Source, ...] = ("data", "open", "items")
-PROBE_SECONDS = 2.0
-"""The interval at which a validator asks the peers outside its mesh whether its epoch has ended."""
+FALLBACK_SECONDS = 0.5
+"""The interval at which the router checks whether the node is cut off."""
+FOLLOWER_IDS = range(2**32 - 64, 2**32)
+"""The ids under which the replica knows followers. Each turn takes the next, so that it inherits no penalty."""
 
 
 @dataclass(slots=True)
 class _PeerState:
-    """The connections to a validator or seed peer."""
+    """The connections to a validator, a seed peer, or the follower that serves as a fallback."""
 
     id: ValidatorId
     is_mesh_up: bool = False
     is_open_up: bool = False
     is_followed: bool = False
     """Whether the `open` stream may serve as the route while the mesh is down."""
-    is_probed: bool = False
-    """Whether the response to a probe is outstanding."""
     route: Literal["mesh", "open"] | None = None
     limiter: PeerLimiter | None = None
     """Set while there is a route."""
@@ -118,6 +117,10 @@ class MessageRouter:
         self._log = log
         self._recorder = recorder
         self._peers: dict[str, _PeerState] = {}
+        self._fallback = FallbackRotation()
+        self._follower_ids = cycle(FOLLOWER_IDS)
+        self._followed_follower: dict[ValidatorId, str] = {}
+        """The id and name of the follower that has a route, if there is one."""
         self._banned: set[str] = set()
         """Banned peers that have not reconnected. Their messages that are still queued are dropped."""
         self._set_membership(membership)
@@ -134,7 +137,7 @@ class MessageRouter:
     def _set_membership(self, membership: Membership) -> tuple[RemotePeer, ...]:
         remotes = self._directory.select_peers(membership.validators)
         self._membership = membership
-        self._names = {peer: remote.name for peer, remote in remotes.items()}
+        self._names = {peer: remote.name for peer, remote in remotes.items()} | self._followed_follower
         for name, state in tuple(self._peers.items()):
             if self._names.get(state.id) != name:
                 state.is_mesh_up = state.is_open_up = False
@@ -204,14 +207,36 @@ class MessageRouter:
         self._event_queue = event_queue
         await self._network.run(self, task_status=task_status)
 
-    async def probe_peers(self) -> None:
-        """Ask each peer that is connected but has no route for the end of this node's epoch, until cancelled."""
+    async def route_fallbacks(self, is_cut_off: Callable[[], bool]) -> None:
+        """Give the peers outside the mesh routes whenever the node is cut off, until cancelled (F9)."""
         while True:
-            await trio.sleep(PROBE_SECONDS)
-            payload = encode_message(GetEpochChanges(self._membership.committee.epoch))
-            for name, state in self._peers.items():
-                if state.is_open_up and state.route is None:
-                    state.is_probed = self._network.send(name, "open", payload)
+            await trio.sleep(FALLBACK_SECONDS)
+            self._fallback.update(is_cut_off(), trio.current_time())
+            self._follow_follower(self._fallback.current)
+            if is_cut_off():
+                for name, state in self._peers.items():
+                    state.is_followed = True
+                    self._update_route(name)
+
+    def _follow_follower(self, name: str | None) -> None:
+        """Make `name` the only follower that the replica can request data from."""
+        if name in self._followed_follower.values():
+            return
+        if self._followed_follower:
+            peer, previous = self._followed_follower.popitem()
+            self._peers[previous].is_open_up = False
+            self._update_route(previous)
+            del self._peers[previous]
+            del self._names[peer]
+            # A late response would count as a violation, and a new connection has the limits of a follower again.
+            self._network.reconnect(previous)
+        if name is not None:
+            peer = next(self._follower_ids)
+            self._followed_follower[peer] = name
+            self._names[peer] = name
+            self._peers[name] = _PeerState(peer, is_open_up=True, is_followed=True)
+            self._network.accept_responses_from(name)
+            self._update_route(name)
 
     def has_capacity(self, source: Source) -> bool:
         return self._event_queue.has_capacity(is_bulk=source in _BULK_SOURCES)
@@ -237,10 +262,13 @@ class MessageRouter:
                 self._receive(event)
             case FollowerUp(name):
                 self._banned.discard(name)
+                self._fallback.on_connected(name)
                 self.counters["followers_up"] += 1
             case FollowerDown(name):
                 self._banned.discard(name)
                 self._followers.on_disconnected(name)
+                self._fallback.on_disconnected(name)
+                self._follow_follower(self._fallback.current)
                 self.counters["followers_down"] += 1
 
     async def on_gossip(self, event: GossipArrived) -> ValidationResult:
@@ -287,25 +315,17 @@ class MessageRouter:
         state, kind, is_open = self._peers.get(event.name), peek_message_type(event.payload), event.stream == "open"
         if is_open and self._followers.is_request(kind):
             self._followers.receive(event.name, self._decode(event))
+            # A validator or seed peer that needs this node's blocks may have no other path for its gossip either.
+            self._network.relay_gossip_from(event.name)
         elif state is None:
             if is_open:
                 self._followers.reject(event.name)
-        elif is_open and state.is_probed and kind is EpochChanges:
-            state.is_probed = False
-            self._on_probe_response(event.name, state, self._decode(event))
         elif state.limiter is None or is_open != (state.route == "open"):
             self.counters["messages_off_route"] += 1
         elif state.limiter.admit(kind, trio.current_time()):
             message = self._decode(event)
             if self._recorder is not None and (index := self._membership.committee.indices.get(state.id)) is not None:
                 self._recorder.record(event.name, index, message)
-            self._event_queue.put_nowait(MessageReceived(state.id, message))
-
-    def _on_probe_response(self, name: str, state: _PeerState, message: PeerMessage) -> None:
-        """Follow a peer that is in a later epoch. The replica verifies its proofs and then starts to sync."""
-        if isinstance(message, EpochChanges) and message.changes:
-            state.is_followed = True
-            self._update_route(name)
             self._event_queue.put_nowait(MessageReceived(state.id, message))
 
     def _decode(self, event: MessageArrived) -> PeerMessage:

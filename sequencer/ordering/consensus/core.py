@@ -36,6 +36,7 @@ from sequencer.protocol.host.effects import Broadcast, Effect, OutputQueue, Send
 from sequencer.protocol.host.peer_messages import (
     MAX_CERTIFICATES_PER_RESPONSE,
     BlockHeaders,
+    ForwardedProposal,
     GetBlockHeaders,
     GetCertificates,
 )
@@ -53,6 +54,8 @@ class ConsensusOutput:
     """Newly finalized headers in order of height."""
     evidence: OutputQueue[Evidence | SignedDigest]
     """Unverified evidence and suspicious signatures, for the evidence pool."""
+    obtained: OutputQueue[Proposal | Certificate]
+    """New verified proposals and certificates, for peers with missing links (F8)."""
 
 
 class Consensus:
@@ -74,7 +77,12 @@ class Consensus:
             genesis_hash, committee, parameters, own_index, signer, verifier, availability, anchor
         )
         self._state.is_interactive = is_interactive
-        self.output = ConsensusOutput(self._state.effects, self._state.finality.output, self._state.unverified_evidence)
+        self.output = ConsensusOutput(
+            effects=self._state.effects,
+            finalized=self._state.finality.output,
+            evidence=self._state.unverified_evidence,
+            obtained=self._state.obtained,
+        )
         self._view_change = ViewChange(self._state)
         self._voter = Voter(self._state, self._view_change)
         self._leader = Leader(self._state, self._voter)
@@ -85,6 +93,11 @@ class Consensus:
     def view(self) -> View:
         """The current view."""
         return self._state.view
+
+    @property
+    def proposal(self) -> Proposal | None:
+        """The first valid proposal of the current view."""
+        return self._state.record.proposal
 
     @property
     def alarm(self) -> str | None:
@@ -236,6 +249,28 @@ class Consensus:
             # A full justification may have been truncated (P3).
             state.request_certificates(peer, state.find_missing_justification(header), header.view - 1, now.mono_ms)
         self._leader.store_proposal(proposal, now)
+        self._advance(now)
+
+    def on_forwarded_proposal(self, peer: ValidatorIndex, forwarded: ForwardedProposal, now: Instant) -> None:
+        """Verify a proposal that another peer than its leader has sent, and vote if possible (F8).
+
+        Raises:
+            PeerError: The proposal is malformed or lacks the leader's signature.
+        """
+        state = self._state
+        header = forwarded.header
+        self._verify_epoch(header.epoch)
+        leader = state.committee.get_leader(header.view)
+        if leader == state.own_index or not state.finality.view < header.view <= state.view + MAX_FUTURE_VIEWS:
+            return
+        record = state.get_record(header.view)
+        held = record.proposal
+        if held is None or (held.header, held.signature) != (header, forwarded.signature):
+            proposal = Proposal(header, (), forwarded.signature)
+            rules.verify_proposal(proposal, state.genesis_hash, state.committee, state.verifier)
+            state.activity.record_verified((leader,))
+            self._leader.store_proposal(proposal, now)
+        record.forwarders[peer] = None
         self._advance(now)
 
     def on_vote(self, peer: ValidatorIndex, vote: Vote, now: Instant) -> bool:

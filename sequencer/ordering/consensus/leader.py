@@ -109,6 +109,7 @@ class Leader:
         inspect_proposal(state, record, proposal)
         if record.proposal is None:
             record.proposal = proposal
+            state.obtained.append(proposal)
             record.proposal_received_ms = now.mono_ms
             record.mark_seen(now.mono_ms)
             state.tree.add(proposal.header)

@@ -11,7 +11,6 @@ from sequencer.ordering.consensus.view_record import ViewRecord
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.vote import Certificate
 from sequencer.protocol.committee import Committee
-from sequencer.protocol.host.peer_messages import Have
 from sequencer.protocol.host.recovery import RecordKind
 from sequencer.protocol.primitives import Position, ValidatorIndex, View
 
@@ -41,10 +40,9 @@ class RollbackDetector:
         """Record a proposal that this process signed."""
         self._first_proposed_view = self._first_proposed_view or view
 
-    def on_have(self, peer: ValidatorIndex, have: Have, lane_top: Position) -> None:
-        """Count a peer that holds nothing above `lane_top`, the position of this validator's newest known batch."""
-        held = (entry.position for entry in have.entries if entry.lane == self._own_index)
-        if max((have.delivered[self._own_index], *held)) <= lane_top:
+    def on_position(self, peer: ValidatorIndex, position: Position, lane_top: Position) -> None:
+        """Count a peer whose highest `position` in this validator's lane is at most the validator's own `lane_top`."""
+        if position <= lane_top:
             self._lane_confirmations.add(peer)
             self.is_lane_confirmed = self._committee.is_quorum(self._lane_confirmations)
 

@@ -26,7 +26,7 @@ from sequencer.ordering.consensus.timeouts import (
 from sequencer.ordering.consensus.view_record import MAX_DIGESTS_PER_SIGNER, ViewRecord
 from sequencer.ordering.consensus.vote_history import MAX_VIEWS, VoteHistory
 from sequencer.ordering.consensus.vote_signer import VoteSigner
-from sequencer.protocol.chain.block import BlockHeader
+from sequencer.protocol.chain.block import BlockHeader, Proposal
 from sequencer.protocol.chain.evidence import Evidence, SignedDigest
 from sequencer.protocol.chain.vote import Certificate, Vote, VoteKind
 from sequencer.protocol.committee import Committee
@@ -95,6 +95,7 @@ class ConsensusState:
         self.backoff = TimeoutBackoff()
         self.records: dict[View, ViewRecord] = {}
         self.effects: OutputQueue[Effect] = OutputQueue()
+        self.obtained: OutputQueue[Proposal | Certificate] = OutputQueue()
         if anchor.finalization is not None:  # A certificate that conflicts with it must still raise the alarm (C2).
             self.get_record(self.finality.view).certificates[VoteKind.FINALIZE] = anchor.finalization
         for logged in signer.logged:

@@ -115,6 +115,7 @@ class ViewChange:
         if record.has_certificate(certificate):
             return
         record.certificates[certificate.kind] = certificate
+        self._state.obtained.append(certificate)
         self._state.history.add_certificate(certificate)
         self._state.activity.record_verified(certificate.signers)
         if certificate.view > self._state.finality.view:

@@ -35,6 +35,8 @@ class ViewRecord:
     proposal: Proposal | None = None
     """The leader's first valid proposal (V2)."""
     proposal_received_ms: int = 0
+    forwarders: dict[ValidatorIndex, None] = field(default_factory=dict)
+    """The peers that have forwarded a proposal. They stand in for the leader when its data is fetched (F8)."""
     seen_ms: int | None = None
     """When the proposal or its notarization first arrived (T6)."""
     signed: dict[RecordKind, Digest] = field(default_factory=dict)

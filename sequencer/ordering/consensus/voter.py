@@ -58,7 +58,11 @@ class Voter:
         result = rules.check_parent_certified(header, state.finality.view, state.finality.digest, state.records.get)
         if not isinstance(result, rules.Accept):
             return result
-        sources = (state.leader, *range(state.committee.size))  # The leader must hold the parent.
+        sources = (
+            *state.record.forwarders,
+            state.leader,
+            *range(state.committee.size),
+        )  # The leader must hold the parent.
         parent = state.get_or_fetch_header(header.parent_digest, sources, now.mono_ms)
         if parent is None:
             return rules.Wait("header of the parent")
@@ -90,11 +94,11 @@ class Voter:
         return rules.Wait(f"lane {omitted}")
 
     def _fetch_batches(self, header: BlockHeader, result: rules.Wait, now: Instant) -> None:
-        """Request the missing batches from each lane's owner and from the leader (L6)."""
+        """Request the missing batches from the proposal's forwarders, each lane's owner and the leader (L6)."""
         state = self._state
         leader = state.committee.get_leader(header.view)
         for lane, floor in result.missing_batches:
-            sources = state.exclude_self(dict.fromkeys((lane, leader)))
+            sources = state.exclude_self(dict.fromkeys((*state.record.forwarders, lane, leader)))
             state.availability.fetch(lane, header.cut[lane], floor, sources, now.mono_ms)
 
     def _record_late_lanes(self, record: ViewRecord, result: rules.Wait, now: Instant) -> None:

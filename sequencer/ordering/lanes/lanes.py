@@ -101,6 +101,10 @@ class Lanes:
         """Return the header recorded at the lane and position of `signed`, if any."""
         return self._state.fork_detector.find_conflicts(signed)
 
+    def get_positions(self) -> tuple[Position, ...]:
+        """Return each lane's highest position that is finalized or held without a gap."""
+        return tuple(lane.top.position for lane in self._state.lanes)
+
     def list_unfinalized(self, index: ValidatorIndex) -> list[Batch]:
         """Return a lane's batches above its finalized position, oldest first."""
         lane = self._state.lanes[index]

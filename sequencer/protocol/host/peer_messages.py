@@ -21,6 +21,7 @@ from sequencer.protocol.chain.commitment import CommitmentCertificate, Commitmen
 from sequencer.protocol.chain.epoch_change import EpochChange
 from sequencer.protocol.chain.evidence import Evidence, SignedDigest, decode_evidence, encode_evidence
 from sequencer.protocol.chain.l1 import L1Vote
+from sequencer.protocol.chain.link_report import LinkReport
 from sequencer.protocol.chain.snapshot import (
     MAX_STATE_NODES,
     MAX_STATE_NODES_BYTES,
@@ -32,7 +33,7 @@ from sequencer.protocol.codec import U16, U32, WireStruct, check_size, decode, e
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.items.inbox import RangeVote
 from sequencer.protocol.parameters import MAX_COMMITTEE_SIZE
-from sequencer.protocol.primitives import Digest, Epoch, Height, Position, RollupId, ValidatorIndex, View
+from sequencer.protocol.primitives import Digest, Epoch, Height, Position, RollupId, Signature, ValidatorIndex, View
 from sequencer.protocol.share_allocation import MAX_BLOCK_SHARE_BYTES, ValidatorShares
 from sequencer.protocol.state.state_tree import MAX_DEPTH
 
@@ -83,6 +84,11 @@ class Have(WireStruct, frozen=True):
         if any(left >= right for left, right in pairwise(self.late)):
             raise DecodeError("late", "must be strictly ascending")
 
+    def get_position(self, lane: ValidatorIndex) -> Position:
+        """Return the highest position of a lane that the sender has finalized or announces here."""
+        announced = (entry.position for entry in self.entries if entry.lane == lane)
+        return max((self.delivered[lane], *announced))
+
 
 class Hello(WireStruct, frozen=True):
     """The first message on the votes stream, and again in each epoch. It replaces lost messages (F5, E6)."""
@@ -101,6 +107,16 @@ class Hello(WireStruct, frozen=True):
     have: Have
     newest_epoch: Epoch = 0
     """The newest epoch whose committee the sender knows. It exceeds `epoch` while the sender catches up."""
+
+
+class ForwardedProposal(WireStruct, frozen=True):
+    """The proposal of a leader that the receiver cannot reach (F8).
+
+    It has no justification, because the sender forwards the certificates as it obtains them.
+    """
+
+    header: BlockHeader
+    signature: Signature
 
 
 class GetBlockHeaders(WireStruct, frozen=True):
@@ -298,6 +314,8 @@ PeerMessage: TypeAlias = (
     | L1Vote
     | RangeVote
     | DecryptionShares
+    | LinkReport
+    | ForwardedProposal
 )
 
 MESSAGE_TYPES: tuple[tuple[int, type, Stream], ...] = (
@@ -329,6 +347,8 @@ MESSAGE_TYPES: tuple[tuple[int, type, Stream], ...] = (
     (27, DecryptionShares, Stream.VOTES),
     (28, GetStateNodes, Stream.DATA),
     (29, StateNodes, Stream.DATA),
+    (30, LinkReport, Stream.VOTES),
+    (31, ForwardedProposal, Stream.VOTES),
 )
 FIXED_SIZE_TYPES = frozenset(
     [
@@ -359,6 +379,7 @@ _TYPES_WITH_EPOCH = frozenset(
         L1Vote,
         RangeVote,
         DecryptionShares,
+        LinkReport,
     ]
 )
 _SIZE_LIMITS: dict[type | None, int] = {
@@ -382,7 +403,7 @@ def get_message_epoch(message: PeerMessage) -> Epoch | None:
     if type(message) in _TYPES_WITH_EPOCH:
         epoch: Epoch = message.epoch  # type: ignore[union-attr] # The set lookup is faster than isinstance.
         return epoch
-    if isinstance(message, Batch | Proposal):
+    if isinstance(message, Batch | Proposal | ForwardedProposal):
         return message.header.epoch
     if isinstance(message, Batches):
         return message.batches[0].header.epoch if message.batches else None

@@ -116,6 +116,11 @@ class CommitmentCertifier:
         return self.certified_height - self._parameters.max_delivery_lag
 
     @property
+    def uncertified_heights(self) -> int:
+        """The number of executed signed heights that lack a certificate, up to `max_uncertified_commitments`."""
+        return len(self._uncertified)
+
+    @property
     def is_halted(self) -> bool:
         """Whether so many signed heights are uncertified that leaders must propose empty blocks (E2)."""
         return len(self._uncertified) >= self._parameters.max_uncertified_commitments

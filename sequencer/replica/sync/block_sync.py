@@ -73,6 +73,9 @@ class BlockSync:
         self._late: set[ValidatorId] = set()
         """Peers with an abandoned request. One late response from each is still accepted."""
         self._last_peer: ValidatorId = -1
+        self._probe_candidates: list[ValidatorId] = []
+        """If a probe is due, the peers that can get it."""
+        self._last_probed: ValidatorId = -1
         self._retry_ms = 0
         self._requested_at: Height | None = None
         """The delivered height at the time of the last request."""
@@ -103,6 +106,10 @@ class BlockSync:
         self._heights[peer] = max(height, self._heights.get(peer, 0))
         self._highest = max(height, self._highest)
 
+    def probe(self, peers: Iterable[ValidatorId]) -> None:
+        """Let the next poll request blocks from one of `peers`, in turn, even if none is known to be ahead (F9)."""
+        self._probe_candidates = sorted(peers)
+
     def is_behind(self, height: Height) -> bool:
         """Return whether peers claim to be well above `height`. A full node hears only the peer that it follows."""
         limit = height + MIN_BEHIND_HEIGHTS
@@ -123,6 +130,7 @@ class BlockSync:
         if self.rotation is not None:
             self.rotation.on_disconnected(peer)
         self._heights.pop(peer, None)
+        self._probe_candidates = [other for other in self._probe_candidates if other != peer]
         self._late.discard(peer)
         self._oldest.pop(peer, None)
         if self._pending is not None and self._pending.peer == peer:
@@ -154,6 +162,8 @@ class BlockSync:
         if self.rotation is not None:
             return self._follow(self.rotation, delivered, finalized > delivered, is_blocked, now)
         self._pending = None
+        if self._probe_candidates:
+            return self._probe_next_peer(delivered, now)
         has_backlog = blocked_since_ms is not None and finalized >= delivered + MIN_BEHIND_HEIGHTS
         if has_backlog and not lacks_shares and delivered != self._requested_at:
             # Headers arrive faster than blocks, so a node that knows the newest header can still be far behind.
@@ -163,6 +173,12 @@ class BlockSync:
         if not (is_blocked or is_behind) or now.mono_ms < self._retry_ms:
             return None
         return self._request_from_next_peer(delivered, is_blocked, now)
+
+    def _probe_next_peer(self, delivered: Height, now: Instant) -> Send:
+        candidates = self._probe_candidates
+        self._probe_candidates = []
+        self._last_probed = next((peer for peer in candidates if peer > self._last_probed), candidates[0])
+        return self._make_request(self._last_probed, delivered, now)
 
     def _follow(
         self, rotation: PeerRotation, delivered: Height, has_more: bool, is_blocked: bool, now: Instant
@@ -236,6 +252,8 @@ class BlockSync:
             # mutant: faulty_sync_peer_retried
             self._heights.pop(peer, None)  # Otherwise its claimed height would attract the next request (I14).
             raise
+        if peer == self._last_probed:
+            self.on_peer_height(peer, response.newest)  # A peer outside the mesh reports its height only here.
         return blocks
 
     def _sync_backwards(

@@ -23,7 +23,15 @@ from sequencer.protocol.chain.commitment import Commitment
 from sequencer.protocol.chain.vote import Certificate, Vote, VoteKind
 from sequencer.protocol.host.effects import BanPeer, Broadcast, Effect, InstallSnapshot, PersistBatch, Send
 from sequencer.protocol.host.events import Event, MessageReceived, PeerDisconnected, SnapshotInstalled
-from sequencer.protocol.host.peer_messages import GetBatches, Have, Hello, PeerMessage, SyncRequest, SyncResponse
+from sequencer.protocol.host.peer_messages import (
+    ForwardedProposal,
+    GetBatches,
+    Have,
+    Hello,
+    PeerMessage,
+    SyncRequest,
+    SyncResponse,
+)
 from sequencer.protocol.host.recovery import RecordKind, VoteRecord
 from sequencer.protocol.primitives import Digest, Position, View
 from sequencer.protocol.signing import SignatureKind, compute_signing_bytes
@@ -180,6 +188,7 @@ class ModelTracker(Observer):
             Vote: self._learn_vote,
             Certificate: self._learn_certificate,
             Proposal: self._learn_proposal,
+            ForwardedProposal: self._learn_forwarded_proposal,
             Hello: self._learn_hello,
             Have: self._learn_have,
             SyncResponse: self._learn_blocks,
@@ -426,6 +435,17 @@ class ModelTracker(Observer):
         if is_near and is_authentic:
             self._record_proposal(node, model, proposal)
 
+    def _learn_forwarded_proposal(
+        self, node: SimulatedNode, model: ValidatorModel, peer: int, forwarded: ForwardedProposal
+    ) -> None:
+        view = forwarded.header.view
+        proposal = Proposal(forwarded.header, (), forwarded.signature)
+        if self._history.node_committee.get_leader(view) == node.index or not self._is_valid(peer, proposal):
+            return
+        model.proposed_blocks.add((view, proposal.header.digest))
+        if model.may_accept(view) and model.is_certainly_near(view):
+            self._record_proposal(node, model, proposal)
+
     def _forget_invalid(self, model: ValidatorModel, refused: Proposal) -> None:
         """A proposal that was refused for a forged certificate is not its view's first valid one (V2)."""
         first = model.proposals.get(refused.header.view)
@@ -433,14 +453,15 @@ class ModelTracker(Observer):
             del model.proposals[refused.header.view]
 
     def _is_valid(self, peer: int, proposal: Proposal) -> bool:
-        """Return whether the proposal is well-formed and signed by `peer`. Honest peers are not verified (V2)."""
+        """Return whether the proposal is well-formed and signed by its leader. Honest senders are trusted (V2)."""
         if peer not in self._history.faulty:
             return True
         header = proposal.header
         message = compute_signing_bytes(
             self._history.genesis.hash, header.epoch, SignatureKind.PROPOSAL, header.view, header.digest
         )
-        return len(header.cut) == len(self.models) and self._history.verify(peer, message, proposal.signature)
+        leader = self._history.node_committee.get_leader(header.view)
+        return len(header.cut) == len(self.models) and self._history.verify(leader, message, proposal.signature)
 
     def _record_proposal(self, node: SimulatedNode, model: ValidatorModel, proposal: Proposal) -> None:
         view, now_ms = proposal.header.view, node.get_instant().mono_ms

@@ -1,0 +1,148 @@
+"""Pass proposals, certificates and link reports on to the peers that cannot get them directly (F8).
+
+Only signed objects are forwarded, and only after this node has verified them, so a receiver need not trust it. Votes
+are not: a certificate replaces them. Neither are batches, which a voter fetches from whoever forwarded the proposal.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from sequencer.ordering.consensus.core import Consensus
+from sequencer.protocol.chain.block import Proposal
+from sequencer.protocol.chain.commitment import CommitmentCertificate
+from sequencer.protocol.chain.link_report import LinkReport
+from sequencer.protocol.chain.vote import Certificate
+from sequencer.protocol.committee import Committee
+from sequencer.protocol.host.effects import BanPeer, Effect, OutputQueue, Send
+from sequencer.protocol.host.peer_messages import ForwardedProposal, PeerMessage
+from sequencer.protocol.primitives import Instant, TableBounds, ValidatorIndex
+from sequencer.replica.certification.certifier import CommitmentCertifier
+from sequencer.replica.config import ReplicaConfig
+from sequencer.replica.links.monitor import REPORT_INTERVAL_MS, LinkMonitor
+
+MIN_RESPONSE_INTERVAL_MS = REPORT_INTERVAL_MS // 2
+"""A peer that reports more often than this gets no further response to its reports (I14)."""
+
+
+@dataclass(slots=True)
+class _Subscription:
+    """A peer's latest report that names an unreachable validator."""
+
+    report: LinkReport
+    unreachable: frozenset[ValidatorIndex]
+    is_up_to_date: bool
+    """Whether the peer has been sent what this node had obtained before it learned of these missing links."""
+    is_verified: bool = False
+
+
+class Forwarder:
+    """Serves the link reports of one epoch. Its effects name peers by their indices."""
+
+    def __init__(
+        self,
+        *,
+        config: ReplicaConfig,
+        committee: Committee,
+        links: LinkMonitor,
+        consensus: Consensus,
+        certifier: CommitmentCertifier,
+    ) -> None:
+        self._config = config
+        self._committee = committee
+        self._links = links
+        self._consensus = consensus
+        self._certifier = certifier
+        self._subscriptions: dict[ValidatorIndex, _Subscription] = {}
+        self._next_response_ms: dict[ValidatorIndex, int] = {}
+        self._commitment_certificate = certifier.certificate
+        """The newest one that `poll` has handled."""
+        self.effects: OutputQueue[Effect] = OutputQueue()
+        self.messages_forwarded = 0
+
+    def get_bounds(self) -> TableBounds:
+        """Return the size and limit of each table (I11)."""
+        return {"link_reports": (len(self._subscriptions), self._committee.size - 1)}
+
+    def on_report(self, report: LinkReport, now: Instant) -> None:
+        """Replace the subscription of the report's author, which has sent it, and send what the author has missed."""
+        peer = report.author
+        unreachable = report.unreachable
+        previous = self._subscriptions.pop(peer, None)
+        if not unreachable:
+            return
+        is_up_to_date = previous is not None and previous.is_up_to_date and unreachable <= previous.unreachable
+        subscription = _Subscription(report, unreachable, is_up_to_date)
+        self._subscriptions[peer] = subscription
+        if now.mono_ms < self._next_response_ms.get(peer, now.mono_ms):
+            return
+        self._next_response_ms[peer] = now.mono_ms + MIN_RESPONSE_INTERVAL_MS
+        if not is_up_to_date:
+            subscription.is_up_to_date = True
+            self._forward(self._consensus.get_hello_certificates(), subscription)
+            self._forward((self._consensus.proposal, self._certifier.certificate), subscription)
+        if report.needs_reports:
+            for author in sorted(unreachable):
+                self._forward_report(author, peer)
+
+    def on_disconnected(self, peer: ValidatorIndex) -> None:
+        """End a peer's subscription. It reports again on its next connection."""
+        self._subscriptions.pop(peer, None)
+
+    def poll(self) -> None:
+        """Forward the proposals and certificates that this node has obtained since the previous call."""
+        has_commitment = self._certifier.certificate is not self._commitment_certificate
+        if not has_commitment and not self._consensus.output.obtained:
+            return
+        self._commitment_certificate = self._certifier.certificate
+        obtained = self._consensus.output.obtained.drain()
+        for subscription in self._subscriptions.values():
+            self._forward(obtained, subscription)
+            if has_commitment:
+                self._forward((self._commitment_certificate,), subscription)
+
+    def _forward(
+        self, messages: Iterable[Proposal | Certificate | CommitmentCertificate | None], subscription: _Subscription
+    ) -> None:
+        """Send a subscriber those of the messages that its missing links may keep from it."""
+        peer = subscription.report.author
+        for message in messages:
+            if isinstance(message, Proposal):
+                if self._committee.get_leader(message.header.view) in subscription.unreachable:
+                    self._send(peer, ForwardedProposal(message.header, message.signature))
+            elif message is not None and self._is_needed(message, subscription.unreachable):
+                self._send(peer, message)
+
+    def _is_needed(
+        self, certificate: Certificate | CommitmentCertificate, unreachable: frozenset[ValidatorIndex]
+    ) -> bool:
+        """Return whether the certificate is current, and one of the `unreachable` validators is evidently running.
+
+        The signers alone do not tell. A faulty one can withhold its vote from the peer, which then lacks the vote of
+        the unreachable validator to replace it.
+        """
+        if certificate.epoch != self._committee.epoch:
+            return False
+        if isinstance(certificate, Certificate) and certificate.view < self._consensus.finalized_view:
+            return False
+        return not (unreachable.isdisjoint(self._links.reachable) and unreachable.isdisjoint(certificate.signers))
+
+    def _forward_report(self, author: ValidatorIndex, peer: ValidatorIndex) -> None:
+        """Send a peer the latest signed report of `author`. Reports are verified only now, as few are ever needed."""
+        source = self._subscriptions.get(author)
+        if source is None or source.report.signature is None:
+            return
+        if not source.is_verified:
+            source.is_verified = source.report.is_signed(
+                self._config.genesis.hash, self._committee, self._config.verifier
+            )
+        if source.is_verified:
+            self._send(peer, source.report)
+        else:
+            del self._subscriptions[author]
+            self.effects.append(BanPeer(author, "invalid signature on a link report"))
+
+    def _send(self, peer: ValidatorIndex, message: PeerMessage) -> None:
+        self.messages_forwarded += 1
+        self.effects.append(Send(peer, message))
