@@ -6,6 +6,8 @@ follower at a time. The turns grow longer from round to round, until they suffic
 
 from __future__ import annotations
 
+CHECK_SECONDS = 0.5
+"""The interval at which a driver checks whether its node is cut off."""
 FIRST_TURN_SECONDS = 4.0
 MAX_TURN_SECONDS = 512.0
 RELEASE_SECONDS = 30.0
@@ -26,7 +28,8 @@ class FallbackRotation:
         self._last_cut_off = 0.0
 
     def on_connected(self, name: str) -> None:
-        self._waiting[name] = None
+        if name != self.current:
+            self._waiting[name] = None
 
     def on_disconnected(self, name: str) -> None:
         self._waiting.pop(name, None)

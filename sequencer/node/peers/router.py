@@ -38,7 +38,7 @@ from p2p.protocols import BAN_SECONDS, StreamName
 from sequencer.node.home.peer_directory import PeerDirectory
 from sequencer.node.logs import WireRecorder
 from sequencer.node.peers.event_queue import EventQueue
-from sequencer.node.peers.fallback import FallbackRotation
+from sequencer.node.peers.fallback import CHECK_SECONDS, FallbackRotation
 from sequencer.node.peers.follower_server import FollowerServer
 from sequencer.node.peers.gossip import OtherDirectoryError, check_gossiped_items
 from sequencer.node.peers.peer_limiter import PeerLimiter
@@ -68,8 +68,6 @@ if TYPE_CHECKING:
     from trio_typing import TaskStatus  # libp2p installs outdated trio stubs.
 
 _BULK_SOURCES: tuple[Source, ...] = ("data", "open", "items")
-FALLBACK_SECONDS = 0.5
-"""The interval at which the router checks whether the node is cut off."""
 FOLLOWER_IDS = range(2**32 - 64, 2**32)
 """The ids under which the replica knows followers. Each turn takes the next, so that it inherits no penalty."""
 
@@ -210,7 +208,7 @@ class MessageRouter:
     async def route_fallbacks(self, is_cut_off: Callable[[], bool]) -> None:
         """Give the peers outside the mesh routes whenever the node is cut off, until cancelled (F9)."""
         while True:
-            await trio.sleep(FALLBACK_SECONDS)
+            await trio.sleep(CHECK_SECONDS)
             self._fallback.update(is_cut_off(), trio.current_time())
             self._follow_follower(self._fallback.current)
             if is_cut_off():

@@ -13,6 +13,7 @@ from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.parameters import Parameters
 from sequencer.testing.simulation.allocation import FEE_BALANCE, GenesisAllocation
 from sequencer.testing.simulation.byzantine.paying_attacker import add_paying_attacker
+from sequencer.testing.simulation.client import STOP_US
 from sequencer.testing.simulation.encryption import POOR_BALANCE, make_decryption_key
 from sequencer.testing.simulation.evm.allocation import make_evm_rollups, make_external_evm_rollups, make_geth_rollup
 from sequencer.testing.simulation.executors.hostile import add_hostile_registrant
@@ -25,12 +26,12 @@ from sequencer.testing.simulation.options import (
     EPOCH_LENGTHS_MS,
     JAIL_MIN_VIEWS,
     NEVER_JAIL_VIEWS,
-    SIMULATED_SECONDS,
     UNBONDING_MS,
     SimulationOptions,
     draw_gas_budget,
     draw_parameters,
 )
+from sequencer.testing.simulation.runtime.scheduler import MILLISECOND
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
 from sequencer.testing.simulation.validity.allocation import add_validity_rollups
 
@@ -75,7 +76,7 @@ def make_genesis(
         )
     elif options.has("backward_sync", seed):
         parameters = replace(parameters, retain_heights=10_000, max_delivery_lag=4)  # Lagging voters then wait (L9).
-    if options.has("epochs", seed) and parameters.epoch_ms > SIMULATED_SECONDS * 1_000:
+    if options.has("epochs", seed) and parameters.epoch_ms * MILLISECOND > STOP_US:
         parameters = replace(parameters, epoch_ms=rng.choice(EPOCH_LENGTHS_MS), unbonding_ms=UNBONDING_MS)
         parameters = replace(parameters, rollup_rent=ROLLUP_RENT)
         min_views = random.Random(f"{seed}/jailing").choice(JAIL_MIN_VIEWS)

@@ -38,7 +38,7 @@ from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.primitives import Epoch
 from sequencer.testing.simulation.allocation import GenesisAllocation
 from sequencer.testing.simulation.checkers.history import RunHistory
-from sequencer.testing.simulation.clients import STOP_US
+from sequencer.testing.simulation.client import STOP_US
 from sequencer.testing.simulation.evm.allocation import BALANCE, FORCING_KEY, FUNDED_KEYS
 from sequencer.testing.simulation.evm.clients import GENEROUS_FEE
 from sequencer.testing.simulation.optimistic.allocation import OPTIMISTIC_ROLLUP, USER_KEYS
@@ -52,8 +52,6 @@ L1_CONFIG = L1Config(1, b"\xc0" * 20)
 BLOCK_US = 1_500 * MILLISECOND
 FINALITY_DEPTH = 2
 POLL_US = 700 * MILLISECOND
-LAST_ENTRY_US = STOP_US - 5 * SECOND
-"""Users add no entries after this time, so that the log can execute all of them before the run ends."""
 _SENDER = b"\x51" * 20
 _EVM_SENDER = b"\x52" * 20
 
@@ -98,6 +96,10 @@ class SimulatedL1(Observer):
         """The inbox as of the latest finalized block."""
         return [entry for block in self._blocks[: self._finalized] for entry in block.entries]
 
+    def count_entries(self) -> int:
+        """Return the length of the inbox, including the entries that are not final yet."""
+        return self._blocks[-1].end_index if self._blocks else 0
+
     def start(self, nodes: Sequence[SimulatedNode], faulty: Container[int]) -> None:
         """Schedule the first block, and the first poll of each node."""
         self._scheduler.call_after(BLOCK_US, self._mine, len(nodes))
@@ -122,11 +124,11 @@ class SimulatedL1(Observer):
             target = self._rng.choice((None, *range(node_count)))
             self._down_until_us[target] = min(HEAL_US, now_us + self._rng.randint(SECOND, 10 * SECOND))
             self.fired["l1_outage"] += 1
-        if now_us < LAST_ENTRY_US and self._rng.random() < 0.15:
+        if now_us < STOP_US and self._rng.random() < 0.15:
             self.fired["l1_reorganization"] += any(block.entries for block in self._blocks[self._finalized :])
             del self._blocks[self._finalized :]
         last = self._blocks[-1] if self._blocks else InboxRange(0, ZERO_DIGEST, ())
-        entries = self._draw_entries() if now_us < LAST_ENTRY_US else []
+        entries = self._draw_entries() if now_us < STOP_US else []
         self._blocks.append(InboxRange(last.end_index, last.inbox_hash, tuple(entry.to_bytes() for entry in entries)))
         self._finalized = max(self._finalized, len(self._blocks) - FINALITY_DEPTH)
 

@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import random
 from collections import Counter
-from collections.abc import Sequence
 from dataclasses import replace
 from hashlib import sha256
 
@@ -23,10 +22,9 @@ from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address
 from sequencer.protocol.private_keys import PrivateKeys
 from sequencer.testing.simulation.byzantine.adversary import RecordingSigner
 from sequencer.testing.simulation.checkers.history import RunHistory
-from sequencer.testing.simulation.clients import RETRY_US
+from sequencer.testing.simulation.client import Client
 from sequencer.testing.simulation.faults.roles import Roles
 from sequencer.testing.simulation.reference import ReferenceInterpreter
-from sequencer.testing.simulation.runtime.node import SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import HEAL_US, SECOND, Scheduler
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme, SimulatedSigner
 from sequencer.testing.simulation.workload import FOREVER
@@ -53,14 +51,15 @@ class Operators:
         scheme: SimulatedScheme,
         history: RunHistory,
         reference: ReferenceInterpreter,
-        nodes: Sequence[SimulatedNode],
+        client: Client,
     ) -> None:
         self._scheduler = scheduler
         self._rng = rng
         self._scheme = scheme
         self._history = history
         self._reference = reference
-        self._nodes = nodes
+        self._client = client
+        self._nodes = client.nodes
         self._unit = history.genesis.parameters.stake_unit
         self._powers = [each.power for each in history.genesis.validators]
         self._sequences: Counter[Address] = Counter()
@@ -139,9 +138,5 @@ class Operators:
             self._history.genesis.network_id, account, 0, self._sequences[account], 0, FOREVER, 0, (), (leg,)
         )
         self._sequences[account] += 1
-        self._submit(SignedBundle(bundle, (signer.sign(bundle.signing_bytes),)))
-
-    def _submit(self, signed: SignedBundle) -> None:
-        if self._reference.sequences.get((signed.bundle.payer, 0), 0) <= signed.bundle.sequence:
-            self._rng.choice(self._nodes).submit(self._scheduler.now_us + signed.bundle.sequence, (signed.item_bytes,))
-            self._scheduler.call_after(RETRY_US, self._submit, signed)
+        signed = SignedBundle(bundle, (signer.sign(bundle.signing_bytes),))
+        self._client.send([self._client.describe(signed, is_owed=False)])

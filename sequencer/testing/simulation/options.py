@@ -17,9 +17,6 @@ from sequencer.testing.simulation.faults.fault import Fault
 from sequencer.testing.simulation.faults.plan import ALL_FAULTS, CATALOGUE
 from sequencer.testing.simulation.features import FEATURES, WITH_EXECUTORS, Selection, draw_features
 
-SIMULATED_SECONDS = 60
-"""The virtual duration of a run. Faults occur only in the first half."""
-
 SIMULATION_PARAMETERS = Parameters(
     view_timeout_base_ms=400,
     max_view_timeout_ms=600,
@@ -35,7 +32,6 @@ SIMULATION_PARAMETERS = Parameters(
 )
 """Long intervals keep the event count low, and frequent snapshots exercise recovery."""
 EPOCH_LENGTHS_MS = (4_000, 6_000, 8_000)
-"""Even the longest leaves time for three epoch changes after the faults have ended."""
 JAIL_MIN_VIEWS = (1, 1, 2)
 """A validator leads only one or two views of a simulated epoch."""
 NEVER_JAIL_VIEWS = 10**9
@@ -46,8 +42,7 @@ UNBONDING_MS = 30_000
 def draw_parameters(rng: random.Random, max_faulty: int = 1, has_executors: bool = False) -> Parameters:
     """Draw protocol parameters. Some timeouts are deliberately too short, so that views also fail without faults.
 
-    The liveness check (I12) expects three blocks within ten seconds of the last fault, even after `max_faulty`
-    consecutive faulty leaders. The timeouts therefore shrink as `max_faulty` grows.
+    The timeouts shrink as `max_faulty` grows, so that a run of faulty leaders takes the same time in every committee.
     """
     max_timeout_ms = 1_440 // (2 + max_faulty)
     # Attestations keep the chain busy, so the shortest timeout would double the cost of a run with executors.

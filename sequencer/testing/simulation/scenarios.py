@@ -143,7 +143,7 @@ PASSED = ScenarioResult(True, ())
 
 def make_item(harness: ScenarioHarness, sequence: int, nonce_key: int = 0) -> bytes:
     """Return a signed transaction from the first account that sets one key."""
-    workload = harness.simulation.clients.workload
+    workload = harness.simulation.users.workload
     payer = workload.accounts[0]
     leg = Leg(3, payer, (), (Operation("set", (f"kv/directed{sequence}", 1)),), None)
     network_id = harness.simulation.genesis.network_id
@@ -585,12 +585,12 @@ def lost_shares(harness: ScenarioHarness) -> bool:
 
     harness.intercept(intercept)
     harness.advance(1)
-    harness.nodes[0].submit(1, tuple(simulation.clients.make_item() for _ in range(10)))
+    harness.nodes[0].submit(1, tuple(simulation.users.make_item() for _ in range(10)))
     is_lost = harness.advance_until(lambda: len(senders) == 4, 5)
     harness.intercept(None)
     for first, second in combinations(range(4), 2):
         simulation.network.break_connection(first, second)
-    checker.watch(simulation.scheduler, harness.nodes)
+    simulation.wait_for_progress()
     return is_lost and harness.advance_until(lambda: "committed" in checker.count_outcomes(), 10)
 
 

@@ -1,18 +1,17 @@
-"""Accounts that sign a few bundles at a time, and resend them until the log has admitted them all."""
+"""Accounts that sign a few bundles at a time, and wait until the log has admitted them all."""
 
 from __future__ import annotations
 
 import random
-from collections.abc import Callable, Container, Sequence
+from collections.abc import Callable, Container
 from typing import TypeAlias
 
 from sequencer.protocol.crypto.signatures import Signer
 from sequencer.protocol.items.bundle import Bundle, Leg
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.primitives import Address
-from sequencer.testing.simulation.clients import RETRY_US, START_US, STOP_US
+from sequencer.testing.simulation.client import RETRY_US, START_US, STOP_US, Client, TrackedTransaction
 from sequencer.testing.simulation.reference import ReferenceInterpreter
-from sequencer.testing.simulation.runtime.node import SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import SECOND, Scheduler
 from sequencer.testing.simulation.workload import FOREVER
 
@@ -30,28 +29,40 @@ class Senders:
         scheduler: Scheduler,
         rng: random.Random,
         reference: ReferenceInterpreter,
-        nodes: Sequence[SimulatedNode],
+        client: Client,
         nonce_key: int,
         eager: Container[Address] = (),
         stop_us: float = STOP_US,
     ) -> None:
-        self._scheduler, self._rng, self._reference, self._nodes = scheduler, rng, reference, nodes
-        self._genesis, self._nonce_key, self._eager, self._stop_us = reference.network, nonce_key, eager, stop_us
+        self._scheduler = scheduler
+        self._rng = rng
+        self._reference = reference
+        self._client = client
+        self._genesis = reference.network
+        self._nonce_key = nonce_key
+        self._eager = eager
+        self._stop_us = stop_us
 
     def add(self, signer: Signer, draw: Draw) -> None:
         """Schedule an account's first turn."""
         self._scheduler.call_at(START_US, self._take_turn, signer, draw, [])
 
-    def _take_turn(self, signer: Signer, draw: Draw, sent: list[SignedBundle]) -> None:
-        rng, payer = self._rng, signer.public_key
-        sequence = self._reference.sequences.get((payer, self._nonce_key), 0)
-        sent = [each for each in sent if each.bundle.sequence >= sequence]
-        drafts = () if sent or self._scheduler.now_us > self._stop_us else draw(payer)
-        for number, (legs, needs_verdict) in enumerate(drafts, sequence):
-            within = (self._genesis.item_rules.min_decide_within + rng.choice((0, 3))) * needs_verdict
-            bundle = Bundle(self._genesis.network_id, payer, self._nonce_key, number, 0, FOREVER, within, (), legs)
-            sent.append(SignedBundle(bundle, (signer.sign(bundle.signing_bytes),)))
-        if sent:
-            rng.choice(self._nodes).submit(self._scheduler.now_us, tuple(each.item_bytes for each in sent))
-        wait_us = SECOND // 2 if payer in self._eager else rng.randint(SECOND, RETRY_US)
+    def _take_turn(self, signer: Signer, draw: Draw, sent: list[TrackedTransaction]) -> None:
+        if self._scheduler.now_us > self._stop_us:
+            return
+        if not any(transaction.is_pending() for transaction in sent):
+            sent = self._sign(signer, draw(signer.public_key))
+            self._client.send(sent)
+        wait_us = SECOND // 2 if signer.public_key in self._eager else self._rng.randint(SECOND, RETRY_US)
         self._scheduler.call_after(wait_us, self._take_turn, signer, draw, sent)
+
+    def _sign(self, signer: Signer, drafts: list[Draft]) -> list[TrackedTransaction]:
+        payer = signer.public_key
+        first_sequence = self._reference.sequences.get((payer, self._nonce_key), 0)
+        transactions = []
+        for sequence, (legs, needs_verdict) in enumerate(drafts, first_sequence):
+            within = self._genesis.item_rules.min_decide_within + self._rng.choice((0, 3)) if needs_verdict else 0
+            bundle = Bundle(self._genesis.network_id, payer, self._nonce_key, sequence, 0, FOREVER, within, (), legs)
+            signed = SignedBundle(bundle, (signer.sign(bundle.signing_bytes),))
+            transactions.append(self._client.describe(signed, is_owed=False))
+        return transactions

@@ -1,8 +1,13 @@
 """Assemble and run the simulation of one seed: validators, clients, faults and invariant checkers.
 
-A run lasts 60 virtual seconds. All faults end at `HEAL_US`, after which the network must make progress. The checkers
-report violations as the run proceeds, and some make a final check at its end. All randomness is derived from the seed,
-so the same seed and options always produce the same run (I15).
+A run has three phases:
+
+1. Until `HEAL_US`, users send transactions while faults come and go.
+2. The transient faults end. Lasting ones stay as far as the network keeps a core, and users go on until `STOP_US`.
+3. The network runs until it owes nothing.
+
+Safety checkers report violations throughout, and some make a final check at the end. All randomness is derived from the
+seed, so the same seed and options always produce the same run (I15).
 """
 
 from __future__ import annotations
@@ -15,7 +20,6 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from sequencer.protocol.chain.genesis import ItemRules
-from sequencer.protocol.host.events import ExecutorVotesReceived, ItemsGossiped
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.item import CheckedItem, check_item, check_plaintext
 from sequencer.protocol.private_keys import PrivateKeys
@@ -45,6 +49,7 @@ from sequencer.testing.simulation.checkers.execution.staking import StakingCheck
 from sequencer.testing.simulation.checkers.execution.waiting import WaitChecker
 from sequencer.testing.simulation.checkers.history import RunHistory, Violation
 from sequencer.testing.simulation.checkers.light_client import LightClientChecker
+from sequencer.testing.simulation.checkers.liveness import ListObligations, run_until_nothing_is_owed
 from sequencer.testing.simulation.checkers.progress import (
     BanChecker,
     InclusionChecker,
@@ -55,11 +60,13 @@ from sequencer.testing.simulation.checkers.submissions import SubmissionChecker
 from sequencer.testing.simulation.checkers.validator.availability import AvailabilityChecker, HaveChecker
 from sequencer.testing.simulation.checkers.validator.monitors import make_monitors
 from sequencer.testing.simulation.checkers.votes import DoubleSignChecker, VotingRulesChecker
-from sequencer.testing.simulation.clients import STOP_US, Clients
+from sequencer.testing.simulation.client import STOP_US, Client
+from sequencer.testing.simulation.core import Core
 from sequencer.testing.simulation.encryption import EncryptingClients, make_decryption_key
 from sequencer.testing.simulation.evm.checkers import EvmBlockChecker, EvmChecker
 from sequencer.testing.simulation.evm.clients import EvmClients
 from sequencer.testing.simulation.evm.wrappers import WrapperClients
+from sequencer.testing.simulation.executors.behaviours import Executor
 from sequencer.testing.simulation.executors.cluster import ExecutorCluster
 from sequencer.testing.simulation.executors.hostile import HostileRegistrant
 from sequencer.testing.simulation.executors.registration import RollupTeam, list_newcomers
@@ -78,30 +85,31 @@ from sequencer.testing.simulation.optimistic.behaviours import SEAT_BEHAVIOURS, 
 from sequencer.testing.simulation.optimistic.checkers import FinalityChecker
 from sequencer.testing.simulation.optimistic.clients import OptimisticClients
 from sequencer.testing.simulation.options import (
-    SIMULATED_SECONDS,
     SimulationOptions,
 )
+from sequencer.testing.simulation.paths import PathChecker
 from sequencer.testing.simulation.reference import ReferenceInterpreter
+from sequencer.testing.simulation.runtime.fallback import SimulatedFallbacks
+from sequencer.testing.simulation.runtime.gossip import SimulatedGossip
 from sequencer.testing.simulation.runtime.network import DelayProfile, Route, SimulatedNetwork
 from sequencer.testing.simulation.runtime.node import Environment, Observer, SimulatedNode
 from sequencer.testing.simulation.runtime.observers import Observers
 from sequencer.testing.simulation.runtime.peers import find_route
-from sequencer.testing.simulation.runtime.scheduler import HEAL_US, MILLISECOND, SECOND, Scheduler
+from sequencer.testing.simulation.runtime.scheduler import HEAL_US, SECOND, Scheduler
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme, SimulatedSigner
 from sequencer.testing.simulation.trace import Recorder, Trace
 from sequencer.testing.simulation.upgrades import Upgrades
+from sequencer.testing.simulation.users import Users
 from sequencer.testing.simulation.validity.allocation import RHO, draw_validity_behaviour
 from sequencer.testing.simulation.validity.checkers import ValidityChecker
 from sequencer.testing.simulation.validity.clients import ValidityClients
 from sequencer.testing.simulation.vms import VMS, replay
 from sequencer.testing.simulation.workload import Workload
 
-PROGRESS_US = 10 * SECOND
-"""The network must make progress within this time after the faults end (I12)."""
 BOUNDS_CHECK_INTERVAL_US = 3 * SECOND
 """The interval between checks of one node's table sizes."""
 MAX_EVENT_COUNT = 400_000
-"""A run with more events than this is assumed to be in a livelock."""
+"""A run with more events than this per started minute is assumed to be in a livelock."""
 MAX_EVENTS_PER_PAIR = 5_000
 """The event limit per pair of validators, which applies to large committees. A normal run needs 300 to 500."""
 MAX_WALL_OFFSET_MS = 100
@@ -227,12 +235,13 @@ class Simulation:
         self.seat_behaviour = draw_seat_behaviour(str(seed))
         """That of the first two seats of the optimistic rollup, if there is one."""
         self.network = SimulatedNetwork(self.scheduler, str(seed), self._size, profile, followers)
+        gossip = SimulatedGossip(self.scheduler, random.Random(f"{seed}/gossip"), self.network)
         environment = Environment(
             self.scheduler,
             str(seed),
             self.network,
             self.observers,
-            self._gossip,
+            gossip.publish,
             self.genesis.time_ms,
             self._check_item,
             self.history.owners,
@@ -249,7 +258,8 @@ class Simulation:
             scheme,
             self.history,
             self.reference,
-            self.clients,
+            self.users,
+            self.client,
             self.recorder,
             newcomers,
             watchers,
@@ -259,7 +269,7 @@ class Simulation:
             },
         )
         rng = random.Random(f"{seed}/team")
-        self.team = RollupTeam(self.scheduler, rng, self.clients.workload, self.reference, newcomers)
+        self.team = RollupTeam(self.scheduler, rng, self.users.workload, self.reference, newcomers)
         if self._has_optimistic:
             self._attach_optimistic(scheme)
         if options.has("validity", seed):
@@ -269,10 +279,14 @@ class Simulation:
             self.observers.add(self.executors.recovery)
         self._all_nodes = [*self.nodes, *self.executors.nodes]
         self.network.find_route = self._find_route
+        gossip.nodes = self._all_nodes
+        gossip.byzantine = self.roles.byzantine
+        self.client.nodes = self.nodes
+        self.client.is_reliable = self._is_reliable
         rng = random.Random(f"{seed}/operators")
-        self.operators = Operators(self.scheduler, rng, scheme, self.history, self.reference, self.nodes)
+        self.operators = Operators(self.scheduler, rng, scheme, self.history, self.reference, self.client)
         rng = random.Random(f"{seed}/l1")
-        self.l1 = SimulatedL1(self.scheduler, rng, self.history, scheme, allocation, self.clients.make_item)
+        self.l1 = SimulatedL1(self.scheduler, rng, self.history, scheme, allocation, self.users.make_item)
         self.inbox = InboxChecker(self.history, lambda: self.l1.finalized_entries, self._check_item)
         if self.genesis.l1 is not None:
             self.observers.add(self.l1)
@@ -288,6 +302,15 @@ class Simulation:
         self.upgrades = Upgrades(seed, self.history, scheme, environment.max_inline_bytes)
         options.verify_targets(self._size, len(self.executors.nodes))
         self.injector = FaultInjector(seed, self.scheduler, self.network, self._all_nodes, self.history.faulty)
+        self.core = Core(
+            scheduler=self.scheduler,
+            rng=random.Random(f"{seed}/core"),
+            history=self.history,
+            injector=self.injector,
+            validators=self.nodes,
+            executors=[node for node in self.executors.nodes if type(node) is Executor],
+        )
+        self.paths = PathChecker(self.scheduler, self.client, self.users.workload)
         self.plan = self._draw_plan() if options.plan is None else options.plan
 
     def _attach_optimistic(self, scheme: SimulatedScheme) -> None:
@@ -303,7 +326,6 @@ class Simulation:
     def _attach_validity(self, scheme: SimulatedScheme) -> None:
         checker = self.validity = ValidityChecker(self.history, self._check_item, self.reference, self.executors.nodes)
         self.observers.add(checker)
-        self._end_checks.append(checker.check_end)
         rng = random.Random(f"{self.seed}/validity clients")
         self.validity_clients = ValidityClients(
             self.scheduler, rng, scheme, self.reference, checker.executors, checker.counts
@@ -341,7 +363,6 @@ class Simulation:
     def _attach_checkers(self, scheme: SimulatedScheme, allocation: GenesisAllocation) -> None:
         size, history = self._size, self.history
         self.recorder = Recorder(self.trace)
-        self.progress = ProgressChecker(history)
         self.inclusion = InclusionChecker(history, STOP_US)
         reference = self.reference = ReferenceInterpreter(self.genesis, self._check_plaintext, replay)
         rng = random.Random(f"{self.seed}/workload")
@@ -351,14 +372,13 @@ class Simulation:
         assets = AssetChecker(history, allocation, self._check_item)
         clients_rng = random.Random(f"{self.seed}/clients")
         encryption_observers = self._make_encryption_observers(scheme, workload) if self._has_encrypted else ()
-        self.clients = Clients(
-            self.scheduler, clients_rng, workload, history, self._check_item, reference, self.encrypting
-        )
-        self.clients.max_submissions = self.options.max_submissions
+        self.client = Client(self.scheduler, random.Random(f"{self.seed}/client"), reference, self._check_item)
+        self.users = Users(self.scheduler, clients_rng, workload, history, self._check_item, reference, self.encrypting)
+        self.users.max_submissions = self.options.max_submissions
         self.execution = ExecutionChecker(history, reference, self._check_item)
         self.commitments = CommitmentChecker(history)
         self.atomicity = AtomicityChecker(
-            history, assets, self.clients.bundles, self.clients.get_marker, self.execution.counts, reference
+            history, assets, self.users.bundles, self.users.get_marker, self.execution.counts, reference
         )
         self.evidence = EvidenceChecker(history, self._verifier)
         self.epochs = EpochChecker(history, size)
@@ -383,8 +403,9 @@ class Simulation:
             NodeHealthChecker(history),
             self.evidence,
             AmplificationChecker(history, size),
-            SubmissionChecker(history, size, self.clients.bundles, self._check_item),
-            self.clients if self._has_epochs else self.inclusion,  # A batch need not outlive its epoch, but items must.
+            SubmissionChecker(history, size, self.users.bundles, self._check_item),
+            self.client,
+            self.users if self._has_epochs else self.inclusion,  # A batch need not outlive its epoch, but items must.
         ):
             self.observers.add(observer)
 
@@ -395,7 +416,6 @@ class Simulation:
             return ()
         self.isolation = IsolationChecker(self.history, self._check_item, self.scheduler, bystander)
         self._verifier = self.isolation.watch(self._verifier)
-        self._end_checks.append(self.isolation.check_end)
         return (self.isolation,)
 
     def _make_execution_observers(self) -> tuple[Observer, ...]:
@@ -405,7 +425,7 @@ class Simulation:
         rng = random.Random(f"{self.seed}/evm")
         self.evm_clients = EvmClients(self.scheduler, rng, self.history, self.reference, self.encrypting)
         self.evm_checker = EvmChecker(self.history)
-        rng, workload = random.Random(f"{self.seed}/wrappers"), self.clients.workload
+        rng, workload = random.Random(f"{self.seed}/wrappers"), self.users.workload
         self.wrappers = WrapperClients(self.scheduler, rng, workload, self.reference, self.evm_checker.counts)
         self._end_checks.append(partial(self.wrappers.check_end, self.history))
         return self.evm_checker, self.execution, EvmBlockChecker(self.history, self.reference), self.wrappers
@@ -442,37 +462,14 @@ class Simulation:
         node.set_behaviours(tuple(get_behaviour(name) for name in self.behaviours[index]), f"{self.seed}/byzantine")
         return node
 
-    def _gossip(self, origin: int, event: ItemsGossiped | ExecutorVotesReceived) -> None:
-        """Deliver a gossip message to each directly connected node after a random delay."""
-        for node in self._all_nodes:
-            if node.index != origin and self.network.is_connected(origin, node.index):
-                self.scheduler.call_after(self._rng.randint(1, 300) * MILLISECOND, node.handle, event)
+    def _is_reliable(self, node: int) -> bool:
+        return not (node in self.history.faulty or node in self.roles.unreliable or node in self.injector.lasting.down)
 
     def run(self) -> SeedResult:
         """Run the whole simulation, stopping early at a fatal violation."""
         self.start()
         self.injector.schedule(self.plan)
-        self.clients.start(self.nodes, {node.index for node in self.correct} - self.roles.unreliable)
-        if self.evm_clients is not None:
-            self.evm_clients.start(self.nodes)
-        if self.wrappers is not None:
-            self.wrappers.start(self.nodes, self.executors.nodes)
-        if self.optimistic_clients is not None:
-            self.optimistic_clients.start(self.nodes)
-        if self.validity_clients is not None:
-            self.validity_clients.start(self.nodes)
-        if self._has_epochs:
-            self.operators.start(self.roles)
-            self.team.start(self.nodes)
-        if self.genesis.l1 is not None:
-            self.l1.start(self.nodes, self.roles.byzantine | self.roles.unreliable)
-        if self.hostile is not None:
-            self.hostile.start(self.nodes)
-        if self.options.has("paying_attacker", self.seed):
-            self.attacker.start(self.nodes)
-        if self.isolation is not None:
-            self.isolation.start(self.correct)
-        self.executors.recovery.start(self.correct)
+        self._start_users()
         if self.correct:
             self._check_bounds(0)
         if self.options.has("upgrades", self.seed):
@@ -480,16 +477,11 @@ class Simulation:
             with self._accept_proofs():
                 self.upgrades.read_disks(self.correct, self.executors.nodes)
         self._run_until(HEAL_US)
-        self.progress.record_heal()
-        if self.decryption is not None:
-            self.decryption.watch(self.scheduler, [*self.correct, *self.executors.nodes])
-        self._run_until(HEAL_US + PROGRESS_US)
         if not self.history.has_failed:
-            self.progress.check_after_heal(self.correct)
-        for end_us in range(SIMULATED_SECONDS * SECOND, 2 * SIMULATED_SECONDS * SECOND, PROGRESS_US):
-            self._run_until(end_us)
-            if not self._is_short_of_gas():
-                break
+            self.scheduler.call_at(HEAL_US, self._start_probes)
+            self._run_until(STOP_US)
+        run_until_nothing_is_owed(self.history, self.advance, self._list_liveness_checkers())
+        self.wait_for_progress()
         if not self.history.has_failed:
             self._check_end()
         if not self.history.has_failed:
@@ -497,13 +489,68 @@ class Simulation:
                 self.upgrades.run()
         return self._make_result()
 
-    def _is_short_of_gas(self) -> bool:
-        """Return whether users still queue for a spent gas budget, in which case the run needs more time (A34)."""
-        if self.evm_clients is None or self.evm_checker is None:
-            return False
-        was_full = self.scheduler.now_us - self.evm_checker.last_full_us < 2 * PROGRESS_US
-        # Mempools hold back what the attacker has displaced, so no block need have refused it.
-        return (was_full or self.options.has("paying_attacker", self.seed)) and self.evm_clients.is_waiting()
+    def _start_users(self) -> None:
+        for users in (self.users, self.evm_clients, self.optimistic_clients, self.validity_clients, self.hostile):
+            if users is not None:
+                users.start(self.client)
+        if self.wrappers is not None:
+            self.wrappers.start(self.client, self.executors.nodes)
+        if self._has_epochs:
+            self.operators.start(self.roles)
+            self.team.start(self.client)
+        if self.genesis.l1 is not None:
+            self.l1.start(self.nodes, self.roles.byzantine | self.roles.unreliable)
+        if self.options.has("paying_attacker", self.seed):
+            self.attacker.start(self.client)
+
+    def _start_probes(self) -> None:
+        """Give the network its core, and send the transactions with which checkers test its recovery."""
+        self.core.maintain()
+        nodes = self._list_following()
+        self._rng.shuffle(nodes)
+        self.paths.start(sorted(nodes, key=lambda node: self.core.has_all_links(node.index)))
+        self.executors.recovery.start()
+        self.scheduler.call_at(STOP_US, self.executors.recovery.start)  # More rollups may be live by then.
+        if self.isolation is not None:
+            recovery = ProgressChecker(self.history, self.core.list_running)
+
+            def is_healthy() -> bool:
+                return not self.core.count_faults().total() and not any(recovery.list_obligations())
+
+            self.isolation.start(self.correct, is_healthy, STOP_US)
+
+    def _list_following(self) -> list[SimulatedNode]:
+        """Return all nodes that must follow the chain."""
+        return [*self.core.list_running(), *self.executors.recovery.list_following()]
+
+    def _list_in_mesh(self) -> list[SimulatedNode]:
+        """Return the correct validators and candidates whose broadcasts reach all the others."""
+        return [node for node in self.core.list_running() if self.core.has_all_links(node.index)]
+
+    def _list_liveness_checkers(self) -> list[ListObligations]:
+        """Return the sources of everything that the network owes once its users have stopped."""
+        recovery = self.executors.recovery
+        checkers: list[ListObligations] = [ProgressChecker(self.history, self._list_following).list_obligations]
+        if self._has_epochs:
+            next_epoch = max(self.history.epochs) + 1
+            checkers.append(lambda: self.epochs.list_obligations(self.core.list_running(), next_epoch))
+        checkers += (
+            lambda: self.inclusion.list_obligations(self._list_in_mesh()),
+            self.client.list_obligations,
+            self.paths.list_obligations,
+            lambda: self.inbox.list_obligations(self.l1.count_entries()),
+            lambda: self.staking.list_obligations([node.index for node in self._list_in_mesh()]),
+            recovery.list_obligations,
+        )
+        checkers += [checker.list_obligations for checker in (self.isolation, self.finality) if checker is not None]
+        if (validity := self.validity) is not None:
+            checkers.append(lambda: validity.list_obligations(recovery.list_following()))
+        return checkers
+
+    def wait_for_progress(self) -> None:
+        """Run until every node that must follow the chain has delivered and certified new blocks (I12)."""
+        progress = ProgressChecker(self.history, self._list_following)
+        run_until_nothing_is_owed(self.history, self.advance, [progress.list_obligations])
 
     def _check_bounds(self, turn: int) -> None:
         """Check one correct node's table sizes against their bounds (I11), and schedule the next node's check."""
@@ -515,6 +562,7 @@ class Simulation:
         for node in self._all_nodes:
             node.boot()
         self.network.attach(list(self._all_nodes))
+        SimulatedFallbacks(self.scheduler, self.network, self._all_nodes).run()
 
     def advance(self, duration_us: int) -> None:
         """Advance virtual time, unless a fatal violation has been reported."""
@@ -529,7 +577,7 @@ class Simulation:
         return nullcontext() if self.validity is None else accept_simulated_proofs()
 
     def _run_until(self, time_us: int) -> None:
-        max_count = compute_event_limit(self._size)
+        max_count = compute_event_limit(self._size) * (1 + time_us // (60 * SECOND))
         if not self.history.has_failed:
             with (
                 self._accept_proofs(),
@@ -543,17 +591,10 @@ class Simulation:
         self.bounds.check([*self.correct, *self.executors.nodes])
         for check in self._end_checks:
             check()
-        self.progress.check_end(self.correct)
-        self.inclusion.check_end(self.nodes)  # This checker indexes the nodes by lane.
         self.execution.check_end(self.correct)
-        self.commitments.check_end(self.correct)
+        self.commitments.check_end(self.core.list_running())
         self.atomicity.check_end(self.correct)
-        self.clients.check_end()
-        if self.evm_clients is not None:
-            self.evm_clients.check_end()
-        self.epochs.check_end(self.correct)
         self.staking.check_end()
-        self.executors.recovery.check_end()
         self.inbox.check_end([node for node in self.correct if node.index not in self.roles.unreliable])
 
     def _count_fired(self) -> dict[str, int]:
@@ -568,7 +609,7 @@ class Simulation:
             rare += self.light_client.counts
         if self.hostile is not None:
             rare += self.hostile.counts
-        rare += self.upgrades.counts + self.attacker.counts
+        rare += self.upgrades.counts + self.attacker.counts + self.core.count_faults()
         rare += self.staking.count_changes() + self.team.count_changes() + self.l1.fired + self.inbox.counts
         return dict(sorted((self.injector.fired + self.adversary.fired + self.executors.fired + rare).items()))
 
@@ -593,7 +634,7 @@ class Simulation:
             enabled=self._get_enabled(),
             behaviours=tuple(sorted({name for names in self.behaviours.values() for name in names})),
             features=self.options.list_features(self.seed),
-            submissions=self.clients.submissions,
+            submissions=self.users.submissions,
             refusals=dict(self.refusals),
             external={"seeds": 1, **self.executors.checker.counts} if self._has_external else {},
             encrypted={} if self.decryption is None else self.decryption.count_outcomes(),
@@ -604,5 +645,5 @@ class Simulation:
 
 
 def compute_event_limit(validators: int) -> int:
-    """Return the event count above which a run is assumed to be in a livelock."""
+    """Return the events per minute above which a run is assumed to be in a livelock."""
     return max(MAX_EVENT_COUNT, MAX_EVENTS_PER_PAIR * validators**2)

@@ -32,16 +32,13 @@ from sequencer.testing.simulation.byzantine.twins import TwinNode
 from sequencer.testing.simulation.checkers.history import Violation
 from sequencer.testing.simulation.options import SIMULATION_PARAMETERS, SimulationOptions
 from sequencer.testing.simulation.runtime.network import LOST
-from sequencer.testing.simulation.runtime.scheduler import MILLISECOND, SECOND
+from sequencer.testing.simulation.runtime.scheduler import MILLISECOND
 from sequencer.testing.simulation.simulator import Simulation
 
 FIRST_TWIN, SECOND_TWIN, BOTH = 1, 2, 3
 """The sides of a partition, as a bit mask."""
 SLOT_US = 700 * MILLISECOND
 """The time allowed for each partitioned view. It exceeds the duration of a view that times out."""
-PROGRESS_US = 10 * SECOND
-"""Every correct validator must deliver `MIN_HEIGHTS` new blocks within this time after the last partition."""
-MIN_HEIGHTS = 3
 SCHEDULE_VIEWS = 512
 """The length of the overridden leader schedule, which is longer than any scenario."""
 PARAMETERS = Parameters(
@@ -154,24 +151,11 @@ def run_twins(space: ScenarioSpace, scenario: TwinsScenario, seed: int = 0) -> T
     for left in range(space.validators):
         for right in range(left + 1, space.validators):
             simulation.network.break_connection(left, right)
-    _check_progress(simulation)
+    simulation.wait_for_progress()
     history = simulation.history
     return TwinsResult(
         tuple(history.violations), _has_equivocated(simulation, len(scenario)), max(history.log, default=0)
     )
-
-
-def _check_progress(simulation: Simulation) -> None:
-    """Run until every correct validator has delivered new blocks, or report a liveness violation (I12)."""
-    goal = max(simulation.history.log, default=0) + MIN_HEIGHTS
-    end_us = simulation.scheduler.now_us + PROGRESS_US
-    while simulation.scheduler.now_us < end_us and not simulation.history.has_failed:
-        simulation.advance(SECOND // 4)
-        late = [node for node in simulation.correct if max(node.store.durable.blocks, default=0) < goal]
-        if not late:
-            return
-    if not simulation.history.violations:
-        simulation.history.report("I12", goal, late[0].index, f"did not reach height {goal} after the partitions ended")
 
 
 def _has_equivocated(simulation: Simulation, views: int) -> bool:

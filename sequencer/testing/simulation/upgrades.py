@@ -9,8 +9,9 @@ from __future__ import annotations
 
 import random
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from functools import partial
 from typing import NamedTuple
 
 from p2p.addresses import encode_peer_id
@@ -38,12 +39,14 @@ from sequencer.replica.attestation.attester import ExecutorIdentity
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.recovery import recover
 from sequencer.testing.simulation.checkers.history import RunHistory
+from sequencer.testing.simulation.checkers.liveness import Obligation, run_until_nothing_is_owed
 from sequencer.testing.simulation.encryption import make_decryption_key
 from sequencer.testing.simulation.executors.behaviours import Executor
 from sequencer.testing.simulation.executors.geth import GethBlock
 from sequencer.testing.simulation.l1 import make_l1_key
 from sequencer.testing.simulation.operators import make_hosts
 from sequencer.testing.simulation.reference import ReferenceInterpreter
+from sequencer.testing.simulation.runtime.fallback import SimulatedFallbacks
 from sequencer.testing.simulation.runtime.network import DelayProfile, SimulatedNetwork
 from sequencer.testing.simulation.runtime.node import Environment, Observer, SimulatedNode
 from sequencer.testing.simulation.runtime.peers import find_route
@@ -55,8 +58,6 @@ from sequencer.vm.geth.blocks import read_cursor
 VALIDATORS = 4
 BUSY_US = 3 * SECOND
 """For this long, a continuation gets submissions and its nodes crash. The second upgrade happens at its end."""
-MAX_SECONDS = 60
-"""Within this time, every node must have joined and every inherited item must be decided."""
 REPLAYED_HEIGHTS = 20
 """The items of this many blocks on either side of the export are submitted."""
 DOWNTIMES_MS = (1, 60_000, 86_400_000)
@@ -164,26 +165,30 @@ class Upgrades(Observer):
         self._export = None
         if number == 1:
             self.read_disks(validators, executors)
-        while not self._history.has_failed and (problem := self._find_unfinished(expected, first, inherited)):
-            if scheduler.now_us >= MAX_SECONDS * SECOND:
-                self._report(problem)
-            scheduler.run_until(scheduler.now_us + SECOND)
+        run_until_nothing_is_owed(
+            self._history,
+            lambda duration_us: scheduler.run_until(scheduler.now_us + duration_us),
+            [partial(self._list_obligations, expected, first, inherited)],
+        )
         for node in executors:
             if node.replica and node.replica.engine.disputes and node.identity.rollup not in self._corrupt_rollups:
                 self._report(f"the executors of rollup {node.identity.rollup} contradict each other")
         self._compare(export.commitment)
 
-    def _find_unfinished(
+    def _list_obligations(
         self, nodes: Sequence[SimulatedNode], first: Height, inherited: Sequence[Digest]
-    ) -> str | None:
+    ) -> Iterator[Obligation]:
+        """Yield the nodes that have not joined the continuation, or still wait for an inherited bundle."""
         for node in nodes:
             if node.replica is None or node.store.durable.certified_height <= first:
-                return f"node {node.index} has not joined"
-            if node.config.keys and node.replica.observer_reason:
-                return f"node {node.index} does not sign: {node.replica.observer_reason}"
-            if any(each.id in inherited and each.status is Status.PENDING for each in node.replica.engine.pending):
-                return "a bundle from before it is still undecided"
-        return None
+                problem = "has not joined"
+            elif node.config.keys and node.replica.observer_reason:
+                problem = f"does not sign ({node.replica.observer_reason})"
+            elif any(item.id in inherited and item.status is Status.PENDING for item in node.replica.engine.pending):
+                problem = "has an undecided bundle from before it"
+            else:
+                continue
+            yield Obligation("I30", f"in upgrade {self.counts['upgrade']}, node {node.index} {problem}", first)
 
     def _compare(self, parent: Commitment) -> None:
         """Apply the blocks up to the next export. Hashing the whole state is slow, so only two commitments count."""
@@ -282,6 +287,7 @@ class Upgrades(Observer):
         for node in nodes:
             node.boot()
         network.attach(list(nodes))
+        SimulatedFallbacks(scheduler, network, nodes).run()
         for node in self.rng.sample(nodes, 2):
             scheduler.call_at(self.rng.randrange(BUSY_US), restart, node)
         return validators, executors

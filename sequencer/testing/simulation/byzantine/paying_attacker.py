@@ -15,6 +15,7 @@ from sequencer.protocol.items.bundle import AccessMode, Leg, Operation
 from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS, compute_extra, make_legs
 from sequencer.protocol.primitives import Address, RollupId
 from sequencer.testing.simulation.checkers.execution.isolation import BYSTANDER
+from sequencer.testing.simulation.client import Client
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.runtime.node import SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import SECOND, Scheduler
@@ -49,11 +50,11 @@ class PayingAttacker:
         self._signer, self._written = scheme.make_signer(ATTACKER), 0
         self.counts: Counter[str] = Counter()
 
-    def start(self, nodes: Sequence[SimulatedNode]) -> None:
+    def start(self, client: Client) -> None:
         """Schedule its transactions."""
         for nonce_key, draw in enumerate((self._grow_state, self._hold_key, self._declare_gas)):
-            Senders(self._scheduler, self._rng, self._reference, nodes, nonce_key).add(self._signer, draw)
-        self._note_prices(nodes)
+            Senders(self._scheduler, self._rng, self._reference, client, nonce_key).add(self._signer, draw)
+        self._note_prices(client.nodes)
 
     def _note_prices(self, nodes: Sequence[SimulatedNode]) -> None:
         if replica := self._rng.choice(nodes).replica:

@@ -24,14 +24,12 @@ from sequencer_spec.consensus import signed_heights
 if TYPE_CHECKING:
     from sequencer.testing.simulation.runtime.node import SimulatedNode
 
-CERTIFIED_WITHIN_MS = 10_000
-"""At the end of a run, every signed height older than this must be certified. Healthy runs need less than 3 s."""
 MAX_SNAPSHOTS_BEHIND = 2
 """Snapshot intervals by which a node may lag: the current one, and one more in case a crash lost a snapshot."""
 
 
 class CommitmentChecker(Observer):
-    """Checks that votes occur only at signed heights, and that a quorum of valid signatures certifies them in time."""
+    """Checks that votes occur only at signed heights, and that a quorum of valid signatures certifies them."""
 
     sent_types = (CommitmentVote,)
     effect_types = (StoreExecution,)
@@ -67,23 +65,13 @@ class CommitmentChecker(Observer):
                 self._history.report("E2", certificate.height, node.index, detail)
 
     def check_end(self, nodes: Sequence[SimulatedNode]) -> None:
-        """Check that every node has a recent commitment certificate and a recent snapshot."""
-        due = self._find_due()
+        """Check that every node has a recent snapshot."""
         interval = self._genesis.parameters.snapshot_interval_heights
         for node in nodes:
             durable = node.store.durable
-            if durable.certified_height < due:
-                detail = f"signed height {due} is overdue; the certified height is {durable.certified_height}"
-                self._history.report("E2", due, node.index, detail)
             newest, saved = max(durable.blocks, default=0), max(durable.snapshots, default=0)
             if newest > saved + MAX_SNAPSHOTS_BEHIND * interval:
                 self._history.report("L7", newest, node.index, f"the latest snapshot is at height {saved}")
-
-    def _find_due(self) -> Height:
-        """Return the latest signed height that must be certified by now, or 0."""
-        latest_ms = self._genesis.time_ms + self._history.now_us // 1_000 - CERTIFIED_WITHIN_MS
-        old = (height for height, block in self._history.log.items() if block.header.time_ms <= latest_ms)
-        return max((height for height in old if self._is_signed_height(height)), default=0)
 
     def _is_signed_height(self, height: Height) -> bool | None:
         """Return whether it is at a signed height, or None if its block or parent is unknown."""

@@ -23,11 +23,7 @@ from sequencer.protocol.share_allocation import ShareAllocation, ValidatorShares
 from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.encryption import EncryptingClients, Submission
 from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
-from sequencer.testing.simulation.runtime.scheduler import SECOND, Scheduler
 from sequencer.testing.simulation.runtime.store import StoreRecord
-
-MAX_WAIT_SECONDS = 8
-"""How long a node may wait for one block's shares once the faults have ended. It allows for faulty sync peers."""
 
 
 def _get_allocation(history: RunHistory, epoch: Epoch) -> ShareAllocation:
@@ -139,7 +135,7 @@ class SecrecyChecker(Observer):
 
 
 class DecryptionChecker(Observer):
-    """Checks that each admitted bundle yields what its client encrypted, and that no node waits for ever (I26)."""
+    """Checks that each admitted bundle yields what its client encrypted (I26)."""
 
     def __init__(self, history: RunHistory, submissions: Mapping[Digest, Submission]) -> None:
         self._history = history
@@ -178,21 +174,6 @@ class DecryptionChecker(Observer):
             elif result.status is not Status.ABORT or not result.reason.startswith(reason):
                 detail = f"item {result.index} is {result.status.name} {result.reason}, should be ABORT {reason}"
                 self._history.report_shared("I26", self._height, detail)
-
-    def watch(self, scheduler: Scheduler, nodes: Sequence[SimulatedNode]) -> None:
-        """From now on, report a node that waits for one block's shares for `MAX_WAIT_SECONDS`."""
-        waits: Counter[tuple[int, Height]] = Counter()
-
-        def poll() -> None:
-            scheduler.call_after(SECOND, poll)
-            for node in nodes:
-                engine = None if node.replica is None or not node.is_running else node.replica.engine
-                if engine is not None and (pending := engine.decryption_round) and not pending.is_complete:
-                    waits[node.index, engine.height] += 1
-                    if waits[node.index, engine.height] == MAX_WAIT_SECONDS + 1:
-                        self._history.report("I26", engine.height + 1, node.index, "is still waiting for shares")
-
-        poll()
 
     def count_outcomes(self) -> dict[str, int]:
         """Return the number of encrypted bundles that were made, and how often the log gave each result."""

@@ -6,7 +6,7 @@ the proof that an epoch has ended.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 
 from sequencer.protocol.chain.block import BlockHeader
@@ -28,11 +28,9 @@ from sequencer.protocol.host.peer_messages import Hello
 from sequencer.protocol.host.recovery import RecordKind, VoteRecord
 from sequencer.protocol.primitives import Epoch, Height, ValidatorId
 from sequencer.testing.simulation.checkers.history import RunHistory
+from sequencer.testing.simulation.checkers.liveness import Obligation
 from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
 from sequencer.testing.simulation.runtime.store import StoreRecord
-
-MAX_OVERRUN_MS = 10_000
-"""At the end of a run, the current epoch must not have lasted this much longer than `epoch_ms`."""
 
 
 @dataclass(slots=True)
@@ -167,12 +165,8 @@ class EpochChecker(Observer):
                 "E6", number, node, f"did not greet validator {peer} when it entered this epoch", "epoch"
             )
 
-    def check_end(self, nodes: Sequence[SimulatedNode]) -> None:
-        """Check that epochs still end on time and that every node follows (I23)."""
-        history, newest = self._history, max(self._history.epochs)
-        age_ms = history.genesis.time_ms + history.now_us // 1_000 - history.epochs[newest].base.time_ms
-        if age_ms > history.genesis.parameters.epoch_ms + MAX_OVERRUN_MS:
-            history.report_shared("I23", newest, f"this epoch has lasted for {age_ms} ms", "epoch")
+    def list_obligations(self, nodes: Sequence[SimulatedNode], goal: Epoch) -> Iterator[Obligation]:
+        """Yield the nodes that have not entered the epoch `goal` (I23)."""
         for node in nodes:
-            if node.store.durable.epoch < newest - 1:
-                history.report("I23", newest, node.index, f"is still in epoch {node.store.durable.epoch}", "epoch")
+            if node.store.durable.epoch < goal:
+                yield Obligation("I23", f"is still in epoch {node.store.durable.epoch}", goal, node.index, "epoch")

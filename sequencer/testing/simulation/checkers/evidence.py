@@ -53,8 +53,8 @@ class EvidenceChecker(Observer):
         self._verifier = verifier
         self._proven: dict[tuple[EvidenceKind, int, int, int], None] = {}
         """The kind, node, epoch and number of each offence."""
-        self.equivocators: dict[Address, int] = {}
-        """The time in microseconds at which each stake account was first proven to equivocate."""
+        self.equivocators: dict[Address, set[int]] = {}
+        """For each proven equivocator, the correct nodes that have stored the evidence."""
 
     @property
     def count(self) -> int:
@@ -74,7 +74,7 @@ class EvidenceChecker(Observer):
         """Count an equivocator only once the evidence is durable, because a crash can destroy the only copy (I24)."""
         if isinstance(record, Equivocation) and node.index not in self._history.faulty:
             account = self._history.get_committee(record.epoch).validators[record.signer].account
-            self.equivocators.setdefault(account, self._history.now_us)
+            self.equivocators.setdefault(account, set()).add(node.index)
 
     def on_evidence(self, node: SimulatedNode, evidence: Evidence) -> None:
         if node.index in self._history.faulty:

@@ -1,12 +1,9 @@
-"""Check liveness after the injected faults have healed, and check that only faulty peers are banned.
-
-The simulator calls `check_after_heal` some time after the faults end, and each `check_end` at the end of the run.
-"""
+"""Check that nodes follow the chain and get their batches ordered, and that only faulty peers are banned."""
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from sequencer.protocol.chain.vote import Certificate
@@ -14,9 +11,9 @@ from sequencer.protocol.host.effects import BanPeer, Effect
 from sequencer.protocol.host.events import Event
 from sequencer.protocol.host.peer_messages import PeerMessage
 from sequencer.protocol.host.recovery import RecordKind, VoteRecord
-from sequencer.replica.sync.peer_rotation import ROTATION_INTERVAL_MS
 from sequencer.testing.simulation.checkers.epoch_history import EpochHistory
 from sequencer.testing.simulation.checkers.history import RunHistory
+from sequencer.testing.simulation.checkers.liveness import Obligation
 from sequencer.testing.simulation.runtime.node import Observer
 from sequencer.testing.simulation.runtime.store import StoreRecord
 
@@ -25,53 +22,41 @@ if TYPE_CHECKING:
     from sequencer.testing.simulation.runtime.node import SimulatedNode
     from sequencer.testing.simulation.runtime.store import StoreRecord
 
-HEIGHTS_AFTER_HEAL = 3
-"""Number of new blocks that every validator must deliver after the faults heal."""
-STALL_WINDOW_MS = 16_000
-"""The last part of a run, which must also produce `HEIGHTS_AFTER_HEAL` blocks. An idle network makes twice as many."""
+NEW_BLOCKS = 3
+"""The number of further blocks that show that a network makes progress."""
 MAX_FORGED = 12
 """A validator that sends this many invalid certificates must be banned for at least one of them."""
-DRAINING_BLOCKS = 8
-"""Number of recent blocks over which the progress of a backlogged lane is measured."""
 
 
-class ProgressChecker(Observer):
-    """Checks that every validator delivers new blocks and catches up after the faults heal (I12)."""
+class ProgressChecker:
+    """Expects every node to deliver and certify blocks beyond those that exist when the checker is made (I12, E2).
 
-    def __init__(self, history: RunHistory) -> None:
-        self._history = history
-        self._healed_at = 0
+    A node that has done so can give a receipt for every transaction that was final at that time.
+    """
 
-    def record_heal(self) -> None:
-        """Record the height at which the faults ended."""
-        self._healed_at = max(self._history.log, default=0)
+    def __init__(self, history: RunHistory, list_nodes: Callable[[], Sequence[SimulatedNode]]) -> None:
+        self._list_nodes = list_nodes
+        self._start = max(history.log, default=0)
 
-    def check_after_heal(self, nodes: Sequence[SimulatedNode]) -> None:
-        """Check that every validator has delivered new blocks since the faults ended."""
-        goal = self._healed_at + HEIGHTS_AFTER_HEAL
+    def list_obligations(self) -> Iterator[Obligation]:
+        """Yield the nodes that lack blocks, and then those that lack a commitment certificate."""
+        goal = self._start + NEW_BLOCKS
+        nodes = self._list_nodes()
         for node in nodes:
-            delivered = max(node.store.durable.blocks, default=0)
-            if delivered < goal:
-                self._history.report("I12", delivered, node.index, f"reached height {delivered}, expected {goal}")
-
-    def check_end(self, nodes: Sequence[SimulatedNode]) -> None:
-        """Check that the network is still producing blocks and that no validator lags."""
-        newest = max(self._history.log, default=0)
-        if self._count_recent_blocks() < HEIGHTS_AFTER_HEAL:
-            self._history.report("I12", newest, -1, f"the network stalled at height {newest}")
+            height = node.store.durable.height
+            if height < goal and _lacks_shares(node):
+                yield Obligation("I26", "lacks the decryption shares of its next block", height + 1, node.index)
+            elif height < goal:
+                yield Obligation("I12", f"has delivered only {height} of {goal} blocks", height, node.index)
         for node in nodes:
-            delivered = max(node.store.durable.blocks, default=0)
-            source = None if node.replica is None else node.replica.get_statistics().following
-            # A faulty peer can withhold blocks from a follower until that turns to the next one (R2).
-            is_misled = source is not None and node.directory.get_node(source) in self._history.faulty
-            withheld = self._count_recent_blocks(ROTATION_INTERVAL_MS) if is_misled else 0
-            if delivered < newest - max(HEIGHTS_AFTER_HEAL, withheld):
-                self._history.report("I12", delivered, node.index, f"delivered {delivered} of {newest} heights")
+            certified = node.store.durable.certified_height
+            if certified <= self._start:
+                yield Obligation("E2", f"has no certificate above height {certified}", certified, node.index)
 
-    def _count_recent_blocks(self, window_ms: int = STALL_WINDOW_MS) -> int:
-        """Return the number of blocks produced in the last `window_ms`."""
-        oldest_ms = self._history.genesis.time_ms + self._history.now_us // 1_000 - window_ms
-        return sum(block.header.time_ms > oldest_ms for block in self._history.log.values())
+
+def _lacks_shares(node: SimulatedNode) -> bool:
+    pending = None if node.replica is None else node.replica.engine.decryption_round
+    return pending is not None and not pending.is_complete
 
 
 class InclusionChecker(Observer):
@@ -88,27 +73,18 @@ class InclusionChecker(Observer):
             if record.kind is RecordKind.OWN_BATCH and self._history.now_us <= self._deadline_us:
                 self._required[node.index] = max(record.number, self._required.get(node.index, 0))
 
-    def check_end(self, nodes: Sequence[SimulatedNode]) -> None:
-        """Check that the last delivered block covers the required position of every lane."""
+    def list_obligations(self, owners: Sequence[SimulatedNode]) -> Iterator[Obligation]:
+        """Yield the lanes of `owners` whose required batch is on the owner's disk, but not in the log."""
         newest = self._history.log[max(self._history.log)].header.cut if self._history.log else ()
-        for lane, required in sorted(self._required.items()):
-            if nodes[lane].store.is_corrupted:
+        for node in owners:
+            lane = node.index
+            required = self._required.get(lane, 0)
+            position = newest[lane].position if newest and required else 0
+            if position >= required or node.store.is_corrupted:
                 continue
-            has_batch = any(
-                header.lane == lane and header.position == required
-                for header in (self._history.batches[digest] for digest in nodes[lane].store.durable.batches)
-            )
-            position = newest[lane].position if newest else 0
-            if has_batch and position < required and not self._is_draining(lane):
-                self._history.report("I13", position, lane, f"own batch {required} was never delivered", "position")
-
-    def _is_draining(self, lane: int) -> bool:
-        """Return whether the lane is advancing at half the maximum rate or more, so that it is merely backlogged."""
-        log = self._history.log
-        newest = log[max(log)].header
-        before = log.get(newest.height - DRAINING_BLOCKS)
-        allowed = DRAINING_BLOCKS * self._history.genesis.parameters.max_lane_advance
-        return before is not None and 2 * (newest.cut[lane].position - before.header.cut[lane].position) >= allowed
+            stored = (self._history.batches[digest] for digest in node.store.durable.batches)
+            if any((header.lane, header.position) == (lane, required) for header in stored):
+                yield Obligation("I13", f"its batch {required} is not delivered", position, lane, "position")
 
 
 class NodeHealthChecker(Observer):

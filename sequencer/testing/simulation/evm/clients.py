@@ -10,6 +10,7 @@ from __future__ import annotations
 import random
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from typing import NamedTuple
 
 from msgspec import structs
@@ -35,17 +36,14 @@ from sequencer.protocol.items.evm_bundle import (
     hash_conditions,
 )
 from sequencer.testing.simulation.checkers.history import RunHistory
-from sequencer.testing.simulation.clients import RETRY_US, START_US
+from sequencer.testing.simulation.client import RETRY_US, START_US, STOP_US, Client, TrackedTransaction
 from sequencer.testing.simulation.encryption import EncryptingClients
 from sequencer.testing.simulation.evm.allocation import BALANCE, CONDITIONAL_KEY, USER_KEYS
 from sequencer.testing.simulation.reference import ReferenceInterpreter
-from sequencer.testing.simulation.runtime.node import SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import SECOND, Scheduler
 from sequencer.testing.simulation.workload import FOREVER
 from sequencer_spec.generators.evm_programs import MARKER_BYTES, MARKER_CONTRACT, encode_crossing
 
-STOP_US = 36 * SECOND
-"""Users sign nothing after this time, so that the budgets can usually execute the rest before the run ends."""
 MAX_PENDING_ITEMS = 3
 GENEROUS_FEE = 10**6 * MIN_BASE_FEE
 """A maximum fee that the base fee cannot reach within a run."""
@@ -53,7 +51,7 @@ FIRST_NONCE_KEY = 4
 """Each user's encrypted bundles have their own nonce key, above those of the other clients."""
 
 
-class _PendingItem(NamedTuple):
+class _SignedItem(NamedTuple):
     data: bytes
     first_leg: Transaction
     outer: BundleHeader | None = None
@@ -65,7 +63,7 @@ class _User:
     index: int
     key: bytes
     address: bytes
-    pending: list[_PendingItem] = field(default_factory=list)
+    pending: list[_SignedItem] = field(default_factory=list)
     nonces: dict[int, int] = field(default_factory=dict)
     """The next nonce on each chain after the pending items."""
 
@@ -90,57 +88,46 @@ class EvmClients:
         self._users = [_User(index, key, get_address(key)) for index, key in enumerate(USER_KEYS)]
         self._frugal = self._users[-1]
 
-    def start(self, nodes: Sequence[SimulatedNode]) -> None:
+    def start(self, client: Client) -> None:
         """Schedule each user's first submission."""
-        self._nodes = nodes
+        self._client = client
         for user in self._users:
             self._scheduler.call_at(START_US + self._rng.randrange(RETRY_US), self._submit, user)
         user = _User(len(self._users), CONDITIONAL_KEY, get_address(CONDITIONAL_KEY))
         self._scheduler.call_at(START_US, self._submit_conditional, user)
 
-    def is_waiting(self) -> bool:
-        """Return whether an item with a generous fee has not been executed yet."""
-        return any(self._list_pending(user) for user in self._users if user is not self._frugal)
-
-    def check_end(self) -> None:
-        """Report an item with a generous fee that was never executed (I13)."""
-        for user in self._users:
-            if user is not self._frugal and (pending := self._list_pending(user)):
-                leg = pending[0].first_leg
-                detail = f"nonce {leg.nonce} of {user.address.hex()[:8]} on chain {leg.chain_id} never became final"
-                self._history.report("I13", 0, -1, detail)
-
     def _submit(self, user: _User) -> None:
-        user.pending = self._list_pending(user)
-        if not user.pending and self._scheduler.now_us <= STOP_US:
+        if self._scheduler.now_us > STOP_US:
+            return
+        if not any(self._is_pending(user, item) for item in user.pending):
             user.nonces = {chain: self._read_nonce(chain, user.address) for chain in self._chains}
             user.pending = self._sign_items(user)
-        if user.pending:
-            self._rng.choice(self._nodes).submit(self._scheduler.now_us, tuple(each.data for each in user.pending))
+            self._client.send([self._describe(user, item) for item in user.pending])
         self._scheduler.call_after(self._rng.randint(RETRY_US // 3, RETRY_US), self._submit, user)
+
+    def _describe(self, user: _User, item: _SignedItem) -> TrackedTransaction:
+        """Return the item for the client. It is owed if its fee is generous (I13)."""
+        return TrackedTransaction(item.data, partial(self._is_pending, user, item), lambda: user is not self._frugal)
 
     def _submit_conditional(self, user: _User) -> None:
         """Send an item with conditions once, since they may never hold."""
         user.nonces = {chain: self._read_nonce(chain, user.address) for chain in self._chains}
         legs = [self._make_leg(user) for _ in range(self._rng.randint(1, 2))]
         item = self._sign(user, legs, self._draw_conditions(user))
-        self._rng.choice(self._nodes).submit(self._scheduler.now_us, (item.data,))
+        self._client.submit((item.data,))
         if self._scheduler.now_us <= STOP_US:
             self._scheduler.call_after(self._rng.randint(SECOND, RETRY_US), self._submit_conditional, user)
 
-    def _list_pending(self, user: _User) -> list[_PendingItem]:
-        def is_pending(item: _PendingItem) -> bool:
-            if item.outer is not None:  # Its plaintext never runs if the committee has changed twice.
-                return self._reference.sequences.get((item.outer.payer, item.outer.nonce_key), 0) <= item.outer.sequence
-            return self._read_nonce(item.first_leg.chain_id, user.address) <= item.first_leg.nonce
-
-        return list(filter(is_pending, user.pending))
+    def _is_pending(self, user: _User, item: _SignedItem) -> bool:
+        if item.outer is not None:  # Its plaintext never runs if the committee has changed twice.
+            return self._reference.sequences.get((item.outer.payer, item.outer.nonce_key), 0) <= item.outer.sequence
+        return self._read_nonce(item.first_leg.chain_id, user.address) <= item.first_leg.nonce
 
     def _read_nonce(self, chain: int | None, address: bytes) -> int:
         assert chain is not None
         return self._reference.get_evm(chain).get_account(address).nonce
 
-    def _sign_items(self, user: _User) -> list[_PendingItem]:
+    def _sign_items(self, user: _User) -> list[_SignedItem]:
         rng = self._rng
         if user is self._frugal:
             fee = MIN_BASE_FEE + rng.choice((0, MIN_BASE_FEE // 10))
@@ -207,12 +194,12 @@ class EvmClients:
         authorization = Authorization(chain, target, nonce).sign(authority.key)
         return structs.replace(leg, type=SET_CODE, gas=leg.gas + 25_000, authorizations=(authorization,))
 
-    def _sign(self, user: _User, legs: list[Transaction], conditions: Sequence[EvmCondition] = ()) -> _PendingItem:
+    def _sign(self, user: _User, legs: list[Transaction], conditions: Sequence[EvmCondition] = ()) -> _SignedItem:
         valid_until = FOREVER if len(legs) > 1 else 0
         if valid_until:
             binding = compute_binding(self._history.genesis.network_id, valid_until, hash_conditions(conditions), legs)
             legs = [add_marker(leg, binding) for leg in legs]
-        return _PendingItem(
+        return _SignedItem(
             encode_evm_item([sign_transaction(leg, user.key).raw for leg in legs], valid_until, conditions), legs[0]
         )
 
@@ -232,11 +219,11 @@ class EvmClients:
             conditions.append(EvmCondition(chain, kind, value.to_bytes(32), user.address))
         return conditions
 
-    def _encrypt(self, user: _User, encrypting: EncryptingClients) -> _PendingItem:
+    def _encrypt(self, user: _User, encrypting: EncryptingClients) -> _SignedItem:
         payer, nonce_key = encrypting.payer, FIRST_NONCE_KEY + user.index
         sequence = self._reference.sequences.get((payer, nonce_key), 0)
         outer = BundleHeader(self._history.genesis.network_id, payer, nonce_key, sequence, 0, FOREVER)
         access_list = ((PAYER_MARKER_ADDRESS, (compute_payer_marker(outer),)),)
         legs = [structs.replace(leg, access_list=access_list) for leg in self._make_legs(user)]
         plaintext, gas = self._sign(user, legs).data, sum(leg.gas for leg in legs)
-        return _PendingItem(encrypting.encrypt_transactions(plaintext, outer, gas).item_bytes, legs[0], outer)
+        return _SignedItem(encrypting.encrypt_transactions(plaintext, outer, gas).item_bytes, legs[0], outer)

@@ -24,7 +24,7 @@ from sequencer.protocol.items.wrapper import compute_extra, make_legs, make_plai
 from sequencer.protocol.primitives import Address, Digest, RollupId
 from sequencer.protocol.results.executed import Decision, ExecutedBlock
 from sequencer.testing.simulation.checkers.history import RunHistory
-from sequencer.testing.simulation.clients import RETRY_US, START_US
+from sequencer.testing.simulation.client import RETRY_US, START_US, Client
 from sequencer.testing.simulation.evm.allocation import GETH_ROLLUP, WRAPPING_KEYS
 from sequencer.testing.simulation.evm.clients import GENEROUS_FEE, STOP_US
 from sequencer.testing.simulation.executors.behaviours import Executor
@@ -80,9 +80,9 @@ class WrapperClients(Observer):
         self._geth_decisions: list[Decision] = []
         self._geths: dict[int, SimulatedGeth] = {}
 
-    def start(self, nodes: Sequence[SimulatedNode], executors: Sequence[Executor]) -> None:
+    def start(self, client: Client, executors: Sequence[Executor]) -> None:
         """Schedule each user's first submission."""
-        self._nodes = nodes
+        self._client = client
         self._geths = {node.index: node.geth for node in executors if node.geth is not None}
         for key, payer in zip(WRAPPING_KEYS, self._workload.accounts, strict=False):
             self._scheduler.call_at(START_US + self._rng.randrange(RETRY_US), self._submit, _User(key, payer))
@@ -120,8 +120,7 @@ class WrapperClients(Observer):
         if not any(each.id in self._kinds for each in user.pending) and self._scheduler.now_us <= STOP_US:
             user.nonces = {rollup: self._read_nonce(rollup, get_address(user.key)) for rollup in self._rules.chain_ids}
             user.pending = [self._sign(user, sequence + offset) for offset in range(self._rng.randint(1, 3))]
-        if items := tuple(each.item_bytes for each in user.pending if each.bundle.sequence >= sequence):
-            self._rng.choice(self._nodes).submit(self._scheduler.now_us, items)
+            self._client.send([self._client.describe(signed, is_owed=False) for signed in user.pending])
         self._scheduler.call_after(self._rng.randint(RETRY_US // 3, RETRY_US), self._submit, user)
 
     def _sign(self, user: _User, sequence: int) -> SignedBundle:

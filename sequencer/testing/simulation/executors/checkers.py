@@ -5,31 +5,26 @@ Every generated bundle sets a marker key on its rollups, so a partial commit is 
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from msgspec import structs
-
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.outcome import Status
-from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, Height, RollupId
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Height, RollupId
 from sequencer.protocol.results.executed import Decision, ExecutedBlock
 from sequencer.testing.simulation.checkers.history import Difference, RunHistory, list_differences
-from sequencer.testing.simulation.clients import RETRY_US, Clients
+from sequencer.testing.simulation.checkers.liveness import Obligation
+from sequencer.testing.simulation.client import Attempts, Client
 from sequencer.testing.simulation.executors.behaviours import Executor
 from sequencer.testing.simulation.executors.hostile import HOSTILE
 from sequencer.testing.simulation.executors.workload import make_marked_leg
 from sequencer.testing.simulation.log_fuzzer.checks import MARKER, State, find_markers
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
-from sequencer.testing.simulation.runtime.scheduler import HEAL_US, SECOND, Scheduler
+from sequencer.testing.simulation.users import Users
 from sequencer.testing.simulation.workload import FOREVER, Workload
 
-RECOVERED_US = HEAL_US + 5 * SECOND
-"""The time by which restarted executors have reconnected."""
-MAX_SUSPENDED_HEIGHTS = 16
-"""Allows for a heartbeat that faulty validators fail to include during their turns."""
 PROBE_NONCE_KEY = 2
 """The workload uses only the nonce keys below this one."""
 
@@ -45,11 +40,11 @@ class ExecutorChecker(Observer):
     """Compares honest executors with the validators' decisions and the reference interpreter (I16, A9, A12)."""
 
     def __init__(
-        self, history: RunHistory, reference: ReferenceInterpreter, clients: Clients, executors: Sequence[Executor]
+        self, history: RunHistory, reference: ReferenceInterpreter, users: Users, executors: Sequence[Executor]
     ) -> None:
         self._history = history
         self._reference = reference
-        self._bundles = clients.bundles
+        self._bundles = users.bundles
         sets = history.genesis.item_rules.executor_sets
         forgers = Counter(node.identity.rollup for node in executors if node.forges)
         self._compromised = {rollup for rollup, count in forgers.items() if count >= sets[rollup].threshold}
@@ -136,53 +131,54 @@ class ExecutorChecker(Observer):
 class RecoveryChecker(Observer):
     """Checks that a rollup with enough honest executors leaves suspension and commits bundles again (I19).
 
-    After the faults end, it submits probes until one commits. A probe is a joint bundle that only sets an unused key.
+    After the faults end, the client sends each such rollup a probe, which is a joint bundle that only sets an unused
+    key.
     """
 
     def __init__(
         self,
         history: RunHistory,
         reference: ReferenceInterpreter,
-        scheduler: Scheduler,
+        client: Client,
         workload: Workload,
         executors: Sequence[Executor],
         counts: Counter[str],
     ) -> None:
         self._history = history
         self._reference = reference
-        self._scheduler = scheduler
+        self._client = client
         self._workload = workload
         self._honest = [node for node in executors if type(node) is Executor]
         self._counts = counts
-        self._validators: Sequence[SimulatedNode] = ()
-        self._probes: defaultdict[RollupId, set[Digest]] = defaultdict(set)
+        self._probes: dict[RollupId, Attempts] = {}
         self._suspended: set[RollupId] = set()
-        self._recovered_height: Height = 0
 
-    def start(self, validators: Sequence[SimulatedNode]) -> None:
-        """Schedule the probes, which go to the given correct validators."""
-        self._validators = validators
-        if self._honest:
-            self._scheduler.call_at(RECOVERED_US, self._probe)
+    def start(self) -> None:
+        """Send a probe to each live rollup that has had none."""
+        for rollup in self._find_probed():
+            if rollup not in self._probes:
+                self._counts["recoveries_checked"] += 1
+                self._probes[rollup] = self._client.commit(self._make_probe(rollup), self._workload.sign_bundle)
 
     def on_executed(self, node: SimulatedNode, block: ExecutedBlock) -> None:
-        suspended, height = self._reference.suspended, self._reference.height
+        suspended = self._reference.suspended
         self._counts["suspensions"] += len(suspended.keys() - self._suspended)
         self._counts["suspensions_lifted"] += len(self._suspended - suspended.keys())
         self._suspended = set(suspended)
-        if self._scheduler.now_us < RECOVERED_US:
-            self._recovered_height = height
-        for rollup, since in suspended.items():
-            if height > max(since, self._recovered_height) + MAX_SUSPENDED_HEIGHTS and rollup in self._find_live():
-                self._history.report_shared("I19", height, f"rollup {rollup} has been suspended since height {since}")
+        self._counts["rollup_states_downloaded"] = sum(executor.downloads for executor in self._honest)
 
-    def check_end(self) -> None:
-        """Check that a probe has committed on each rollup that must be live."""
-        self._counts["rollup_states_downloaded"] = sum(node.downloads for node in self._honest)
-        for rollup in self._find_probed():
-            self._counts["recoveries_checked"] += 1
-            if self._probes[rollup].isdisjoint(self._reference.committed):
-                self._history.report_shared("I19", self._reference.height, f"no probe committed on rollup {rollup}")
+    def list_obligations(self) -> Iterator[Obligation]:
+        """Yield the live rollups that are suspended, or whose probe has not committed."""
+        height = self._reference.height
+        for rollup in self._find_live():
+            if rollup in self._reference.suspended:
+                yield Obligation("I19", f"rollup {rollup} is still suspended", height)
+            elif rollup in self._probes and not self._probes[rollup].has_committed:
+                yield Obligation("I19", f"no probe has committed on rollup {rollup}", height)
+
+    def list_following(self) -> list[Executor]:
+        """Return the honest executors that are able to follow the chain."""
+        return [node for node in self._honest if self._can_sync(node)]
 
     def _find_live(self) -> list[RollupId]:
         """Return the rollups whose honest executors can form a certificate."""
@@ -213,20 +209,8 @@ class RecoveryChecker(Observer):
     def _is_behind(self, node: Executor) -> bool:
         return self._reference.height - node.store.durable.height > self._history.genesis.parameters.retain_heights
 
-    def _probe(self) -> None:
-        for rollup in self._find_probed():
-            if self._probes[rollup].isdisjoint(self._reference.committed):
-                signed = self._workload.sign_bundle(self._make_probe(rollup))
-                self._probes[rollup].add(signed.id)
-                for node in self._validators:
-                    node.submit(self._scheduler.now_us + rollup, (signed.item_bytes,))
-        self._scheduler.call_after(RETRY_US, self._probe)
-
     def _make_probe(self, rollup: RollupId) -> Bundle:
         genesis, payer = self._history.genesis, self._workload.accounts[rollup % (len(self._workload.accounts) - 1)]
-        sequence = self._reference.sequences.get((payer, PROBE_NONCE_KEY), 0)
-        key, within = f"kv/probe/{rollup}.{sequence}", 2 * genesis.item_rules.min_decide_within
-        legs = tuple(make_marked_leg(each, payer, key) for each in (genesis.rollups[0].id, rollup))
-        probe = Bundle(genesis.network_id, payer, PROBE_NONCE_KEY, sequence, 0, FOREVER, within, (), legs)
-        # An outage can leave prices raised (A54). Like a user, the checker bids more once a probe has been ordered.
-        return structs.replace(probe, max_price=1_000) if sequence else probe
+        within = 2 * genesis.item_rules.min_decide_within
+        legs = tuple(make_marked_leg(target, payer, f"kv/probe/{rollup}") for target in (genesis.rollups[0].id, rollup))
+        return Bundle(genesis.network_id, payer, PROBE_NONCE_KEY, 0, 0, FOREVER, within, (), legs)

@@ -13,7 +13,7 @@ from sequencer.replica.config import ReplicaConfig
 from sequencer.testing.simulation.allocation import EXTERNAL_ROLLUP
 from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.checkers.progress import NodeHealthChecker
-from sequencer.testing.simulation.clients import Clients
+from sequencer.testing.simulation.client import Client
 from sequencer.testing.simulation.executors.attestations import AttestationChecker
 from sequencer.testing.simulation.executors.behaviours import EXECUTOR_BEHAVIOURS, Executor
 from sequencer.testing.simulation.executors.checkers import ExecutorChecker, RecoveryChecker
@@ -22,6 +22,7 @@ from sequencer.testing.simulation.runtime.node import Environment
 from sequencer.testing.simulation.runtime.observers import Observers
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
 from sequencer.testing.simulation.trace import Recorder
+from sequencer.testing.simulation.users import Users
 from sequencer.testing.simulation.vms import VMS
 
 WALL_OFFSETS_MS = (0, 0, 30_000, -30_000, 3_600_000, -3_600_000)
@@ -42,7 +43,8 @@ class ExecutorCluster:
         scheme: SimulatedScheme,
         history: RunHistory,
         reference: ReferenceInterpreter,
-        clients: Clients,
+        users: Users,
+        client: Client,
         recorder: Recorder,
         newcomers: Sequence[ExecutorIdentity] = (),
         watchers: Sequence[ExecutorIdentity] = (),
@@ -57,10 +59,8 @@ class ExecutorCluster:
         seated = [node for node in self.nodes if node.identity not in watchers]
         for node in self.nodes:
             node.others = [each for each in seated if each is not node and each.identity.rollup == node.identity.rollup]
-        self.checker = ExecutorChecker(history, reference, clients, self.nodes)
-        self.recovery = RecoveryChecker(
-            history, reference, environment.scheduler, clients.workload, self.nodes, self.checker.counts
-        )
+        self.checker = ExecutorChecker(history, reference, users, self.nodes)
+        self.recovery = RecoveryChecker(history, reference, client, users.workload, self.nodes, self.checker.counts)
         for observer in (recorder, NodeHealthChecker(history), self.checker, AttestationChecker(history)):
             observers.add(observer)
 

@@ -30,6 +30,7 @@ from sequencer.protocol.items.steps import Applied, Void
 from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address, Signature
 from sequencer.testing.simulation.checkers.execution.isolation import BYSTANDER
+from sequencer.testing.simulation.client import STOP_US, Client
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.runtime.node import SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import SECOND, Scheduler
@@ -68,10 +69,10 @@ class HostileRegistrant:
         self._unpaid, self._signer = unpaid, scheme.make_signer(HOSTILE)
         self.counts: Counter[str] = Counter()
 
-    def start(self, nodes: Sequence[SimulatedNode]) -> None:
+    def start(self, client: Client) -> None:
         """Schedule its transactions and its votes."""
-        Senders(self._scheduler, self._rng, self._reference, nodes, 0).add(self._signer, self._draw)
-        self._scheduler.call_after(SECOND, self._vote, nodes)
+        Senders(self._scheduler, self._rng, self._reference, client, 0).add(self._signer, self._draw)
+        self._scheduler.call_after(SECOND, self._vote, client.nodes)
 
     def _list_started(self) -> list[Rollup]:
         return [
@@ -122,7 +123,8 @@ class HostileRegistrant:
                 for node in self._rng.sample(nodes, 2):
                     node.handle(ExecutorVotesReceived(tuple(votes)))
         self.counts["rollups_dormant"] = len(self._reference.network.dormant_rollups)
-        self._scheduler.call_after(SECOND, self._vote, nodes)
+        if self._scheduler.now_us < STOP_US:
+            self._scheduler.call_after(SECOND, self._vote, nodes)
 
     def _sign(self, rollup: Rollup, attestation: Attestation) -> ExecutorVote:
         message = compute_attestation_signing_bytes(self._reference.network.hash, attestation)

@@ -14,10 +14,10 @@ from sequencer.protocol.items.bundle import REGISTER, RENEW, SET_EXECUTOR, Bundl
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE
 from sequencer.replica.attestation.attester import ExecutorIdentity
 from sequencer.testing.simulation.allocation import REKEYED_ROLLUP
+from sequencer.testing.simulation.client import Client
 from sequencer.testing.simulation.executors.hostile import HOSTILE
 from sequencer.testing.simulation.executors.workload import make_marked_leg
 from sequencer.testing.simulation.reference import ReferenceInterpreter
-from sequencer.testing.simulation.runtime.node import SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import HEAL_US, SECOND, Scheduler
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
 from sequencer.testing.simulation.workload import ASSETS, FOREVER, Workload
@@ -58,9 +58,9 @@ class RollupTeam:
         self._operations += [Operation(SET_EXECUTOR, (encode(each),)) for each in rng.sample(keys, len(keys))]
         self._operations += [Operation(RENEW, (each.rollup,)) for each in newcomers[:1]]
 
-    def start(self, nodes: Sequence[SimulatedNode]) -> None:
+    def start(self, client: Client) -> None:
         """Schedule the first operation."""
-        self._scheduler.call_at(self._rng.randint(SECOND // 2, 4 * SECOND), self._act, nodes)
+        self._scheduler.call_at(self._rng.randint(SECOND // 2, 4 * SECOND), self._act, client)
 
     def count_changes(self) -> Counter[str]:
         """Return how many rollups have started and keys have been replaced."""
@@ -68,7 +68,7 @@ class RollupTeam:
         replaced = (each.executor_set != after.get_rollup(each.id).executor_set for each in before.rollups)
         return Counter(rollups_started=len(after.rollups) - len(before.rollups), executors_replaced=sum(replaced))
 
-    def _act(self, nodes: Sequence[SimulatedNode]) -> None:
+    def _act(self, client: Client) -> None:
         network, sequence = self._reference.network, self._reference.sequences.get((self._account, NONCE_KEY), 0)
         if sequence < len(self._operations):
             legs = [Leg(SYSTEM_NAMESPACE, self._account, (), (self._operations[sequence],), None)]
@@ -79,9 +79,9 @@ class RollupTeam:
         if legs:
             bundle = Bundle(network.network_id, self._account, NONCE_KEY, sequence, 0, FOREVER, within, (), tuple(legs))
             item = self._workload.sign_bundle(bundle).item_bytes
-            self._rng.choice(nodes).submit(self._scheduler.now_us + NONCE_KEY, (item,))
+            client.submit((item,))
         if self._scheduler.now_us < HEAL_US:
-            self._scheduler.call_after(self._rng.randint(SECOND // 2, 2 * SECOND), self._act, nodes)
+            self._scheduler.call_after(self._rng.randint(SECOND // 2, 2 * SECOND), self._act, client)
 
     def _draw_legs(self, key: str) -> list[Leg]:
         """Return legs that move an asset into or out of a new rollup, and publish an entry."""

@@ -151,7 +151,7 @@ class _Explanation:
 
     def _add_bundle(self, report: Report, violations: list[Violation]) -> None:
         """Describe an item that a violation names. One with wrong writes comes first, since it can cause the others."""
-        transcript, clients = self._transcript, self._simulation.clients
+        transcript, users = self._transcript, self._simulation.users
         report.values = [
             Value(
                 f"After block {height}, {_shorten(key)} on {self._name(rollup)}",
@@ -161,12 +161,12 @@ class _Explanation:
             for height, rollup, key, expected, actual in self._differences[:MAX_VALUES]
         ]
         ordered = (result.item_id for _, _, block in transcript.blocks.values() for result in block.results)
-        known = {each.hex()[:8]: each for each in (*clients.bundles, *transcript.submissions, *ordered) if any(each)}
+        known = {each.hex()[:8]: each for each in (*users.bundles, *transcript.submissions, *ordered) if any(each)}
         words = (word for each in violations for word in re.findall(r"\b[0-9a-f]{8}\b", each.detail))
         found = [known[word] for word in words if word in known]
         wrong_keys = {each.key for each in self._differences}
         blocks = (block for _, (_, _, block) in sorted(transcript.blocks.items()))
-        is_explained = bool(found) and clients.get_marker(found[0]) in wrong_keys
+        is_explained = bool(found) and users.get_marker(found[0]) in wrong_keys
         if not is_explained and (suspect := find_suspect(self._differences, blocks, self._items)):
             item_id, (height, rollup, key, _, _) = suspect
             found.insert(0, item_id)
@@ -178,15 +178,15 @@ class _Explanation:
             report.bundle_id, report.bundle_history = found[0].hex()[:8], list(self._list_steps(found[0]))
 
     def _list_steps(self, item_id: Digest) -> Iterator[str]:
-        transcript, clients = self._transcript, self._simulation.clients
+        transcript, users = self._transcript, self._simulation.users
         item = self._items.get(item_id)
-        if bundle := item.bundle if isinstance(item, SignedBundle) else clients.bundles.get(item_id):
+        if bundle := item.bundle if isinstance(item, SignedBundle) else users.bundles.get(item_id):
             legs = (f"{self._name(leg.rollup)} ({', '.join(op.name for op in leg.operations)})" for leg in bundle.legs)
             yield f"Its legs are: {'; '.join(legs)}."
         if item_id in transcript.submissions:
             seconds, node, status = transcript.submissions[item_id]
             yield f"At {seconds:.3f} s, val{node} reported it to its client as {status}."
-        marker, is_decided = clients.get_marker(item_id), False
+        marker, is_decided = users.get_marker(item_id), False
         for height, (seconds, _, block) in sorted(transcript.blocks.items()):
             events = list(self._list_events(item_id, block))
             for each in self._differences:

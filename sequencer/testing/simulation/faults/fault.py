@@ -4,14 +4,14 @@ A `FaultKind` draws `Fault` values before the run and injects them during it. Ea
 random stream, so shrinking a failed run can remove a fault without changing the others. A fault *fires* when it affects
 a correct validator.
 
-All faults end by the virtual time `HEAL_US`, after which the network must make progress.
+A *transient* fault ends by the virtual time `HEAL_US`. A *lasting* one starts before that time and has no end.
 """
 
 from __future__ import annotations
 
 import random
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TypeAlias
 
 from msgspec import Struct
@@ -19,7 +19,7 @@ from msgspec import Struct
 from sequencer.protocol.codec import U32
 from sequencer.protocol.errors import LocalError
 from sequencer.testing.simulation.runtime.crash_points import Survival
-from sequencer.testing.simulation.runtime.network import SimulatedNetwork
+from sequencer.testing.simulation.runtime.network import Partition, SimulatedNetwork
 from sequencer.testing.simulation.runtime.node import SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import HEAL_US, MILLISECOND, SECOND, Scheduler
 
@@ -89,6 +89,16 @@ class PlanContext:
 
 
 @dataclass(frozen=True, slots=True)
+class LastingFaults:
+    """The lasting faults that are in effect."""
+
+    down: set[int] = field(default_factory=set)
+    """The nodes that do not restart."""
+    broken: dict[tuple[int, int], Partition] = field(default_factory=dict)
+    """The broken links, by their lower and higher node."""
+
+
+@dataclass(frozen=True, slots=True)
 class FaultContext:
     """The parts of a running simulation on which one fault acts."""
 
@@ -102,6 +112,7 @@ class FaultContext:
     """`crash(node, survival, restart_us)` kills a node, schedules its restart and returns whether it crashed."""
     mark_faulty: Callable[[int], None]
     """Exempts a node from the invariants for the rest of the run."""
+    lasting: LastingFaults
 
 
 @dataclass(frozen=True, slots=True)

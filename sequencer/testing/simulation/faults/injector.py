@@ -1,8 +1,8 @@
 """Inject a plan of faults into a running simulation.
 
-The plan is a list of timed faults, such as crashes and partitions, that the simulator draws from the seed. All faults
-end by the virtual time `HEAL_US`. The injector then restarts every crashed node, so that the checkers can require
-progress. A crash's `Survival` mode selects which unsynced disk writes survive it.
+The plan is a list of timed faults, such as crashes and partitions, that the simulator draws from the seed. At the
+virtual time `HEAL_US`, the injector restarts every crashed node that no lasting fault keeps down.
+A crash's `Survival` mode selects which unsynced disk writes survive it.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from functools import partial
 
-from sequencer.testing.simulation.faults.fault import Fault, FaultContext
+from sequencer.testing.simulation.faults.fault import Fault, FaultContext, LastingFaults
 from sequencer.testing.simulation.faults.plan import ALL_FAULTS, CATALOGUE
 from sequencer.testing.simulation.runtime.crash_points import Survival
 from sequencer.testing.simulation.runtime.network import SimulatedNetwork
@@ -38,6 +38,7 @@ class FaultInjector:
         self.fired: Counter[str] = Counter()
         """How often each kind of fault affected a correct validator."""
         self.restarts = 0
+        self.lasting = LastingFaults()
         self._seed = seed
         self._scheduler = scheduler
         self._network = network
@@ -50,12 +51,28 @@ class FaultInjector:
             self._scheduler.call_at(fault.start_us, CATALOGUE[fault.kind].inject, fault, self._make_context(fault))
         self._scheduler.call_at(HEAL_US, self._heal)
 
+    def repair_node(self, node: int) -> None:
+        """Restart a node that a lasting fault has kept down."""
+        self.lasting.down.remove(node)
+        self._restart(self._nodes[node])
+
+    def repair_link(self, pair: tuple[int, int]) -> None:
+        """End the lasting fault of a link."""
+        self._network.heal(self.lasting.broken.pop(pair))
+
     def _make_context(self, fault: Fault) -> FaultContext:
         rng = random.Random(f"{self._seed}/fault/{ALL_FAULTS.index(fault.kind)}/{fault.number}")
         record_fired: Callable[..., None] = partial(self._record_fired, fault.kind)
         nodes = self._nodes if CATALOGUE[fault.kind].targets_executors else self._nodes[: self._network.validators]
         return FaultContext(
-            self._scheduler, rng, self._network, nodes, record_fired, partial(self._crash, rng), self._faulty.add
+            scheduler=self._scheduler,
+            rng=rng,
+            network=self._network,
+            nodes=nodes,
+            record_fired=record_fired,
+            crash=partial(self._crash, rng),
+            mark_faulty=self._faulty.add,
+            lasting=self.lasting,
         )
 
     def _record_fired(self, kind: str, *nodes: int) -> None:
@@ -72,7 +89,7 @@ class FaultInjector:
         return True
 
     def _restart(self, node: SimulatedNode) -> None:
-        if not node.is_running:
+        if not node.is_running and node.index not in self.lasting.down:
             self.restarts += 1
             node.boot()
             self._network.reconnect_node(node.index)

@@ -9,7 +9,7 @@ from __future__ import annotations
 import random
 from collections.abc import Sequence
 
-from sequencer.testing.simulation.faults import boundary, clocks, disk, executors, load, network, process
+from sequencer.testing.simulation.faults import boundary, clocks, disk, executors, lasting, load, network, process
 from sequencer.testing.simulation.faults.fault import Fault, FaultKind, PlanContext
 from sequencer.testing.simulation.faults.roles import Roles
 
@@ -19,7 +19,9 @@ BOUNDARY_SHARE = 0.6
 """The same for the faults at the end of an epoch, in the seeds that have epochs."""
 
 CATALOGUE: dict[str, FaultKind] = {
-    kind.name: kind for family in (process, disk, clocks, network, executors, boundary, load) for kind in family.KINDS
+    kind.name: kind
+    for family in (process, disk, clocks, network, executors, boundary, load, lasting)
+    for kind in family.KINDS
 }
 """Every kind by name."""
 ALL_FAULTS: tuple[str, ...] = tuple(CATALOGUE)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.staking.ledger import read_stake
@@ -19,15 +19,13 @@ from sequencer.protocol.security.records import Progress, read_progress, read_se
 from sequencer.testing.invariants import sum_fees
 from sequencer.testing.simulation.checkers.execution.secured import SecuredChecker
 from sequencer.testing.simulation.checkers.history import RunHistory
+from sequencer.testing.simulation.checkers.liveness import Obligation
 from sequencer.testing.simulation.executors.behaviours import Executor
 from sequencer.testing.simulation.log_fuzzer.challenges import find_lie, list_open_assertions
 from sequencer.testing.simulation.optimistic.allocation import OPTIMISTIC_ROLLUP, PAYEE
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer_spec.state_tree import compute_state_root
 from sequencer_spec.types.steps import Applied, Void
-
-ASSERTED_WITHIN_MS = 15_000
-"""At the end of a run, a segment has a true assertion if any account could have asserted it for this long."""
 
 
 class FinalityChecker(SecuredChecker):
@@ -102,16 +100,17 @@ class FinalityChecker(SecuredChecker):
         addresses = {bytes.fromhex(key[2:]) for key in state if key.startswith("a/")} - {WITHDRAWALS_ADDRESS}
         return Counter({ETHER: sum(read_account(state, each).balance for each in addresses) // WEI_PER_GWEI})
 
+    def list_obligations(self) -> Iterator[Obligation]:
+        """Yield the first segment that has no true assertion (I29)."""
+        assertions = list_open_assertions(self._reference, OPTIMISTIC_ROLLUP)
+        lies = (assertion.segment for assertion in assertions if find_lie(self._reference, assertion) is not None)
+        covered = next(lies, len(self._secured.assertions))
+        if self.is_watched and covered < len(self._secured.segments):
+            yield Obligation("I29", f"segment {covered} has no true assertion", self._height)
+
     def check_end(self) -> None:
-        """Check that the old segments have true assertions, and that those whose windows have passed are final."""
-        reference, window_ms = self._reference, self._history.genesis.parameters.challenge_ms
-        secured, assertions = self._secured, list_open_assertions(reference, OPTIMISTIC_ROLLUP)
-        covered = next(
-            (each.segment for each in assertions if find_lie(reference, each) is not None), len(secured.assertions)
-        )
-        oldest_ms = min((each.opened.time_ms for each in secured.segments[covered:]), default=self._time_ms)
-        if self.is_watched and oldest_ms + window_ms + ASSERTED_WITHIN_MS < self._time_ms:
-            self._report("I29", f"segment {covered} has had no true assertion for {self._time_ms - oldest_ms} ms")
+        """Check that the assertions whose windows have passed are final."""
+        assertions = list_open_assertions(self._reference, OPTIMISTIC_ROLLUP)
         if assertions and self._checked_height == self._height and self._has_window_passed(self._final):
             self._report("I29", f"segment {self._final} is not final although its window has passed")
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import random
 from collections import Counter
-from collections.abc import Sequence
 from functools import partial
 
 from sequencer.protocol.ethereum.binding import add_marker, compute_binding
@@ -17,13 +16,13 @@ from sequencer.protocol.items.wrapper import compute_extra, make_legs, make_plai
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address
 from sequencer.protocol.results.claims import WITHDRAWALS_ADDRESS
 from sequencer.protocol.security.uploads import make_upload_legs
+from sequencer.testing.simulation.client import Client
 from sequencer.testing.simulation.evm.clients import GENEROUS_FEE
 from sequencer.testing.simulation.executors.workload import make_marked_leg
 from sequencer.testing.simulation.log_fuzzer import challenges
 from sequencer.testing.simulation.optimistic.allocation import OPTIMISTIC_ROLLUP, PAYEE, SEATS, USER_KEYS, WATCHER
 from sequencer.testing.simulation.optimistic.behaviours import get_first_lie_us
 from sequencer.testing.simulation.reference import PLUGIN_VM, ReferenceInterpreter
-from sequencer.testing.simulation.runtime.node import SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import SECOND, Scheduler
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
 from sequencer.testing.simulation.senders import Draft, Draw, Senders
@@ -55,14 +54,16 @@ class OptimisticClients:
         self._rollup, self._embedded = self._genesis.get_rollup(OPTIMISTIC_ROLLUP), self._genesis.rollups[0].id
         self._users = [scheme.make_signer(name).public_key for name in USERS]
 
-    def start(self, nodes: Sequence[SimulatedNode]) -> None:
+    def start(self, client: Client) -> None:
         """Schedule each sender's first turn."""
         senders: dict[str, Draw] = {WATCHER: self._draw_bond}
         for name, key in zip(USERS, USER_KEYS, strict=True):
             senders[name] = partial(self._draw_wrappers, key) if self._rollup.chain_id else self._draw_bundles
         senders |= dict.fromkeys(SPAMMERS, self._draw_spam) | dict.fromkeys(SEATS[:2], self._draw_for_seat)
         # A seat has to act before the watchers do.
-        turns = Senders(self._scheduler, self._rng, self._reference, nodes, NONCE_KEY, eager=self._rollup.seat_accounts)
+        turns = Senders(
+            self._scheduler, self._rng, self._reference, client, NONCE_KEY, eager=self._rollup.seat_accounts
+        )
         for name, draw in senders.items():
             turns.add(self._scheme.make_signer(name), draw)
 

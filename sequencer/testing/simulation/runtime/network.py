@@ -211,7 +211,7 @@ class SimulatedNetwork:
         return profile.base_us + min(tail_us, profile.cap_us)
 
     def _send_impaired(self, link: Link, message: PeerMessage, arrival_us: int) -> None:
-        """Apply the link's impairments, without delaying the message past `HEAL_US`, when all faults end."""
+        """Apply the link's impairments, without delaying the message past `HEAL_US`, when they all end."""
         stream, applied = get_stream(message), []
         latest_us = max(arrival_us, HEAL_US)
         for impairment in link.impairments:
@@ -270,7 +270,7 @@ class SimulatedNetwork:
         is_connected = forward.is_up and backward.is_up
         if is_connected or not (self._endpoints[left].is_running and self._endpoints[right].is_running):
             return
-        if forward.is_open or backward.is_open or self._is_partitioned(left, right):
+        if forward.is_open or backward.is_open or self.is_partitioned(left, right):
             self._scheduler.call_after(DIAL_RETRY_US, self._dial, left, right)
             return
         for link in (forward, backward):
@@ -352,8 +352,10 @@ class SimulatedNetwork:
         """Remove a partition. Other partitions of the same pairs remain in effect."""
         self._partitions = [other for other in self._partitions if other is not partition]
 
-    def _is_partitioned(self, left: int, right: int) -> bool:
-        return any((left, right) in partition.pairs for partition in self._partitions)
+    def is_partitioned(self, one: int, other: int) -> bool:
+        """Return whether a fault keeps two nodes from connecting."""
+        pair = (min(one, other), max(one, other))
+        return any(pair in partition.pairs for partition in self._partitions)
 
 
 def _break(link: Link, on_loss: FaultCallback | None) -> None:

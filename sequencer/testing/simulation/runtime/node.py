@@ -56,7 +56,7 @@ from sequencer.protocol.host.events import (
     StateNodesStored,
     TimerFired,
 )
-from sequencer.protocol.host.peer_messages import GetEpochChanges, PeerMessage
+from sequencer.protocol.host.peer_messages import PeerMessage
 from sequencer.protocol.host.recovery import VoteRecord
 from sequencer.protocol.host.stored_data import StoreRequest, load_requested
 from sequencer.protocol.items.item import CheckedItem
@@ -68,7 +68,7 @@ from sequencer.replica.replica import Replica
 from sequencer.testing.simulation.runtime.clock import NodeClock
 from sequencer.testing.simulation.runtime.crash_points import CrashPoint, ScheduledCrash, Survival
 from sequencer.testing.simulation.runtime.follower_server import SimulatedFollowerServer
-from sequencer.testing.simulation.runtime.network import Link, Route, SimulatedNetwork
+from sequencer.testing.simulation.runtime.network import Route, SimulatedNetwork
 from sequencer.testing.simulation.runtime.peers import PeerDirectory
 from sequencer.testing.simulation.runtime.scheduler import MILLISECOND, Scheduler
 from sequencer.testing.simulation.runtime.store import StoreHarness, StoreRecord
@@ -77,7 +77,6 @@ SYNC_US = (300, 3 * MILLISECOND)
 """The range of the duration of a sync on a healthy disk."""
 MAX_CHECK_US = 5 * MILLISECOND
 """The longest time that the simulated worker threads need to validate items."""
-PROBE_US = 2_000 * MILLISECOND
 WRITE_US = 50
 """The duration of a write that needs no sync."""
 SNAPSHOT_US = (MILLISECOND, 100 * MILLISECOND)
@@ -348,15 +347,6 @@ class SimulatedNode:
     def on_connected(self, peer: int) -> None:
         if (peer_id := self._environment.network.get_link(self.index, peer).route.peer) is not None:
             self.handle(PeerConnected(peer_id))
-            link = self._environment.network.get_link(self.index, peer)
-            if not link.route.is_mesh and self.directory.is_member:
-                self._scheduler.call_after(self._rng.randint(0, PROBE_US), self._probe, link, link.incarnation)
-
-    def _probe(self, link: Link, incarnation: int) -> None:
-        """Ask a validator that refuses this one whether the epoch has ended, as a real node's router does (E6)."""
-        if link.is_open and link.incarnation == incarnation and self.replica is not None:
-            self._environment.network.send(self.index, link.target, GetEpochChanges(self.replica.committee.epoch))
-            self._scheduler.call_after(PROBE_US, self._probe, link, incarnation)
 
     def on_disconnected(self, peer: int) -> None:
         if (peer_id := self._environment.network.get_link(self.index, peer).route.peer) is not None:

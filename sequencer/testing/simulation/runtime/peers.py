@@ -1,8 +1,8 @@
 """Decide which simulated nodes are peers, according to the memberships that their replicas report (E6).
 
-Two nodes share the validator mesh if each lists the other as a validator. A node that is not a member, or that is
-refused by a validator that it lists, can still request data from the other's open host. The genesis validators also
-serve as every node's seed peers.
+Two nodes share the validator mesh if each lists the other as a validator. A node that is not a member, or that is cut
+off, requests data from the open hosts that it knows. The genesis validators also serve as every node's seed peers. A
+node that is cut off uses one of its own followers too (F9).
 """
 
 from __future__ import annotations
@@ -26,12 +26,19 @@ class PeerDirectory:
         self.seed_count = seed_count
         self.ids: dict[int, ValidatorId] = {node: node for node in range(seed_count)}
         """The id of each node that the current membership lists."""
-        self.is_member = True
+        self.is_following = False
+        """Whether the node uses connections outside the mesh. Like a real one, it then keeps them."""
+        self.fallback: int | None = None
+        """The follower whose turn it is."""
 
     def update(self, membership: Membership) -> None:
         self.ids = {self._owners.get(each.public_key, each.id): each.id for each in membership.validators}
         self._nodes.update((peer, node) for node, peer in self.ids.items())
-        self.is_member = membership.index is not None
+        self.is_following |= membership.index is None
+
+    def knows(self, node: int) -> bool:
+        """Return whether another node is a validator of the membership or a seed peer."""
+        return node in self.ids or node < self.seed_count
 
     def get_node(self, peer: ValidatorId) -> int:
         """Return the number of the node with this id."""
@@ -40,6 +47,7 @@ class PeerDirectory:
 
 def find_route(source: int, own: PeerDirectory, target: int, other: PeerDirectory) -> Route:
     """Return how the node `source`, with the directory `own`, uses a connection to `target`."""
-    if target in own.ids:
-        return Route(own.ids[target], source in other.ids)
-    return Route(FIRST_SEED_ID + target if target < own.seed_count and not own.is_member else None, False)
+    if target in own.ids and source in other.ids:
+        return Route(own.ids[target], is_mesh=True)
+    is_used = (own.is_following and own.knows(target)) or target == own.fallback
+    return Route(own.ids.get(target, FIRST_SEED_ID + target) if is_used else None, is_mesh=False)

@@ -11,7 +11,7 @@ MILLISECOND = 1_000
 """Virtual time is counted in microseconds."""
 SECOND = 1_000_000
 HEAL_US = 30 * SECOND
-"""The time by which all injected faults have ended and every node is running."""
+"""The time by which all transient faults have ended."""
 
 
 class Scheduler:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.staking.ledger import read_stake
@@ -13,14 +13,12 @@ from sequencer.protocol.security.payments import read_validity
 from sequencer.protocol.security.records import make_void_key, read_progress
 from sequencer.testing.simulation.checkers.execution.secured import SecuredChecker
 from sequencer.testing.simulation.checkers.history import RunHistory
+from sequencer.testing.simulation.checkers.liveness import Obligation
 from sequencer.testing.simulation.executors.behaviours import Executor
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.validity.allocation import SEAT_COUNTS
 from sequencer.testing.simulation.validity.clients import PAYEE, find_engines
 from sequencer_spec.types.steps import Applied, Void
-
-PROVEN_WITHIN_MS = 25_000
-"""At the end of a run, no segment is this old unless no executor can serve a prover."""
 
 
 class ValidityChecker(SecuredChecker):
@@ -55,15 +53,11 @@ class ValidityChecker(SecuredChecker):
         if not is_marked or read_progress(system.get, rollup).voids != len(item_ids):
             self._report("I28", f"the steps of rollup {rollup} that are proven void are not those that its VM refuses")
 
-    def check_end(self) -> None:
-        """Check that the old segments are final."""
+    def list_obligations(self, executors: Sequence[Executor]) -> Iterator[Obligation]:
+        """Yield each rollup's first segment that is not final, if one of `executors` can serve a prover (I29)."""
         for number, rollup in self._reference.proven.items():
-            oldest_ms = min((each.opened.time_ms for each in rollup.segments[rollup.final :]), default=self._time_ms)
-            honest = [node for node in self.executors if type(node) is Executor]
-            if not any(each.height + 8 >= self._height for each in find_engines(honest, number)):
-                self.counts["rollups_without_balances"] += 1
-            elif oldest_ms + PROVEN_WITHIN_MS < self._time_ms:
-                self._report("I29", f"segment {rollup.final} of rollup {number} is still not final")
+            if rollup.final < len(rollup.segments) and find_engines(executors, number):
+                yield Obligation("I29", f"segment {rollup.final} of rollup {number} is not final", self._height)
 
     def count(self) -> dict[str, int]:
         """Return how often each feature was exercised."""

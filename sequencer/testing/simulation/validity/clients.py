@@ -17,10 +17,10 @@ from sequencer.protocol.security.payments import read_backlog
 from sequencer.protocol.security.uploads import ValidityProof, make_announced_legs, make_upload_legs
 from sequencer.protocol.validity.poseidon import pack
 from sequencer.testing.simulated_proofs import MARKER, SimulatedCircuits
+from sequencer.testing.simulation.client import Client
 from sequencer.testing.simulation.executors.behaviours import Executor
 from sequencer.testing.simulation.executors.workload import make_marked_leg
 from sequencer.testing.simulation.reference import ReferenceInterpreter
-from sequencer.testing.simulation.runtime.node import SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import HEAL_US, Scheduler
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
 from sequencer.testing.simulation.senders import Draft, Senders
@@ -59,9 +59,9 @@ class ValidityClients:
         self._users = [scheme.make_signer(name).public_key for name in USERS]
         self._saved_folds: dict[tuple[Address, RollupId], SavedFold] = {}
 
-    def start(self, nodes: Sequence[SimulatedNode]) -> None:
+    def start(self, client: Client) -> None:
         """Schedule each sender's first turn. The honest provers go on after the others have stopped."""
-        arguments = self._scheduler, self._rng, self._reference, nodes, NONCE_KEY
+        arguments = self._scheduler, self._rng, self._reference, client, NONCE_KEY
         senders, provers = Senders(*arguments), Senders(*arguments, stop_us=math.inf)
         for name in USERS:
             senders.add(self._scheme.make_signer(name), self._draw_payments)

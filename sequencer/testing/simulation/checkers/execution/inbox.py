@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.items.inbox import ETHER, Deposit, EntryKind, ForcedItem, compute_entry_id, decode_entry
@@ -12,6 +12,7 @@ from sequencer.protocol.items.outcome import ItemResult, Status
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.simulation.checkers.history import RunHistory
+from sequencer.testing.simulation.checkers.liveness import Obligation
 from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
 
 _EXCLUSIONS = ("UNFUNDED", "PENDING_FULL", "STATE_FULL", "STATE_UNFUNDED", "DEPOSIT_UNFUNDED")
@@ -74,10 +75,13 @@ class InboxChecker(Observer):
                 "B5", self._height, f"{supply} gwei exist, but {self._deposited} were deposited"
             )
 
+    def list_obligations(self, entry_count: int) -> Iterator[Obligation]:
+        """Yield the execution of the inbox's first `entry_count` entries, unless it has happened (B4)."""
+        if self._count < entry_count:
+            yield Obligation("B4", f"the log has only {self._count} of {entry_count} inbox entries", self._height)
+
     def check_end(self, nodes: Sequence[SimulatedNode]) -> None:
-        """Check that the inbox has been drained, and that no correct node has stopped signing ranges (B7)."""
-        if self._count != len(finalized := self._get_finalized()):
-            self._history.report_shared("B4", self._height, f"executed {self._count} of {len(finalized)} entries")
+        """Check that no correct node has stopped signing ranges (B7)."""
         for node in nodes:
             if node.replica is not None and (reason := node.replica.inbox.halt_reason) is not None:
                 self._history.report("B7", self._height, node.index, f"stopped signing ranges: {reason}")

@@ -7,7 +7,7 @@ high price. An attacker only has to list the signatures that deserve no check.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 
 from sequencer.execution.atomicity.pending_record import MAX_CERTIFICATES_PER_PARTICIPANT
 from sequencer.protocol.crypto.signatures import Signer, Verifier
@@ -19,13 +19,13 @@ from sequencer.protocol.primitives import Digest, Height, RollupId, Signature
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.simulation.checkers.execution.log import LogObserver
 from sequencer.testing.simulation.checkers.history import RunHistory
+from sequencer.testing.simulation.checkers.liveness import Obligation
 from sequencer.testing.simulation.runtime.node import SimulatedNode
-from sequencer.testing.simulation.runtime.scheduler import HEAL_US, SECOND, Scheduler
+from sequencer.testing.simulation.runtime.scheduler import SECOND, Scheduler
 from sequencer.testing.simulation.workload import FOREVER
 
 BYSTANDER = "bystander"
 """The name of its account, which the genesis must fund."""
-START_US = HEAL_US + 10 * SECOND
 MAX_PRICE = 1_000_000
 
 
@@ -37,8 +37,8 @@ class IsolationChecker(LogObserver):
     ) -> None:
         super().__init__(history, check)
         self._scheduler, self._bystander = scheduler, bystander
-        self._probe: tuple[SignedBundle, Height] | None = None
-        """The undecided transaction, and the height by which it must commit."""
+        self._probe: tuple[SignedBundle, Height | None] | None = None
+        """The undecided transaction, and the height by which it must commit if a delay is promised."""
         self._legs: Counter[RollupId] = Counter()
         """The bundles that have paid for waiting on each rollup."""
         self._certified: dict[tuple[RollupId, AttestationKind], set[Digest]] = {}
@@ -57,18 +57,26 @@ class IsolationChecker(LogObserver):
 
         return verify
 
-    def start(self, validators: Sequence[SimulatedNode]) -> None:
-        """Schedule the bystander, which sends to all of these correct validators."""
-        self._scheduler.call_at(START_US, self._send, validators)
+    def start(self, validators: Sequence[SimulatedNode], is_healthy: Callable[[], bool], stop_us: int) -> None:
+        """Let the bystander send to all of these correct validators, and create transactions until `stop_us`.
+
+        A transaction gets a deadline only if `is_healthy` says that no fault remains and that all nodes have caught up.
+        """
+        self._is_healthy = is_healthy
+        self._stop_us = stop_us
+        self._send(validators)
 
     def _send(self, validators: Sequence[SimulatedNode]) -> None:
+        if self._probe is None and self._scheduler.now_us > self._stop_us:
+            return
         genesis, account = self._history.genesis, self._bystander.public_key
         if self._probe is None:
             leg = Leg(genesis.rollups[0].id, account, (), (Operation("set", ("kv/bystander", 1)),), None)
             bundle = Bundle(genesis.network_id, account, 0, self.probes, 0, FOREVER, 0, (), (leg,), max_price=MAX_PRICE)
             signed = SignedBundle(bundle, (self._bystander.sign(bundle.signing_bytes),))
             # This outlasts the faulty leaders of two epochs (A21).
-            self._probe = signed, max(self._history.log, default=0) + 2 * genesis.item_rules.min_decide_within
+            deadline = max(self._history.log, default=0) + 2 * genesis.item_rules.min_decide_within
+            self._probe = signed, deadline if self._is_healthy() else None
         for node in validators:
             node.submit(-self._scheduler.now_us, (self._probe[0].item_bytes,))
         self._scheduler.call_after(2 * SECOND, self._send, validators)
@@ -92,13 +100,14 @@ class IsolationChecker(LogObserver):
         signed, deadline = self._probe
         if any(each.item_id == signed.id and each.status is Status.COMMIT for each in block.results):
             self._probe, self.probes = None, self.probes + 1
-        elif self._height >= deadline:
+        elif deadline is not None and self._height >= deadline:
             self._report(f"the bystander's transaction {signed.id.hex()[:8]} has not committed in time")
 
-    def check_end(self) -> None:
-        """Check that the bystander has been served at all, since a stalled network passes no deadline."""
-        if not self.probes:
-            self._report("no transaction of the bystander has committed")
+    def list_obligations(self) -> Iterator[Obligation]:
+        """Yield the bystander's transaction if it has not committed."""
+        if self._probe is not None:
+            name = self._probe[0].id.hex()[:8]
+            yield Obligation("I31", f"the bystander's transaction {name} has not committed", self._height)
 
     def _report(self, detail: str) -> None:
         self._history.report_shared("I31", self._height, detail)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from itertools import pairwise
 
 from sequencer.execution.staking.election import MIN_COMMITTEE_SIZE
@@ -12,13 +12,10 @@ from sequencer.protocol.primitives import Address, Epoch
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.simulation.checkers.evidence import EvidenceChecker
 from sequencer.testing.simulation.checkers.history import RunHistory
+from sequencer.testing.simulation.checkers.liveness import Obligation
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
-from sequencer.testing.simulation.runtime.scheduler import SECOND
 from sequencer_spec.execution.staking import Stake
-
-SLASHED_WITHIN_US = 15 * SECOND
-"""At the end of a run, every equivocation that has been proven for this long must have been punished."""
 
 
 class StakingChecker(Observer):
@@ -74,16 +71,19 @@ class StakingChecker(Observer):
         }
 
     def check_end(self) -> None:
-        """Check that slashing has hit every proven equivocator and no correct validator (I24)."""
+        """Check that slashing has hit no correct validator (I24)."""
         history, slashed = self._history, self._list_slashed()
         epochs = history.epochs.values()
         faulty = {epoch.node_committee.validators[index].account for epoch in epochs for index in epoch.faulty}
         for account in sorted(slashed - faulty):
             history.report_shared("I24", 0, f"the correct validator {account.hex()[:8]} was slashed")
-        for account, proven_us in self._evidence.equivocators.items():
-            if account not in slashed and history.now_us > proven_us + SLASHED_WITHIN_US:
-                detail = f"validator {account.hex()[:8]} was proven to equivocate at {proven_us // 1_000} ms"
-                history.report_shared("I24", 0, f"{detail}, but it was not slashed")
+
+    def list_obligations(self, accusers: Collection[int]) -> Iterator[Obligation]:
+        """Yield the equivocators that are not slashed although one of the `accusers` has stored evidence (I24)."""
+        slashed = self._list_slashed()
+        for account, holders in self._evidence.equivocators.items():
+            if account not in slashed and not holders.isdisjoint(accusers):
+                yield Obligation("I24", f"the proven equivocator {account.hex()[:8]} is not slashed")
 
     def _list_slashed(self) -> set[Address]:
         staking = self._reference.staking
