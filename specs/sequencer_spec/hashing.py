@@ -23,6 +23,7 @@ class Tag(bytes, enum.Enum):
     COMMITMENT = b"ssq-cmmt"
     VALIDATORS = b"ssq-vals"
     EVIDENCE = b"ssq-evid"
+    LINK_REPORT = b"ssq-link"
     ATTESTATION = b"ssq-stmt"
     ASSUMPTION = b"ssq-asmp"
     STEP = b"ssq-step"

@@ -1,12 +1,14 @@
 """The messages that nodes exchange, and the checks that precede their handling (messages.md)."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Annotated, Any
 
-from sequencer_spec.encoding import U16, U32, U64, DecodeError, Range, convert, decode, is_ascending, require
+from sequencer_spec.encoding import U16, U32, U64, DecodeError, Range, convert, decode, encode, is_ascending, require
 from sequencer_spec.evidence import Evidence, SignedDigest
+from sequencer_spec.hashing import Tag, hash_tagged
 from sequencer_spec.proofs import CertifiedChain
 from sequencer_spec.pvss import SHARE_BYTES
+from sequencer_spec.signatures import decode_signers
 from sequencer_spec.types.batch import Batch
 from sequencer_spec.types.block import BlockHeader, FinalizedBlock, Proposal
 from sequencer_spec.types.commitment import CommitmentCertificate, CommitmentVote
@@ -14,7 +16,7 @@ from sequencer_spec.types.encryption import MAX_SHARES, ValidatorShares
 from sequencer_spec.types.epoch_change import EpochChange
 from sequencer_spec.types.inbox import RangeVote
 from sequencer_spec.types.l1 import L1Vote
-from sequencer_spec.types.primitives import Digest, Epoch, Height, Position, RollupId, ValidatorIndex, View
+from sequencer_spec.types.primitives import Digest, Epoch, Height, Position, RollupId, Signature, ValidatorIndex, View
 from sequencer_spec.types.vote import Certificate, Vote
 
 PROTOCOL_VERSION = 14
@@ -48,6 +50,41 @@ class Hello:
     votes: Annotated[tuple[Vote, ...], Range(0, 64)]
     have: Have
     newest_epoch: Epoch = 0
+
+
+@dataclass(frozen=True)
+class LinkReport:
+    """Names the members that a validator cannot reach, and says how far it has come (F7)."""
+
+    epoch: Epoch
+    author: ValidatorIndex
+    unreachable_bitmap: Annotated[bytes, Range(0, 16)]
+    needs_reports: bool
+    time_ms: U64
+    view: View
+    positions: Annotated[tuple[Position, ...], Range(0, 128)]
+    signature: Signature | None = None
+
+    def validate(self) -> None:
+        require(not self.unreachable_bitmap.endswith(b"\0"), "a bitmap must not end with a zero byte")
+
+    @property
+    def unreachable(self) -> set[int]:
+        """The indices in the bitmap."""
+        return set(decode_signers(self.unreachable_bitmap))
+
+    @property
+    def digest(self) -> bytes:
+        """The digest that the author signs."""
+        return hash_tagged(Tag.LINK_REPORT, encode(replace(self, signature=None)))
+
+
+@dataclass(frozen=True)
+class ForwardedProposal:
+    """The proposal of a leader that the receiver cannot reach (F8)."""
+
+    header: BlockHeader
+    signature: Signature
 
 
 @dataclass(frozen=True)
@@ -233,6 +270,8 @@ MESSAGES: dict[str, dict[int, type]] = {
         25: L1Vote,
         26: RangeVote,
         27: DecryptionShares,
+        30: LinkReport,
+        31: ForwardedProposal,
     },
     "data": {
         10: Batch,
@@ -271,7 +310,7 @@ def get_epoch(message: Any) -> Epoch | None:
     match message:
         case Hello():
             return None
-        case Batch() | Proposal():
+        case Batch() | Proposal() | ForwardedProposal():
             return message.header.epoch
         case Batches():
             return message.batches[0].header.epoch if message.batches else None

@@ -23,6 +23,7 @@ class SignatureKind(enum.IntEnum):
     COMMITMENT = 6
     EXECUTOR = 7
     INBOX_RANGE = 8
+    LINK_REPORT = 9
 
 
 EQUIVOCATIONS = {

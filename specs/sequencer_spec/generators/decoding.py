@@ -443,6 +443,8 @@ def _list_message_cases() -> list[Case]:
         L1Vote(0, bytes(65)),
         RangeVote(0, 7, HEADER.digest, SIGNATURE),
         messages.DecryptionShares(0, 5, bytes(97)),
+        messages.LinkReport(0, 1, b"\5", True, 9, 2, (1, 0, 3, 0), SIGNATURE),
+        messages.ForwardedProposal(HEADER, SIGNATURE),
     ]
     routes = {cls: (stream, number) for stream, table in messages.MESSAGES.items() for number, cls in table.items()}
 
@@ -467,6 +469,7 @@ def _list_message_cases() -> list[Case]:
         "A request for descending views": send(messages.GetCertificates(2, 1)),
         "A block with shares of validator 128": sync(ValidatorShares(128, bytes(97))),
         "A block with the shares of 129 validators": sync(*[ValidatorShares(0, b"")] * 129),
+        "A link report whose bitmap ends with a zero byte": send(messages.LinkReport(0, 1, b"\5\0", True, 9, 2, ())),
         "The unknown number 19": ("data", (19, ())),
         "A vote on the data stream": ("data", (4, vote)),
         "A batch on the votes stream": ("votes", (10, BATCH)),

@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+from sequencer.protocol.host.peer_messages import ForwardedProposal
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, NamedTuple
@@ -79,7 +80,7 @@ def list_differences(
 class RunHistory(Observer):
     """All headers, batches and delivered blocks of one run, across all nodes and epochs. It names nodes by number."""
 
-    sent_types = (Proposal, BlockHeaders, Batch)
+    sent_types = (Proposal, ForwardedProposal, BlockHeaders, Batch)
     effect_types = (StoreExecution,)
 
     def __init__(
@@ -171,7 +172,7 @@ class RunHistory(Observer):
 
     def record_headers(self, message: PeerMessage) -> None:
         """Index the block and batch headers in a message by digest."""
-        if isinstance(message, Proposal):
+        if isinstance(message, Proposal | ForwardedProposal):
             self.headers.setdefault(message.header.digest, message.header)
         elif isinstance(message, BlockHeaders):
             self.headers.update((header.digest, header) for header in message.headers)

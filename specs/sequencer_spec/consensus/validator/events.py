@@ -18,10 +18,11 @@ from sequencer_spec.consensus.validator.certificates import (
 )
 from sequencer_spec.consensus.validator.delivery import deliver, execute
 from sequencer_spec.consensus.validator.forwarding import forward_entry_certificate, on_get_certificates, on_get_headers
+from sequencer_spec.consensus.validator.links import forward_new, on_link_report, report_links
 from sequencer_spec.consensus.validator.proposals import choose_parent, propose
 from sequencer_spec.consensus.validator.state import ExecutionResult, ValidatorState
 from sequencer_spec.consensus.validator.timers import start_timers
-from sequencer_spec.consensus.validator.votes import notarize, nullify, on_proposal
+from sequencer_spec.consensus.validator.votes import notarize, nullify, on_forwarded_proposal, on_proposal
 from sequencer_spec.consensus.voting import NULLIFY
 from sequencer_spec.encoding import InvalidError, require
 from sequencer_spec.evidence import SignedDigest
@@ -58,6 +59,10 @@ def on_message(state: ValidatorState, peer: int, message: object) -> None:
                 on_hello(state, peer, message)
             case Proposal():
                 on_proposal(state, peer, message)
+            case messages.ForwardedProposal():
+                on_forwarded_proposal(state, peer, message)
+            case messages.LinkReport():
+                on_link_report(state, peer, message)
             case Vote():
                 on_vote(state, peer, message)
             case Certificate():
@@ -115,3 +120,5 @@ def act(state: ValidatorState) -> None:
         nullify(state)
         forward_entry_certificate(state)
     state.lanes.act()
+    report_links(state)
+    forward_new(state)

@@ -11,7 +11,7 @@ from sequencer_spec.consensus.voting import NOTARIZE, NULLIFY
 from sequencer_spec.hashing import ZERO_DIGEST
 from sequencer_spec.peer_messages import PROTOCOL_VERSION
 from sequencer_spec.types.block import BlockHeader
-from sequencer_spec.types.vote import Vote
+from sequencer_spec.types.vote import Certificate, Vote
 
 MAX_LISTED = 64
 """The limit on the certificates or votes in a HELLO, and on the certificates in a response."""
@@ -35,12 +35,23 @@ def respond_if_stale(state: ValidatorState, peer: int, vote: Vote) -> None:
             state.host.send(peer, response)
 
 
+def list_hello_certificates(state: ValidatorState) -> tuple[Certificate, ...]:
+    """Return the newest finalization and the newest certificates above it (F5)."""
+    newest = state.list_certificates(0, state.view.number)[1 - MAX_LISTED :]
+    return (state.finalization, *newest) if state.finalization else tuple(newest)
+
+
+def on_disconnected(state: ValidatorState, peer: int) -> None:
+    """Stop pushing and forwarding to a peer (L2b, F8)."""
+    state.lanes.on_disconnected(peer)
+    state.link_reports.pop(peer, None)
+
+
 def on_connected(state: ValidatorState, peer: int) -> None:
     """Forget the previous connection to a peer, and send what it may have missed (F5, E2)."""
     state.peer_views.pop(peer, None)
     state.last_sent_ms = {key: sent_ms for key, sent_ms in state.last_sent_ms.items() if key[0] != peer}
-    state.lanes.on_disconnected(peer)
-    newest = state.list_certificates(0, state.view.number)[1 - MAX_LISTED :]
+    on_disconnected(state, peer)
     hello = messages.Hello(
         PROTOCOL_VERSION,
         state.host.genesis.hash,
@@ -49,7 +60,7 @@ def on_connected(state: ValidatorState, peer: int) -> None:
         state.chain[-1].height,
         state.finalized_view,
         state.get_digest(state.finalized_view) or ZERO_DIGEST,
-        (state.finalization, *newest) if state.finalization else tuple(newest),
+        list_hello_certificates(state),
         tuple(state.list_logged_votes()[-MAX_LISTED:]),
         state.lanes.make_have(),
     )

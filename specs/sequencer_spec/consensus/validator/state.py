@@ -11,6 +11,7 @@ from sequencer_spec.consensus.certifier import Certifier
 from sequencer_spec.consensus.host import EPOCH, Host
 from sequencer_spec.consensus.lanes import Lanes
 from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE, NULLIFY, PROPOSAL
+from sequencer_spec.peer_messages import LinkReport
 from sequencer_spec.types.block import BlockHeader, FinalizedBlock, Proposal
 from sequencer_spec.types.vote import Certificate, Vote, VoteKind
 
@@ -67,6 +68,16 @@ class ValidatorState:
         self.block_seen_ms: dict[int, int] = {}
         self.peer_views: dict[int, int] = {}
         self.last_sent_ms: dict[tuple[object, ...], int] = {}
+        self.started_ms = host.now_ms
+        self.report_ms: int | None = None
+        """When the next link report is due (F7)."""
+        self.has_reported = False
+        """Whether the latest link report named a member."""
+        self.link_reports: dict[int, LinkReport] = {}
+        self.offered: set[object] = set()
+        """The proposals and certificates that have been considered for forwarding (F8)."""
+        self.forwarders: dict[int, list[int]] = {}
+        """The peers that have forwarded each view's proposal."""
         self.closing_time_ms = genesis.time_ms + self.parameters.epoch_ms
         self.was_stale = host.wall_ms - self.chain[-1].time_ms > MAX_RESUME_AGE_MS
         """Whether the newest block was so old at startup that the disk may be a backup (D3)."""

@@ -23,6 +23,7 @@ from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE, NULLIFY, PROPOSA
 from sequencer_spec.encoding import require
 from sequencer_spec.evidence import InvalidProposal, SignedDigest
 from sequencer_spec.hashing import ZERO_DIGEST
+from sequencer_spec.peer_messages import ForwardedProposal
 from sequencer_spec.types.block import FLAG_LAGGING, FLAG_RESERVED, BlockHeader, Proposal, compute_flags
 
 
@@ -67,6 +68,20 @@ def on_proposal(state: ValidatorState, peer: int, proposal: Proposal) -> None:
     if is_full and (unfinalized := [each for each in missing if state.finalized_view < each < view]):
         request_certificates(state, peer, min(unfinalized), view - 1)
     store_proposal(state, proposal)
+
+
+def on_forwarded_proposal(state: ValidatorState, peer: int, forwarded: ForwardedProposal) -> None:
+    """Store a proposal that another peer than its leader has sent (F8)."""
+    header = forwarded.header
+    leader = state.committee.get_leader(header.view)
+    is_current = state.finalized_view < header.view <= state.view.number + voting.MAX_FUTURE_VIEWS
+    if leader == state.host.index or not is_current:
+        return
+    require(len(header.cut) == state.committee.size, "a cut has one tip per validator")
+    require(state.host.verify(leader, PROPOSAL, header.view, header.digest, forwarded.signature), "the leader signs")
+    state.last_active[leader] = state.views_entered
+    state.forwarders.setdefault(header.view, []).append(peer)
+    store_proposal(state, Proposal(header, (), forwarded.signature))
 
 
 def store_proposal(state: ValidatorState, proposal: Proposal) -> None:
@@ -121,7 +136,7 @@ def check_availability(state: ValidatorState, header: BlockHeader, parent: Block
     missing = [each for each in ranges if not state.lanes.is_available(*each)]
     for lane, tip, above in missing:
         if not state.detector.has_forked(lane):
-            state.lanes.fetch(lane, tip, above, (lane, state.view.leader))
+            state.lanes.fetch(lane, tip, above, (*state.forwarders.get(header.view, ()), lane, state.view.leader))
         if state.view.missing_since_ms is None:
             state.view.missing_since_ms = state.host.now_ms
         if state.host.has_passed(state.view.missing_since_ms + state.parameters.view_timeout_base_ms // 2):

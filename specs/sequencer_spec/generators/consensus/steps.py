@@ -14,7 +14,7 @@ from sequencer_spec.generators.samples import read_genesis
 from sequencer_spec.signatures import SignatureKind
 from sequencer_spec.types.batch import Batch, decode_payload
 from sequencer_spec.types.block import BlockHeader, FinalizedBlock, Proposal
-from sequencer_spec.types.commitment import CommitmentVote
+from sequencer_spec.types.commitment import CommitmentCertificate, CommitmentVote
 from sequencer_spec.types.genesis import Genesis
 from sequencer_spec.types.vote import Certificate, Vote, VoteKind
 
@@ -79,6 +79,10 @@ If `observe` has "fetches":
 {type: "fetch", to, lane, low, high}, for every GetBatches.
 If `observe` has "sync":
 {type: "sync_request", height}, only for the first request of a height, whichever peer it goes to.
+If `observe` has "links":
+{type: "link_report", to, author, unreachable, needs_reports, signature}. `unreachable` has ascending indices.
+{type: "forwarded_proposal", to, view, digest}.
+{type: "commitment_certificate", to, height}.
 If `observe` has "evidence":
 {type: "evidence", kind, id}, for each broadcast of evidence. `kind` is its rule and signer, such as "X1 3".
 {type: "signed_digest", kind, number, digest}. `kind` is the signature kind and the signer, such as "PROPOSAL 3".
@@ -182,7 +186,7 @@ class Run:
         elif "message" in step:
             events.on_message(self.validator, step["from"], read_message(step["message"], step.get("zeros", 0)))
         elif "disconnect" in step:
-            self.validator.lanes.on_disconnected(step["disconnect"])
+            forwarding.on_disconnected(self.validator, step["disconnect"])
         elif "connect" in step:
             forwarding.on_connected(self.validator, step["connect"])
         elif "submit" in step:
@@ -236,6 +240,7 @@ class Run:
             "fetches": self.report_fetch,
             "sync": self.report_sync,
             "evidence": self.report_evidence,
+            "links": report_links,
         }
         self.sent += filter(None, (reports[area](to, message) for area in self.given["observe"] if area != "bounds"))
 
@@ -367,6 +372,25 @@ class Run:
         certificates = sorted(self.disk.certificates.values(), key=lambda each: (each.view, each.kind))
         below = [name_certificate(each) for each in certificates if each.view < view + (kind == VoteKind.FINALIZE)]
         return self.list_record(kind, view, digest) + ["header"] * has_header + below
+
+
+def report_links(to: Json, message: object) -> Json:
+    """Return the report of a message that missing links cause, or None."""
+    match message:
+        case messages.LinkReport():
+            return {
+                "type": "link_report",
+                "to": to,
+                "author": message.author,
+                "unreachable": sorted(message.unreachable),
+                "needs_reports": message.needs_reports,
+                "signature": None if message.signature is None else to_hex(message.signature),
+            }
+        case messages.ForwardedProposal(header=header):
+            return {"type": "forwarded_proposal", "to": to, "view": header.view, "digest": to_hex(header.digest)}
+        case CommitmentCertificate():
+            return {"type": "commitment_certificate", "to": to, "height": message.height}
+    return None
 
 
 def run_steps(given: Json) -> Json:

@@ -9,9 +9,10 @@ from sequencer.api.encoding import to_hex
 from sequencer.node.store.interface import StoreEffect
 from sequencer.protocol.chain.batch import Batch
 from sequencer.protocol.chain.block import BlockHeader, FinalizedBlock, Proposal
-from sequencer.protocol.chain.commitment import CommitmentVote
+from sequencer.protocol.chain.commitment import CommitmentCertificate, CommitmentVote
 from sequencer.protocol.chain.evidence import SignedDigest, compute_evidence_id
 from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.chain.link_report import LinkReport
 from sequencer.protocol.chain.vote import Certificate, Vote, VoteKind
 from sequencer.protocol.codec import decode
 from sequencer.protocol.crypto.signatures import Ed25519Signer, verify_ed25519
@@ -193,6 +194,7 @@ class _Report:
             "fetches": _describe_fetch,
             "sync": self._describe_sync,
             "evidence": _describe_evidence,
+            "links": _describe_links,
         }
         self.sent += filter(None, (areas[area](to, message) for area in self._observed if area != "bounds"))
 
@@ -307,6 +309,24 @@ def _describe_fetch(to: int | str, message: messages.PeerMessage) -> Json:
     return {"type": "fetch", "to": to, "lane": message.lane, "low": message.low, "high": message.high}
 
 
+def _describe_links(to: int | str, message: messages.PeerMessage) -> Json:
+    match message:
+        case LinkReport():
+            return {
+                "type": "link_report",
+                "to": to,
+                "author": message.author,
+                "unreachable": sorted(message.unreachable),
+                "needs_reports": message.needs_reports,
+                "signature": None if message.signature is None else to_hex(message.signature),
+            }
+        case messages.ForwardedProposal(header=header):
+            return {"type": "forwarded_proposal", "to": to, "view": header.view, "digest": to_hex(header.digest)}
+        case CommitmentCertificate():
+            return {"type": "commitment_certificate", "to": to, "height": message.height}
+    return None
+
+
 def _describe_evidence(to: int | str, message: messages.PeerMessage) -> Json:
     match message:
         case messages.EvidenceMessage(evidence) if to == "all":
@@ -359,5 +379,5 @@ def run_steps(given: Json) -> Json:
 
 HANDLERS = {
     f"{area}_steps": run_steps
-    for area in ("bound", "certificate", "detection", "epoch", "fetch", "lane", "proposal", "timer", "vote")
+    for area in ("bound", "certificate", "detection", "epoch", "fetch", "lane", "link", "proposal", "timer", "vote")
 }
