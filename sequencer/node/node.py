@@ -263,6 +263,7 @@ async def _run_services(
         directory=directory,
         membership=replica.membership,
         is_item_wanted=replica.wants_gossiped_item,
+        is_item_overdue=replica.is_overdue,
         is_worth_gossiping=replica.is_worth_gossiping,
         followers=followers,
         log=log,

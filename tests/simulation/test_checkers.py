@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import replace
 
+import pytest
+
 from sequencer.protocol.chain.batch import encode_payload
 from sequencer.protocol.chain.block import BlockHeader, FinalizedBlock
 from sequencer.protocol.chain.commitment import CommitmentCertificate
@@ -26,6 +28,7 @@ from sequencer.protocol.signing import encode_signers
 from sequencer.testing.simulation.checkers.agreement import CertificateChecker, PrefixChecker
 from sequencer.testing.simulation.checkers.commitments import CommitmentChecker
 from sequencer.testing.simulation.checkers.history import RunHistory
+from sequencer.testing.simulation.checkers.liveness import MAX_WAIT_US, Obligation, run_until_nothing_is_owed
 from sequencer.testing.simulation.checkers.progress import (
     MAX_FORGED,
     BanChecker,
@@ -327,46 +330,30 @@ def make_single_batch_harness() -> tuple[CheckerHarness, BlockHeader, Have]:
     return harness, header, Have((HaveEntry(0, 1, batch.digest),), NO_DELIVERED)
 
 
-def test_I12_validator_without_new_blocks_after_healing_is_reported() -> None:
+def test_I12_new_blocks_and_then_their_certificate_are_owed_by_each_node() -> None:
     harness = CheckerHarness()
-    progress = ProgressChecker(harness.history)
-    progress.record_heal()
+    progress = ProgressChecker(harness.history, lambda: harness.nodes[:2])
     header = harness.genesis.header
     for view in range(1, 4):
+        assert next(progress.list_obligations()).node == 0
         header = harness.make_child(header, view)
-        for node in harness.nodes[:3]:
-            harness.store(node.index, FinalizedBlock(header, None, ()))
-    progress.check_after_heal(harness.nodes[:3])
-    assert harness.rules == []
-    progress.check_after_heal(harness.nodes)
-    assert harness.rules == ["I12"]
+        store_block(harness, range(1), header)
+    owed = [(obligation.rule, obligation.node) for obligation in progress.list_obligations()]
+    assert owed == [("I12", 1), ("E2", 0), ("E2", 1)]
 
 
-def test_I12_stall_of_the_whole_network_is_reported() -> None:
+@pytest.mark.parametrize(("met_us", "rules"), [(0, []), (MAX_WAIT_US, []), (MAX_WAIT_US + SECOND, ["I12"])])
+def test_obligation_is_a_violation_only_if_it_outlasts_the_limit(met_us: int, rules: list[str]) -> None:
     harness = CheckerHarness()
-    progress = ProgressChecker(harness.history)
-    header = harness.genesis.header
-    for view in range(1, 4):
-        header = harness.make_child(header, view)
-        store_block(harness, range(4), header)
-    progress.check_end(harness.nodes)
-    assert harness.rules == []
-    harness.scheduler.run_until(20 * SECOND, 1)
-    progress.check_end(harness.nodes)
-    assert harness.rules == ["I12"]
+    scheduler = harness.scheduler
 
+    def list_obligations() -> list[Obligation]:
+        return [Obligation("I12", "nothing is final")] if scheduler.now_us < met_us else []
 
-def test_E2_uncertified_signed_height_is_reported_once_it_is_overdue() -> None:
-    harness = CheckerHarness()
-    commitments = CommitmentChecker(harness.history)
-    interval_ms = harness.genesis.parameters.commitment_interval_ms
-    store_block(harness, range(2), harness.make_child(harness.genesis.header, 1, time_ms=interval_ms))
-    commitments.check_end(harness.nodes)
-    assert harness.rules == []
-    harness.scheduler.run_until(20 * SECOND, 1)
-    harness.store(0, CommitmentCertificate(0, 1, A, encode_signers((0, 1, 2)), (bytes(64),) * 3))
-    commitments.check_end(harness.nodes[:2])
-    assert [(violation.rule, violation.node) for violation in harness.history.violations] == [("E2", 1)]
+    run_until_nothing_is_owed(
+        harness.history, lambda duration_us: scheduler.run_until(scheduler.now_us + duration_us), [list_obligations]
+    )
+    assert (harness.rules, scheduler.now_us) == (rules, min(met_us, MAX_WAIT_US))
 
 
 def test_E2_commitment_certificate_with_invalid_signatures_is_reported() -> None:
@@ -405,11 +392,10 @@ def test_I13_batch_is_reported_only_while_it_is_undelivered() -> None:
     harness.log_vote(0, RecordKind.OWN_BATCH, 1, batch.digest)
     harness.store_batch(0, batch)
     header = harness.make_child(harness.genesis.header, 1)
-    for tips, expected in (({}, ["I13"]), ({0: Tip(1, batch.digest)}, ["I13"])):
+    for tips, expected in (({}, ["I13"]), ({0: Tip(1, batch.digest)}, [])):
         header = harness.make_child(header, header.view + 1, tips)
         harness.store(1, FinalizedBlock(header, None, ()))
-        inclusion.check_end(harness.nodes)
-        assert harness.rules == expected
+        assert [obligation.rule for obligation in inclusion.list_obligations(harness.nodes)] == expected
 
 
 def test_O5_accepted_item_that_is_not_in_an_own_durable_batch_is_reported() -> None:

@@ -19,7 +19,7 @@ from dataclasses import dataclass, replace
 from itertools import islice, pairwise
 from typing import Annotated, TypeAlias, TypeVar
 
-from msgspec import Meta, Raw, msgpack
+from msgspec import Meta, MsgspecError, Raw, msgpack
 
 from sequencer.execution.atomicity.audit import AuditRecord
 from sequencer.execution.atomicity.decisions import MAX_DEPENDENCY_HEIGHTS, DecidedHeight, is_complete_window
@@ -54,6 +54,8 @@ from sequencer.protocol.state.state_tree import StateTree, build_tree
 from sequencer.protocol.state.storage import MAX_INLINE_STATE_BYTES, SplitSnapshot, StateList, StateRoot, StateStorage
 from sequencer.protocol.state.tree_proof import TreeProof, prove
 
+NO_EXTERNAL_STATES = encode(())
+"""The last byte of a canonical snapshot. An executor's own has the state of its rollup in this place."""
 SNAPSHOT_FORMAT = "ssq-snapshot-4"
 MAX_NAMESPACES = MAX_DIRECTORY_ENTRIES + 1
 """256 rollups and the system."""
@@ -278,6 +280,20 @@ def extract_external_state(snapshot: bytes, rollup: RollupId, storage: StateStor
     path = "snapshot.external_states"
     wires = decode(bytes(msgpack.decode(snapshot, type=list[Raw])[-1]), _WireExternals, path)
     return next((_load_external(each, path, storage) for each in wires if each.rollup == rollup), None)
+
+
+def remove_external_states(snapshot: bytes) -> bytes:
+    """Return the canonical snapshot that an executor's own contains (R2).
+
+    The result is a prefix of `snapshot` followed by `NO_EXTERNAL_STATES`. Bytes that are no snapshot stay as they are.
+    """
+    try:
+        fields = msgpack.decode(snapshot, type=list[Raw])
+    except (MsgspecError, RecursionError):
+        return snapshot
+    if not fields or len(fields[-1]) == len(NO_EXTERNAL_STATES):
+        return snapshot
+    return snapshot[: -len(fields[-1])] + NO_EXTERNAL_STATES
 
 
 def _is_commitment_of(commitment: Commitment, header: BlockHeader, genesis: Genesis) -> bool:

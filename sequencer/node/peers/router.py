@@ -99,6 +99,7 @@ class MessageRouter:
         directory: PeerDirectory,
         membership: Membership,
         is_item_wanted: Callable[[bytes], bool],
+        is_item_overdue: Callable[[bytes], bool],
         is_worth_gossiping: Callable[[Collection[CheckedItem]], bool],
         followers: FollowerServer,
         log: FilteringBoundLogger,
@@ -109,6 +110,7 @@ class MessageRouter:
         self._directory = directory
         self._get_genesis = get_genesis
         self._is_item_wanted = is_item_wanted
+        self._is_item_overdue = is_item_overdue
         self._is_worth_gossiping = is_worth_gossiping
         self._verdicts = VerdictValidator(get_genesis)
         self._followers = followers
@@ -281,15 +283,27 @@ class MessageRouter:
         return ValidationResult.ACCEPT if is_useful else ValidationResult.IGNORE
 
     async def _receive_items(self, data: bytes) -> bool:
-        """Queue a message's items, and return whether most are new and would cost their senders a fee."""
+        """Queue a message's items, and return whether the message deserves forwarding.
+
+        It does if most of its new items would cost their senders a fee, or if it only repeats overdue ones.
+        """
         if not self.has_capacity("items"):
             self.counters["gossip_messages_dropped"] += 1
             return False
-        checked = await check_gossiped_items(data, self._get_genesis().item_rules, self._is_item_wanted)
+        overdue: dict[bytes, None] = {}
+
+        def is_wanted(item: bytes) -> bool:
+            if self._is_item_overdue(item):
+                overdue[item] = None
+            return self._is_item_wanted(item)
+
+        checked = await check_gossiped_items(data, self._get_genesis().item_rules, is_wanted)
+        if overdue:
+            self._event_queue.put_nowait(ItemsGossiped(tuple(overdue)))
         if checked:
             self.counters["gossip_items_received"] += len(checked)
             self._event_queue.put_nowait(ItemsGossiped(tuple(checked), checked))
-        return bool(checked) and self._is_worth_gossiping(checked.values())
+        return self._is_worth_gossiping(checked.values()) if checked else bool(overdue)
 
     async def _receive_votes(self, data: bytes) -> bool:
         """Queue a message's executor votes, and return whether one is new."""

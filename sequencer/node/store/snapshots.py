@@ -4,8 +4,8 @@ A snapshot file contains a checksummed metadata frame followed by the state, and
 fetch a *manifest*, which lists the digests of the state's chunks and proves the commitment (the Merkle roots) at its
 height. A snapshot is *certified* once a quorum has signed a commitment at or above that height.
 
-Manifests and chunks reflect the file's current bytes. The downloading peer verifies the state against the commitment,
-and so detects a server with a corrupt file.
+Manifests and chunks reflect the file's current bytes, less an executor's own state. The downloading peer verifies the
+state against the commitment, and so detects a server with a corrupt file.
 """
 
 from __future__ import annotations
@@ -20,7 +20,12 @@ from typing import Annotated, NamedTuple
 
 from msgspec import Meta
 
-from sequencer.execution.engine.snapshot import MAX_BASELINE_STATES, MAX_NAMESPACES
+from sequencer.execution.engine.snapshot import (
+    MAX_BASELINE_STATES,
+    MAX_NAMESPACES,
+    NO_EXTERNAL_STATES,
+    remove_external_states,
+)
 from sequencer.node.store.block_reader import BlockReader
 from sequencer.node.store.disk import Disk, remove_file, try_read, wrap_os_errors
 from sequencer.node.store.encoding import (
@@ -169,6 +174,17 @@ class SnapshotStore:
 
     def read_chunk(self, height: Height, index: int) -> bytes:
         """Return a chunk without verifying it, or empty bytes if it is missing or unreadable."""
+        served = self.get_metadata(height)
+        if served is None or index >= len(served.chunks):
+            return b""
+        chunk = self._read_stored_chunk(height, index)
+        stored = self._metadata.get(height)
+        if chunk and stored is not None and served.size < stored.size and index == len(served.chunks) - 1:
+            end = served.size - len(NO_EXTERNAL_STATES) - index * SNAPSHOT_CHUNK_BYTES
+            return chunk[:end] + NO_EXTERNAL_STATES
+        return chunk
+
+    def _read_stored_chunk(self, height: Height, index: int) -> bytes:
         metadata, path = self._metadata.get(height), self._get_path(height)
         if metadata is None or index >= len(metadata.chunks):
             return b""
@@ -236,7 +252,7 @@ def _hash_file(path: Path) -> SnapshotMetadata | None:
         metadata, length = decode_metadata(data)
     except DecodeError:
         return None
-    state = data[length:]
+    state = remove_external_states(data[length:])
     return replace(metadata, size=len(state), chunks=compute_chunk_digests(state))
 
 

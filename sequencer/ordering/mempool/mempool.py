@@ -108,6 +108,8 @@ class Mempool:
         """The height and local finalization time of each unexecuted block."""
         self._blocks_left_out = 0
         self._left_out_since_ms = 0
+        self._resubmitted: set[Digest] = set()
+        """The transactions of this node's clients that count towards the gossip window, because gossip came first."""
         self._executed_ms = 0
         """When the latest block was executed."""
         self._lane_retry_ms = 0
@@ -189,6 +191,20 @@ class Mempool:
                 paying += 1
         return paying > 0 and 2 * paying >= len(message)
 
+    def is_overdue(self, item: bytes) -> bool:
+        """Return whether blocks have omitted a known transaction for so long that its retransmission should travel on.
+
+        The first message may have been lost beyond this node, which may be the sender's only path. The time grows
+        with each retransmission, so that a transaction can carry only a few messages through the network (O7).
+        """
+        signed = self.by_bytes.get(item)
+        if signed is None:
+            return False
+        entry = self._entries[signed.id]
+        last_ms = max(entry.admitted_ms, entry.forwarded_ms)
+        wait_ms = max(self._parameters.gossip_delay_ms, (last_ms - entry.admitted_ms) // 2)
+        return not entry.is_gapped and self._executed_ms >= last_ms + wait_ms
+
     def _get_first_gapped(self, key: QueueKey) -> int:
         queue = self._nonce_keys.get(key)
         return self._accounts.get_sequence(*key) if queue is None else queue.first_gapped
@@ -242,8 +258,12 @@ class Mempool:
         """Admit gossiped transactions, whose checks took `waited_ms`, and silently drop the invalid ones."""
         for result in checked:
             self.counters.gossip_received += 1
-            if isinstance(result, ClientItem) and result.id not in self._entries:
+            if not isinstance(result, ClientItem):
+                continue
+            if result.id not in self._entries:
                 self._admit(result, now, waited_ms, is_gossiped=True)
+            elif self.is_overdue(result.item_bytes):
+                self._entries[result.id].forwarded_ms = now.mono_ms
 
     def on_batched(self, item_ids: Sequence[Digest]) -> None:
         """Report items as accepted now that their batch is durable and pushed."""
@@ -368,7 +388,8 @@ class Mempool:
 
     def _gossip_if_left_out(self, is_included: bool, now: Instant) -> None:
         """Gossip the backlog if the chain keeps advancing without it. Copies would not help a stalled chain (O7)."""
-        if is_included or not self.client_window.backlog or self._add_to_lane is None:
+        has_client_items = self.client_window.backlog or self._resubmitted
+        if is_included or not has_client_items or self._add_to_lane is None:
             self._blocks_left_out = 0
             return
         if not self._blocks_left_out:
@@ -518,6 +539,11 @@ class Mempool:
             entry.is_gossiped = False
             entry.gossip_ms = min(entry.gossip_ms, now.mono_ms + self._parameters.gossip_delay_ms)
             self._add_timer(self._by_time, entry.gossip_ms, entry)
+        elif self._is_gossip_enabled and entry.is_gossiped:
+            # This validator now owes the client its ordering, even if no block ever includes its lane (O7).
+            entry.is_gossiped = False
+            entry.gossip_ms = now.mono_ms + self._parameters.gossip_delay_ms
+            self._resubmitted.add(entry.id)
 
     def _check(self, entry: MempoolEntry, queues: Mapping[QueueKey, SequenceQueue]) -> Rejection | None:
         """Return why the bundle cannot be queued or would be inadmissible after its predecessors, or None (A3)."""
@@ -683,6 +709,7 @@ class Mempool:
 
     def _remove(self, entry: MempoolEntry) -> None:
         del self.by_bytes[entry.signed.item_bytes]
+        self._resubmitted.discard(entry.id)
         self.evm_index.remove(entry.signed)
         for nonce, newest in self._queues.remove(entry):
             self._reservations.update(nonce, None if newest is None else newest.signed)

@@ -59,6 +59,8 @@ class MempoolEntry:
     """Set for encrypted bundles, which enter the backlog only while blocks can decrypt them."""
     rank_delay_ms: int = 0
     """How long this validator leaves a gossiped transaction to those of a lower rank (O7)."""
+    forwarded_ms: int = 0
+    """When this node last passed on another node's retransmission of it, or 0 (O7)."""
     stage: EntryStage = EntryStage.HELD
     is_submitted: bool = False
     """Whether a client of this node has submitted it after it had arrived by gossip."""

@@ -44,6 +44,7 @@ DISRUPTIONS = (
     "partition_one",
     "partition_halves",
     "partition_one_way",
+    "partition_around_hub",
     "disk_errors",
     *BEHAVIOURS,
 )
@@ -121,6 +122,8 @@ class Network:
             return self.validators >= MIN_TOLERANT_VALIDATORS
         if kind in EXECUTOR_FAULTS:
             return bool(self.list_executors(EXECUTOR_FAULTS[kind][1]))
+        if kind == "partition_around_hub":
+            return self.validators > 2
         return self.validators > 1 or not kind.startswith("partition")
 
 
@@ -180,6 +183,7 @@ def _draw_fault(generator: random.Random, kind: str, network: Network, staked: l
         "partition_one": [Step("partition", (order[:1], order[1:]))],
         "partition_halves": [Step("partition", (order[:half], order[half:]))],
         "partition_one_way": [Step("partition", (order[:1], order[1:]), is_one_way=True)],
+        "partition_around_hub": [Step("partition", tuple((node,) for node in order[1:]))],
         "disk_errors": [Step("disk_errors", (victim,))],
         "delay": [Step("delay", (victim, generator.choice((50, 200, 800))))],
         "loss": [Step("loss", (victim, generator.choice((0.05, 0.2, 0.5))))],

@@ -71,6 +71,7 @@ class Client(Observer):
         self._accepted: dict[Digest, int] = {}
         """The reliable node that has accepted each transaction that has not been ordered yet."""
         self._ordered: set[Digest] = set()
+        self._admitted: set[Digest] = set()
         self._failed: set[Digest] = set()
         """The bundles that have aborted or were refused for their price."""
 
@@ -135,6 +136,8 @@ class Client(Observer):
         for result in block.results:
             self._ordered.add(result.item_id)
             self._accepted.pop(result.item_id, None)
+            if result.status is not Status.INADMISSIBLE:
+                self._admitted.add(result.item_id)
         self._failed.update(decision.item_id for decision in block.decisions if decision.status is Status.ABORT)
 
     def _is_accepted(self, item_id: Digest) -> bool:
@@ -163,7 +166,7 @@ class Client(Observer):
             attempts.has_committed = True
             return
         sequence = self.get_next_sequence(bundle)
-        is_displaced = bundle.sequence < sequence and bundle.id not in self._ordered
+        is_displaced = bundle.sequence < sequence and bundle.id not in self._admitted
         if not attempts.signed or is_displaced or bundle.id in self._failed:
             max_price = min(BID_FACTOR * bundle.max_price, ANY_PRICE) if attempts.signed else bundle.max_price
             bundle = structs.replace(bundle, sequence=sequence, max_price=max_price)

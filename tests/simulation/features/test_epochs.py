@@ -35,21 +35,21 @@ def test_I20_I21_I24_every_kind_of_committee_change_occurs_without_a_violation()
 
 def test_I22_accepted_transaction_is_not_resent_and_its_loss_is_reported() -> None:
     simulation = Simulation(0, SimulationOptions(epochs="always", faults=()))
-    simulation.clients.start(simulation.nodes, {0})  # No node is running, so every submission is lost.
+    simulation.users.start(simulation.client)  # No node is running, so every submission is lost.
     simulation.advance(10 * SECOND)
-    accepted = tuple(SubmissionResult(SubmissionStatus.ACCEPTED, each) for each in simulation.clients.bundles)
-    simulation.clients.on_response(simulation.nodes[0], RespondToSubmission(1, accepted))
-    simulation.clients.check_end()
-    assert list_rules(simulation) == ["I22"]
+    assert {obligation.rule for obligation in simulation.client.list_obligations()} == {"I13"}
+    reliable = next(node for node in simulation.nodes if simulation.client.is_reliable(node.index))
+    accepted = tuple(SubmissionResult(SubmissionStatus.ACCEPTED, item_id) for item_id in simulation.users.bundles)
+    simulation.client.on_response(reliable, RespondToSubmission(1, accepted))
+    assert {obligation.rule for obligation in simulation.client.list_obligations()} == {"I22"}
 
 
-def test_I23_epoch_that_does_not_end_is_reported() -> None:
+def test_I23_next_epoch_is_owed_until_every_node_has_entered_it() -> None:
     simulation = Simulation(0, SimulationOptions(epochs="always", faults=()))
-    simulation.epochs.check_end(simulation.nodes)
-    assert list_rules(simulation) == []
-    simulation.advance(20 * SECOND)
-    simulation.epochs.check_end(simulation.nodes)
-    assert list_rules(simulation) == ["I23"]
+    simulation.start()
+    assert len(list(simulation.epochs.list_obligations(simulation.nodes, 1))) == len(simulation.nodes)
+    simulation.advance(12 * SECOND)
+    assert list(simulation.epochs.list_obligations(simulation.nodes, 1)) == []
 
 
 @pytest.mark.parametrize(
@@ -62,8 +62,8 @@ def test_I24_only_the_slashing_of_exactly_the_equivocators_passes(
     account, stakes = simulation.genesis.committee.validators[1].account, simulation.reference.staking.stakes
     if is_equivocator:
         simulation.history.faulty.add(1)
-        simulation.evidence.equivocators[account] = 0
+        simulation.evidence.equivocators[account] = {0}
     stakes[account] = replace(stakes[account], is_slashed=is_slashed)
-    simulation.advance(20 * SECOND)
     simulation.staking.check_end()
-    assert list_rules(simulation) == rules
+    owed = [obligation.rule for obligation in simulation.staking.list_obligations([0])]
+    assert list_rules(simulation) + owed == rules

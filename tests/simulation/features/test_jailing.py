@@ -57,7 +57,7 @@ def test_K5_two_of_seven_die_and_are_jailed_after_which_the_chain_survives_a_thi
 @pytest.mark.parametrize("behaviour", ["false_have", "withholding_lane", "late_proposer", "field_mutator"])
 def test_K5_one_byzantine_validator_makes_no_correct_one_look_offline(behaviour: str) -> None:
     simulation = start(5, 8, behaviour)
-    simulation.clients.start(simulation.nodes, {node.index for node in simulation.correct})
+    simulation.users.start(simulation.client)
     advance_until(simulation, lambda: max(simulation.history.epochs) >= 2)
     accounts = [simulation.genesis.committee.validators[node.index].account for node in simulation.correct]
     assert not any(simulation.reference.staking.services[account].is_offline for account in accounts)

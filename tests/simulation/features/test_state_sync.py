@@ -42,7 +42,7 @@ class StateSyncScenario:
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.simulation = Simulation(1, SimulationOptions(faults=(), parameters=PARAMETERS))
         self.simulation.start()
-        self.simulation.clients.start(self.simulation.nodes)
+        self.simulation.users.start(self.simulation.client)
         self.alter: Alter = lambda source, message: message
         self.received: list[tuple[int, PeerMessage]] = []
         self.sent: list[PeerMessage] = []

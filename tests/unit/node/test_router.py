@@ -88,7 +88,8 @@ class RouterHarness:
             lambda: genesis,
             directory=PeerDirectory(homes[0]),
             membership=Membership(NETWORK.genesis.committee, 0 if is_validator else None, VALIDATORS),
-            is_item_wanted=lambda item: item != b"unwanted",
+            is_item_wanted=lambda item: item not in (b"unwanted", b"overdue"),
+            is_item_overdue=lambda item: item == b"overdue",
             is_worth_gossiping=lambda checked: self.is_worth_gossiping,
             followers=self.followers,
             log=wrap_logger(None, [self.log]),
@@ -289,6 +290,17 @@ async def test_gossip_is_accepted_and_delivered_only_if_it_has_a_wanted_valid_bu
     harness.is_worth_gossiping = False
     arrival = GossipArrived("peer", encode((bytes(8), signed.item_bytes)))
     assert await harness.router.on_gossip(arrival) is ValidationResult.IGNORE
+    nursery.cancel_scope.cancel()
+
+
+async def test_O7_retransmission_of_an_overdue_item_is_forwarded_without_being_decoded(
+    nursery: trio.Nursery, genesis: Genesis
+) -> None:
+    harness = RouterHarness(genesis)
+    await harness.start(nursery)
+    arrival = GossipArrived("peer", encode((bytes(8), b"unwanted", b"overdue")))
+    assert await harness.router.on_gossip(arrival) is ValidationResult.ACCEPT
+    assert harness.event_queue.pop() == ItemsGossiped((b"overdue",))
     nursery.cancel_scope.cancel()
 
 

@@ -5,7 +5,6 @@
 
 from __future__ import annotations
 
-from sequencer.protocol.host.peer_messages import ForwardedProposal
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, NamedTuple
@@ -17,7 +16,7 @@ from sequencer.protocol.committee import Committee
 from sequencer.protocol.crypto.signatures import Verifier
 from sequencer.protocol.errors import UnknownEpochError
 from sequencer.protocol.host.effects import Effect, StoreExecution
-from sequencer.protocol.host.peer_messages import BlockHeaders, PeerMessage
+from sequencer.protocol.host.peer_messages import BlockHeaders, ForwardedProposal, PeerMessage
 from sequencer.protocol.host.recovery import VoteRecord
 from sequencer.protocol.primitives import Digest, Epoch, Height, RollupId, StateValue
 from sequencer.testing.simulation.checkers.epoch_history import EpochHistory

@@ -23,6 +23,7 @@ from sequencer.protocol.chain.snapshot import (
     compute_chunk_digests,
     split_snapshot,
 )
+from sequencer.protocol.codec import encode
 from sequencer.protocol.errors import StoreError
 from sequencer.protocol.host.effects import (
     InstallSnapshot,
@@ -109,6 +110,17 @@ def test_R2_newest_certified_snapshot_is_offered(tmp_path: Path) -> None:
     certify(store, 9)
     manifest = load_manifest(store)
     assert manifest is not None and manifest.height == 9  # noqa: PT018
+
+
+@pytest.mark.parametrize("size", [100, *range(SNAPSHOT_CHUNK_BYTES - 8, SNAPSHOT_CHUNK_BYTES - 4)])
+def test_R2_executor_serves_its_snapshot_without_the_state_of_its_rollup(tmp_path: Path, size: int) -> None:
+    store, chain = make_served_store(tmp_path)
+    store.save_snapshot(make_snapshot(chain.blocks[4], encode((bytes(size), (STATE,)))))
+    canonical = encode((bytes(size), ()))
+    manifest = load_manifest(store)
+    assert manifest is not None
+    assert (manifest.size, manifest.chunks) == (len(canonical), compute_chunk_digests(canonical))
+    assert b"".join(load_chunk(store, 5, index) for index in range(4)) == canonical
 
 
 def test_R2_snapshot_is_served_after_a_restart(tmp_path: Path) -> None:

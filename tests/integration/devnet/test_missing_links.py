@@ -1,0 +1,69 @@
+"""Real nodes keep serving their clients while links between them stay broken (F7-F9)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+import pytest
+
+from sequencer.testing.devnet import Devnet
+from sequencer.testing.devnet.api import wait_until
+
+pytestmark = pytest.mark.slow
+
+MAX_SECONDS = 90
+
+
+@pytest.fixture(scope="module")
+def shared_devnet() -> Iterator[Devnet]:
+    with Devnet(validators=4, rollups="alpha", full_nodes=1) as devnet:
+        yield devnet
+
+
+@pytest.fixture
+def devnet(shared_devnet: Devnet) -> Devnet:
+    shared_devnet.heal()
+    return shared_devnet
+
+
+def break_links(devnet: Devnet, node: str, others: Sequence[str]) -> None:
+    """Separate a node from others, and wait until it has noticed."""
+    devnet.partition([node], others)
+
+    def is_disconnected() -> bool:
+        return set(others).isdisjoint(devnet.call(node, "seq_status")["connected"])
+
+    wait_until(is_disconnected, MAX_SECONDS, f"{node} to lose its links")
+
+
+def assert_receipts_from(devnet: Devnet, *nodes: str) -> None:
+    """Send a transfer to each node, and wait for its verified receipt from that node."""
+    for node in nodes:
+        assert (
+            main(["account", "send", "--from", "alice", "--to", "bob", "--amount", "1", "--rpc", devnet.get_url(node)])
+            == 0
+        )
+        assert devnet.read_bans(node) == {}
+
+
+def test_F8_quorum_with_one_validator_down_and_one_broken_link_commits_also_after_a_restart(devnet: Devnet) -> None:
+    devnet.kill("val3")
+    break_links(devnet, "val0", ["val1"])
+    assert_receipts_from(devnet, "val0", "val1", "val2", "full0")
+    devnet.kill("val0")
+    devnet.restart("val0")
+    wait_until(lambda: devnet.is_responding("val0"), MAX_SECONDS, "val0 to start")
+    devnet.wait_for_height(["val0"], devnet.get_height("val2") + 3, MAX_SECONDS)
+    assert_receipts_from(devnet, "val0")
+
+
+def test_F8_validators_that_reach_only_one_other_return_receipts(devnet: Devnet) -> None:
+    break_links(devnet, "val3", ["val0", "val1", "full0"])
+    assert_receipts_from(devnet, "val3")
+    break_links(devnet, "val0", ["val1"])
+    assert_receipts_from(devnet, *devnet.validators)
+
+
+def test_F9_validator_whose_only_peer_is_its_follower_returns_receipts(devnet: Devnet) -> None:
+    break_links(devnet, "val3", ["val0", "val1", "val2"])
+    assert_receipts_from(devnet, "val3", "val3")
