@@ -174,12 +174,12 @@ class SnapshotStore:
 
     def read_chunk(self, height: Height, index: int) -> bytes:
         """Return a chunk without verifying it, or empty bytes if it is missing or unreadable."""
-        served = self.get_metadata(height)
+        chunk = self._read_stored_chunk(height, index)
+        served = self.get_metadata(height) if chunk else None
         if served is None or index >= len(served.chunks):
             return b""
-        chunk = self._read_stored_chunk(height, index)
         stored = self._metadata.get(height)
-        if chunk and stored is not None and served.size < stored.size and index == len(served.chunks) - 1:
+        if stored is not None and served.size < stored.size and index == len(served.chunks) - 1:
             end = served.size - len(NO_EXTERNAL_STATES) - index * SNAPSHOT_CHUNK_BYTES
             return chunk[:end] + NO_EXTERNAL_STATES
         return chunk

@@ -6,12 +6,14 @@ from collections.abc import Iterator, Sequence
 
 import pytest
 
+from sequencer.cli.main import main
 from sequencer.testing.devnet import Devnet
 from sequencer.testing.devnet.api import wait_until
 
 pytestmark = pytest.mark.slow
 
 MAX_SECONDS = 90
+TRANSFER = ("account", "send", "--from", "alice", "--to", "bob", "--amount", "1")
 
 
 @pytest.fixture(scope="module")
@@ -39,10 +41,9 @@ def break_links(devnet: Devnet, node: str, others: Sequence[str]) -> None:
 def assert_receipts_from(devnet: Devnet, *nodes: str) -> None:
     """Send a transfer to each node, and wait for its verified receipt from that node."""
     for node in nodes:
-        assert (
-            main(["account", "send", "--from", "alice", "--to", "bob", "--amount", "1", "--rpc", devnet.get_url(node)])
-            == 0
-        )
+        # The node supplies the sequence number, so it must have seen the previous transfer.
+        devnet.wait_for_height([node], devnet.get_height("val2"), MAX_SECONDS)
+        assert main([*TRANSFER, "--rpc", devnet.get_url(node)]) == 0
         assert devnet.read_bans(node) == {}
 
 

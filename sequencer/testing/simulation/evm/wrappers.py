@@ -24,9 +24,9 @@ from sequencer.protocol.items.wrapper import compute_extra, make_legs, make_plai
 from sequencer.protocol.primitives import Address, Digest, RollupId
 from sequencer.protocol.results.executed import Decision, ExecutedBlock
 from sequencer.testing.simulation.checkers.history import RunHistory
-from sequencer.testing.simulation.client import RETRY_US, START_US, Client
+from sequencer.testing.simulation.client import RETRY_US, START_US, STOP_US, Client
 from sequencer.testing.simulation.evm.allocation import GETH_ROLLUP, WRAPPING_KEYS
-from sequencer.testing.simulation.evm.clients import GENEROUS_FEE, STOP_US
+from sequencer.testing.simulation.evm.clients import GENEROUS_FEE
 from sequencer.testing.simulation.executors.behaviours import Executor
 from sequencer.testing.simulation.executors.geth import SimulatedGeth
 from sequencer.testing.simulation.executors.workload import make_marked_leg

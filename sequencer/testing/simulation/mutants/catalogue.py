@@ -241,6 +241,7 @@ _LIVENESS = (
     ),
     Mutant("votes_not_resent", "F5", (ALWAYS, Edit("$_", "()")), scenario=scenarios.restart_with_finalize),
     Mutant("nullification_not_broadcast", "F6", NEVER),
+    Mutant("links_unreported", "F7", DROP, killed_by=("I12",)),
     Mutant(
         "runaway_backoff",
         "T6",
