@@ -64,8 +64,8 @@ def test_catalogue_covers_many_rules_and_relies_mostly_on_safety_checkers() -> N
     mutants = MUTANTS.values()
     assert len(mutants) >= 100
     assert len({mutant.rule for mutant in mutants}) >= 25
-    assert sum(mutant.scenario_only for mutant in mutants) <= 11
-    assert sum(set(mutant.expected_rules) <= LIVENESS_RULES for mutant in mutants) <= 7
+    assert sum(mutant.scenario_only for mutant in mutants) <= 12
+    assert sum(set(mutant.expected_rules) <= LIVENESS_RULES for mutant in mutants) <= 8
     assert median(mutant.seed for mutant in mutants) <= 50
     # A mutant that merely crashes the replica says nothing about the checkers.
     assert not any({"RAISED", "STOPPED"} & set(mutant.expected_rules) for mutant in mutants)

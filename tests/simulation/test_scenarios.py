@@ -38,6 +38,7 @@ pytestmark = pytest.mark.slow
         pytest.param(scenarios.restart_with_own_batch, id="L1-restart_with_own_batch"),
         pytest.param(scenarios.restart_after_unordered_batch, id="E5-restart_after_unordered_batch"),
         pytest.param(scenarios.lost_shares, id="H7-lost_shares"),
+        pytest.param(scenarios.silent_leader, id="T6-silent_leader"),
     ],
 )
 def test_scenario_completes_without_violations(scenario: DirectedScenario) -> None:

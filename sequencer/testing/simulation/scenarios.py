@@ -571,6 +571,15 @@ def restart_after_unordered_batch(harness: ScenarioHarness) -> bool:
     return is_accepted and has_moved and is_ordered
 
 
+def silent_leader(harness: ScenarioHarness) -> bool:
+    """On a fast network, a leader that never proposes must cost no more in the tenth round than in the first (T6)."""
+    harness.reset(replace(SIMULATION_PARAMETERS, max_view_timeout_ms=60_000))
+    harness.intercept(lambda source, _, message: LOST if source == 3 and isinstance(message, Proposal) else MILLISECOND)
+    harness.advance(60)
+    goal = harness.get_height(0) + 6  # Two rounds take 12 s at the base timeout.
+    return harness.advance_until(lambda: harness.get_height(0) >= goal, 15)
+
+
 def lost_shares(harness: ScenarioHarness) -> bool:
     """A block must be decrypted although every validator's shares were lost with its connections (H7, F5)."""
     harness.reset(SIMULATION_PARAMETERS, has_encrypted=True)

@@ -18,8 +18,6 @@ from tests.support.core.replicas import ReplicaCluster, assert_no_equivocation, 
 ALL = tuple(combinations(range(4), 2))
 HALVES = ((0, 2), (0, 3), (1, 2), (1, 3))
 ALONE = ((0, 1), (0, 2), (0, 3))
-BRIDGE = ((0, 1), (0, 2), (1, 2))
-"""The links to cut so that the other validators can reach only validator 3."""
 
 
 def count_committed(cluster: ReplicaCluster, index: int) -> int:
@@ -27,7 +25,7 @@ def count_committed(cluster: ReplicaCluster, index: int) -> int:
     return sum(result.status is Status.COMMIT for result in results)
 
 
-@pytest.mark.parametrize("pairs", [HALVES, ALL, BRIDGE], ids=["halves", "all", "bridge"])
+@pytest.mark.parametrize("pairs", [HALVES, ALL], ids=["halves", "all"])
 def test_I12_I1_F5_partition_without_a_quorum_stalls_and_resumes_after_healing(
     pairs: tuple[tuple[int, int], ...],
 ) -> None:

@@ -15,12 +15,10 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-import msgspec
-
 from sequencer.testing.simulation import scenarios
 from sequencer.testing.simulation.mutants.edits import ALWAYS, DROP, NEVER, Edit
 from sequencer.testing.simulation.mutants.runner import HALT, Mutant
-from sequencer.testing.simulation.options import SIMULATION_PARAMETERS, SimulationOptions
+from sequencer.testing.simulation.options import SimulationOptions
 
 _MUTATED_EPOCHS = SimulationOptions(byzantine=1, behaviours=("field_mutator",), epochs="always")
 
@@ -241,16 +239,14 @@ _LIVENESS = (
     ),
     Mutant("votes_not_resent", "F5", (ALWAYS, Edit("$_", "()")), scenario=scenarios.restart_with_finalize),
     Mutant("nullification_not_broadcast", "F6", NEVER),
-    Mutant("links_unreported", "F7", DROP, killed_by=("I12",)),
+    Mutant("links_unreported", "F7", DROP, killed_by=("I12",), seed=12),
     Mutant(
         "runaway_backoff",
         "T6",
         (Edit("$A // $_", "$A"), NEVER, ALWAYS),
-        seed=30,
-        killed_by=("I12",),
-        options=msgspec.structs.replace(
-            _byzantine("silent_leader"), parameters=replace(SIMULATION_PARAMETERS, max_view_timeout_ms=60_000)
-        ),
+        killed_by=(HALT,),
+        scenario=scenarios.silent_leader,
+        scenario_only=True,
     ),
     Mutant("timeout_constant", "T1", Edit("$_ + $_", "0")),
     Mutant("no_nullify", "T2", Edit("$_ if $_ else $_", "10**9"), killed_by=("I12",), seed=1),
