@@ -169,4 +169,4 @@ class EpochChecker(Observer):
         """Yield the nodes that have not entered the epoch `goal` (I23)."""
         for node in nodes:
             if node.store.durable.epoch < goal:
-                yield Obligation("I23", f"is still in epoch {node.store.durable.epoch}", goal, node.index, "epoch")
+                yield Obligation("I23", f"is still in epoch {epoch}", goal, node.index, "epoch")

@@ -71,11 +71,11 @@ class DurableIndex:
     marked_view: View = 0
     """The finalized view at which the vote log's newest file starts."""
     votes: set[VoteRecord] = field(default_factory=set)
-    """The epoch's votes. They bind the validator even after the log has been rotated."""
+    """All votes. A message may leave after the log that had its vote has been rotated, or replaced in a new epoch."""
     headers: dict[Digest, BlockHeader] = field(default_factory=dict)
-    """The headers logged with those votes, in the order of writing."""
+    """The headers in the epoch's log, in the order of writing."""
     certificates: dict[tuple[VoteKind, View], Certificate] = field(default_factory=dict)
-    """The certificates logged with those votes, in the order of writing."""
+    """The certificates in the epoch's log, in the order of writing."""
     batches: dict[Digest, Batch] = field(default_factory=dict)
     blocks: dict[Height, FinalizedBlock] = field(default_factory=dict)
     certificate: CommitmentCertificate | None = None
@@ -155,7 +155,6 @@ class DurableIndex:
                 self.epoch_changes.append(record)
             case PersistEpoch(epoch) if epoch > self.epoch:
                 self.epoch = epoch
-                self.votes = {vote for vote in self.votes if vote.kind is RecordKind.ROLLBACK}
                 self.headers = {}
                 self.certificates = {}
 

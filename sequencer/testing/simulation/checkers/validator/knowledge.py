@@ -220,7 +220,7 @@ class ModelTracker(Observer):
         # The replica may resume from a stored finalization that is older than its snapshot.
         model.certain_finalized_view = max(final, default=model.installed_view)
         model.finalized_view = max(model.certain_finalized_view, model.installed_view)
-        records = [r for r in durable.votes if r.epoch == epoch and is_view_record(r)]
+        records = [r for r in durable.votes if r.epoch == epoch == durable.epoch and is_view_record(r)]
         model.signed = {(record.kind, record.number) for record in records}
         model.logged = frozenset(model.signed)
         highest = max((record.number for record in records), default=0)
