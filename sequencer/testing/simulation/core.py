@@ -88,7 +88,7 @@ class Core:
         nodes = [*validators, *self._executors]
         links = {node.index: {other.index for other in nodes if _is_linked(node, other, broken)} for node in nodes}
         signers = {node.index for node in validators if node.replica is None or node.replica.observer_reason is None}
-        first_epoch = min((node.store.durable.epoch for node in validators), default=0)
+        first_epoch = min((node.epoch for node in validators), default=0)
         epochs = [epoch for epoch in self._history.epochs.values() if epoch.number >= first_epoch]
         return all(self._has_core(epoch, signers, links) for epoch in epochs) and _is_one_component(links)
 

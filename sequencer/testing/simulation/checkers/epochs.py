@@ -168,5 +168,5 @@ class EpochChecker(Observer):
     def list_obligations(self, nodes: Sequence[SimulatedNode], goal: Epoch) -> Iterator[Obligation]:
         """Yield the nodes that have not entered the epoch `goal` (I23)."""
         for node in nodes:
-            if node.store.durable.epoch < goal:
-                yield Obligation("I23", f"is still in epoch {epoch}", goal, node.index, "epoch")
+            if node.epoch < goal:
+                yield Obligation("I23", f"is still in epoch {node.epoch}", goal, node.index, "epoch")

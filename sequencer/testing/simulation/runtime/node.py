@@ -60,7 +60,7 @@ from sequencer.protocol.host.peer_messages import PeerMessage
 from sequencer.protocol.host.recovery import VoteRecord
 from sequencer.protocol.host.stored_data import StoreRequest, load_requested
 from sequencer.protocol.items.item import CheckedItem
-from sequencer.protocol.primitives import Instant, PublicKey
+from sequencer.protocol.primitives import Epoch, Instant, PublicKey
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.protocol.state.storage import MAX_INLINE_STATE_BYTES
 from sequencer.replica.config import ReplicaConfig
@@ -247,6 +247,13 @@ class SimulatedNode:
             BanPeer: self._on_ban_peer,
             RaiseAlarm: self._on_raise_alarm,
         }
+
+    @property
+    def epoch(self) -> Epoch:
+        """The replica's epoch, or that of the newest stored block while the node is down."""
+        if self.replica is not None:
+            return self.replica.committee.epoch
+        return (self.store.durable.header or self.config.genesis.header).epoch
 
     # Lifecycle
 
