@@ -56,11 +56,11 @@ _DEFINITIONS = {"T2": "V11.1", "T3": "V11.1", "T5": "V11.1", "T6": "T1.1", "P4":
 """The requirement that a case tests if it cites one of these sections, which define the requirement's terms."""
 
 _REQUIRED_BY = {
-    "banned": "B4.5 C1.2 C2.2 E5.3 E6.1 E6.6 H7.9 H10.5 R2.5 messages#evidencemessage.2",
+    "banned": "B4.5 C1.2 C2.2 E5.3 E6.1 E6.6 F7.5 F8.7 F8.10 H7.9 H10.5 R2.5 messages#evidencemessage.2",
     "block_headers": "E4.6",
-    "certificate": "E4.5 F1.1 F4.1 F6.1",
+    "certificate": "E4.5 F1.1 F4.1 F6.1 F8.2 F8.3",
     "changes": "E6.6 E13.1",
-    "commitment_certificate": "E5.2",
+    "commitment_certificate": "E5.2 F8.2",
     "hello": "E6.2 E6.3 E6.8 F5.1 U1.1",
     "lane": "A13.9 A14.8 A14.9 A14.10 A14.11 A14.12 A14.13 A14.15",
     "pings": "p2p#keepalive-and-closing.1",
@@ -152,6 +152,7 @@ class _Transcript:
             "lanes": ("batch", "batches", "get_batches", "have"),
             "evidence": ("signed_digest",),
             "fetches": ("fetch",),
+            "links": ("commitment_certificate",),
             "sync": ("sync_request",),
         }
         grouped = {name for group in self.observed for name in groups.get(group, ())}
