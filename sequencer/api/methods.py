@@ -26,6 +26,7 @@ from sequencer.api.results.state import (
     GethBlocksResponse,
     ProofResponse,
     RollupStateResponse,
+    RootsResponse,
     StateResponse,
 )
 from sequencer.api.results.status import StatusResponse
@@ -164,6 +165,12 @@ class EntriesParams(StrictStruct, frozen=True):
     prefix: Text | None = None
     height: U64 | None = None
     after: Text | None = None
+
+
+class RootsParams(StrictStruct, frozen=True):
+    """Selects a block, by default the latest."""
+
+    height: BlockHeight | None = None
 
 
 class RollupStateParams(StrictStruct, frozen=True):
@@ -404,5 +411,11 @@ DISCOVER = Method("rpc.discover", NoParams, dict[str, Any], is_open_during_alarm
 """Returns the OpenRPC document of this endpoint."""
 DEV_ACCOUNTS = Method("dev_accounts", NoParams, list[DevAccount], _OPTIONAL, is_open_during_alarm=True)
 """Returns the funded accounts with their private keys. Only devnets have this method."""
-DEV_GET_ENTRIES = Method("dev_getEntries", EntriesParams, EntriesResponse, (*_OPTIONAL, *_STATE_ERRORS))
+DEV_GET_ENTRIES = Method(
+    "dev_getEntries", EntriesParams, EntriesResponse, (*_OPTIONAL, *_STATE_ERRORS), is_open_during_alarm=True
+)
 """Returns a page of a rollup's state in key order. Only devnets have this method."""
+DEV_GET_ROOTS = Method(
+    "dev_getRoots", RootsParams, RootsResponse, (*_OPTIONAL, ErrorCode.NOT_FOUND), is_open_during_alarm=True
+)
+"""Returns the roots that this node has computed for a block. Only devnets have this method."""

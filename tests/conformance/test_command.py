@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import re
 import shlex
 import sys
@@ -213,3 +214,20 @@ def test_guide_lists_every_handler() -> None:
     patterns = re.findall(r"`([\w*]+)`", (ROOT / "docs/guides/conformance.md").read_text())
     handlers = [path.stem for path in ROOT.glob("specs/vectors/*.json")]
     assert [name for name in handlers if not any(fnmatch(name, pattern) for pattern in patterns)] == []
+
+
+@pytest.mark.parametrize("name", ["SIGINT", "SIGTERM"])
+def test_signal_after_a_failed_case_does_not_hide_it(name: str, run: Run, tmp_path: Path) -> None:
+    interrupt = f"os.kill({os.getpid()}, signal.{name})"
+    adapter = make_adapter(f"import os, signal; say(output=0) if r['input'] == 1 else {interrupt}")
+    code, result = run(adapter, "--junit", str(tmp_path / "junit.xml"))
+    assert (code, get_counts(result)) == (1, (0, 1, 0))
+    assert "<failure" in (tmp_path / "junit.xml").read_text()
+
+
+def test_wrong_state_is_reported_with_its_rule_and_key(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr("sequencer.execution.atomicity.meters.Meters.add", lambda *_: None)
+    assert main(["conformance", "--handler", "execution_transfers"]) == 1
+    assert "A54: the state_root of namespace 0 (system) differs at the key meter/" in capsys.readouterr().out

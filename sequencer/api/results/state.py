@@ -30,6 +30,14 @@ class EntriesResponse(Struct, frozen=True):
     next: str | None
 
 
+class RootsResponse(Struct, frozen=True):
+    """A node's own result of a block: the encoded commitment, and the encoded leaves under its exec root."""
+
+    height: U64
+    commitment: Hex
+    entries: tuple[Hex, ...]
+
+
 class RollupStateResponse(Struct, frozen=True):
     """An executor's signed state root at one height, and a part of that state (A49)."""
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import secrets
 import shutil
-import signal
 from pathlib import Path
 from typing import Annotated
 
@@ -44,18 +43,23 @@ def chaos(
 
     from sequencer.testing.chaos.runner import run_chaos
     from sequencer.testing.chaos.schedule import Network
+    from sequencer.testing.interrupts import describe_error, ignore_interrupts, interrupt_on_termination
     from sequencer.testing.reports.page import render_page
 
     seed = secrets.randbelow(10**6) if seed is None else seed
     print_diagnostic(f"Starting a devnet for the faults of seed {seed}.")
-    # SIGTERM unwinds the stack like Ctrl-C, so that the devnet's directory is removed.
-    previous = signal.signal(signal.SIGTERM, signal.default_int_handler)
-    try:
+    with interrupt_on_termination():
         result = run_chaos(seed, minutes, Network(validators, rollups, l1), print_diagnostic)
-    finally:
-        signal.signal(signal.SIGTERM, previous)
-    print_result(result.to_json(), as_json)
-    if report is not None:
-        report.write_text(render_page(result.report), encoding="utf-8")
+    with ignore_interrupts():
+        try:
+            if report is not None:
+                report.write_text(render_page(result.report), encoding="utf-8")
+        except OSError as error:
+            result.error = error
+        if result.error is not None:
+            if not result.violations:
+                raise result.error
+            print_diagnostic(f"The run was then ended by {describe_error(result.error)}.")
+        print_result(result.to_json(), as_json)
     if result.violations:
         raise Exit(ExitCode.CHECK_FAILED)

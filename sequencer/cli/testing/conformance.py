@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import secrets
-import signal
 import sys
-from contextlib import ExitStack, closing, redirect_stdout
+from collections.abc import Iterator
+from contextlib import ExitStack, closing, contextmanager, redirect_stdout
+from functools import partial
 from pathlib import Path
-from types import FrameType
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, BinaryIO
 
 from typer import Exit, Option
 
@@ -16,16 +16,24 @@ from sequencer.cli.common import CommandError, ExitCode, JsonFlag, reject_option
 from sequencer.cli.output import print_diagnostic, print_json, print_line
 
 if TYPE_CHECKING:
-    from sequencer.testing.conformance.results import Check
+    from sequencer.testing.conformance.results import Check, Result
 
 DEFAULT_TIMEOUT_SECONDS = 20
 DEFAULT_SAVE_DIRECTORY = Path("conformance-failures")
 
 
-def _interrupt(number: int, frame: FrameType | None) -> None:
-    """Act as Ctrl-C does. While trio runs, only its own handler can raise `KeyboardInterrupt` safely."""
-    handler = signal.getsignal(signal.SIGINT)
-    (handler if callable(handler) else signal.default_int_handler)(signal.SIGINT, frame)
+@contextmanager
+def _keep_failures(outcomes: list[Result]) -> Iterator[None]:
+    """Once a case has failed, print an error or a signal instead of raising it, so that the failure is reported."""
+    from sequencer.testing.interrupts import describe_error, interrupt_on_termination
+
+    try:
+        with interrupt_on_termination():  # This also keeps the user's program from outliving the runner.
+            yield
+    except (Exception, KeyboardInterrupt, BaseExceptionGroup) as error:
+        if all(outcome.status != "failed" for outcome in outcomes):
+            raise
+        print_diagnostic(f"After {len(outcomes)} cases, the run was ended by {describe_error(error)}.")
 
 
 def _require_binding_cases(
@@ -40,6 +48,14 @@ def _require_binding_cases(
     for option, arguments in filters.items():
         if select_checks(exact, *arguments) and not select_checks(checks, *arguments):
             raise CommandError(f"{option}: these cases rely on choices of this node; add --regression to run them")
+
+
+def _write_junit(file: BinaryIO, outcomes: list[Result], error_type: object, *_: object) -> None:
+    """Write the results, unless they would make an incomplete run look like a pass."""
+    from sequencer.testing.conformance import report
+
+    if error_type is None or any(outcome.status == "failed" for outcome in outcomes):
+        file.write(report.format_junit(outcomes))
 
 
 def conformance(
@@ -98,11 +114,9 @@ def conformance(
         with redirect_stdout(sys.stderr):
             adapter.serve(sys.stdin.buffer, output)
         return
-    with ExitStack() as stack:
-        if command is not None or peer is not None:
-            for number in (signal.SIGTERM, signal.SIGHUP):  # The user's program must not outlive the runner.
-                stack.callback(signal.signal, number, signal.signal(number, _interrupt))
-        run_selected = None
+    outcomes: list[Result] = []
+    with _keep_failures(outcomes), ExitStack() as stack:
+        run_selected = results.run_checks
         if peer is not None:
             from sequencer.testing.conformance.peer.runner import PeerRunner
             from sequencer.testing.devnet.user_node import parse_command
@@ -156,10 +170,10 @@ def conformance(
         if unused or not selected:
             option = unused[0] if unused else f"--case {case}"
             raise CommandError(f"{option}: no case matches this and the other filters; remove one of them")
-        junit_file = None if junit is None else stack.enter_context(junit.open("wb"))
-        outcomes = run_selected(selected) if run_selected else [results.run_check(check) for check in selected]
-        if junit_file is not None:
-            junit_file.write(report.format_junit(outcomes))
+        if junit is not None:
+            junit_file = stack.enter_context(junit.open("wb"))
+            stack.push(partial(_write_junit, junit_file, outcomes))
+        run_selected(selected, outcomes.append)
     if as_json:
         print_json(report.summarize(outcomes))
     else:

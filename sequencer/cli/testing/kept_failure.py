@@ -5,9 +5,12 @@ from __future__ import annotations
 import shlex
 import subprocess
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from sequencer.cli.output import print_diagnostic
+from sequencer.testing.interrupts import describe_error
 from sequencer.testing.reports.storage import make_failure_directory, write_report
 from sequencer.testing.simulation.failures.explanation import explain_seed
 from sequencer.testing.simulation.failures.replay import make_replay, write_replay
@@ -22,13 +25,26 @@ PROGRESS_SECONDS = 5
 class KeptFailure:
     """A directory with the replay file and the report of a failing seed, and later those of its shrunk form."""
 
-    def __init__(self, result: SeedResult, options: SimulationOptions, mutant: str | None, command: str = "") -> None:
-        """Write the replay file before anything that can be slow, and then the report."""
+    def __init__(
+        self,
+        result: SeedResult,
+        options: SimulationOptions,
+        mutant: str | None,
+        command: str = "",
+        *,
+        is_explained: bool = True,
+    ) -> None:
+        """Print the violation before anything that can fail or be slow, then write the replay file and the report."""
+        first = result.violations[0]
+        print_diagnostic(f"Seed {result.seed} broke {first.rule}: {first.detail}", "red")
         self._shrinker, self._mutant, self._commit = Shrinker(result, options, run_seed), mutant, get_commit()
+        print_diagnostic(f"It ran at commit {self._commit}{command and ': '}{command}")
         self._directory = make_failure_directory(f"seed{result.seed}")
         self._save("replay.json")
-        print_diagnostic(f"Seed {result.seed} failed at commit {self._commit}{command and ': '}{command}", "red")
-        self._explain("replay.json", "report.html")
+        if is_explained:
+            self._explain("replay.json", "report.html")
+        else:
+            print_diagnostic(f"For a report, run: sequencer simulate --replay {self._directory / 'replay.json'}")
 
     def shrink(self, max_seconds: float) -> None:
         """Start no further run after `max_seconds`. Each improvement is saved at once, so Ctrl-C loses nothing."""
@@ -64,6 +80,15 @@ class KeptFailure:
             f"Repeat it with: sequencer simulate --replay {shlex.quote(str(self._directory / replay_name))}"
         )
         print_diagnostic(write_report(report, self._directory / page_name))
+
+
+@contextmanager
+def print_later_error(activity: str) -> Iterator[None]:
+    """Print an error or a signal instead of raising it, so that a known failure still decides the exit code."""
+    try:
+        yield
+    except (Exception, KeyboardInterrupt) as error:  # noqa: BLE001
+        print_diagnostic(f"{activity} was ended by {describe_error(error)}.")
 
 
 def get_commit() -> str:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import sys
+import time
 from collections.abc import Callable, Collection, Mapping
 from contextlib import nullcontext
 from dataclasses import asdict, dataclass
@@ -17,7 +18,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal, TypeAlias
 from typer import Context, Exit, Option
 
 from sequencer.cli.common import CommandError, ExitCode, JsonFlag, reject_options
-from sequencer.cli.output import print_diagnostic, print_result
+from sequencer.cli.output import print_diagnostic, print_line, print_result
 
 if TYPE_CHECKING:
     from sequencer.testing.simulation.mutants.runner import Mutant
@@ -27,7 +28,7 @@ if TYPE_CHECKING:
 
 DEFAULT_VALIDATORS = 4
 DEFAULT_SHRINK_SECONDS = 60
-SEEDS_PER_PROGRESS_LINE = 100
+PROGRESS_SECONDS = 10
 
 _Selection: TypeAlias = Literal["never", "mixed", "always"] | None
 
@@ -84,8 +85,10 @@ def simulate(
     Exits with 1 if an invariant is violated or an enabled fault almost never has an effect. Each failing seed gets a
     replay file and a report in .sequencer/failures, and the first one is shrunk.
     """
+    from sequencer.testing.interrupts import interrupt_on_termination
     from sequencer.testing.simulation.features import FEATURES
 
+    context.with_resource(interrupt_on_termination())
     network = NetworkFlags(validators, powers, faults, byzantine, behaviours)
     features = {name: context.params[name] for name in FEATURES}
     campaign_flags = {"seeds": seeds, "workers": workers, "keep_going": keep_going or None} | asdict(network) | features
@@ -198,26 +201,40 @@ def _run_campaign(
     as_json: bool,
 ) -> bool:
     """Run the seeds, report any failures and return whether the campaign passed."""
-    from sequencer.cli.testing.kept_failure import KeptFailure
+    from sequencer.cli.testing.kept_failure import KeptFailure, print_later_error
+    from sequencer.testing.interrupts import describe_error
     from sequencer.testing.simulation.report import format_command
     from sequencer.testing.simulation.runner import Campaign
+    from sequencer.testing.simulation.summary import summarize
 
     cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
     failures: list[KeptFailure] = []
     campaign = Campaign(seeds.start, seeds.stop, options, workers or cores, stops_at_failure=not keep_going)
-    result = _run_with_progress(
-        campaign,
-        len(seeds),
-        lambda each: failures.append(KeptFailure(each, options, mutant, format_command(each.seed, options, mutant))),
-    )
-    if failures and shrink_seconds:
-        failures[0].shrink(shrink_seconds)
+    reported: set[int] = set()
+
+    def keep(failure: SeedResult, *, is_explained: bool = True) -> None:
+        reported.add(failure.seed)
+        command = format_command(failure.seed, options, mutant)
+        failures.append(KeptFailure(failure, options, mutant, command, is_explained=is_explained))
+
+    result = _run_with_progress(campaign, len(seeds), keep)
+    if result.error is not None:
+        for failure in result.failures:
+            if failure.seed not in reported:
+                with print_later_error("Saving the failure"):
+                    keep(failure, is_explained=False)
+        print_diagnostic(f"The campaign was then ended by {describe_error(result.error)}.")
+    elif failures and shrink_seconds:
+        with print_later_error("Shrinking"):
+            failures[0].shrink(shrink_seconds)
     for kind in result.get_ineffective():
         print_diagnostic(
             f"{kind} had an effect in only {result.seeds_fired[kind]} of {result.seeds_enabled[kind]} seeds"
         )
-    if as_json or keep_going or not failures:  # The totals of a stopped campaign would only hide its report.
+    if as_json:
         print_result(result.to_json(), as_json)
+    elif keep_going or not result.failures:  # The totals of a stopped campaign would only hide its report.
+        print_line(summarize(result))
     return not result.violations and not result.get_ineffective()
 
 
@@ -233,9 +250,12 @@ def _run_with_progress(campaign: Campaign, total: int, on_failure: Callable[[See
     task = progress.add_task("Simulating", total=total)
     is_terminal = sys.stderr.isatty()
     done = failed = 0
+    started = printed = time.monotonic()
+    if not is_terminal:
+        print_diagnostic(f"Simulating seeds {campaign.first_seed}:{campaign.end_seed}.")
 
     def on_seed(result: SeedResult) -> None:
-        nonlocal done, failed
+        nonlocal done, failed, printed
         done += 1
         if result.violations:
             failed += 1
@@ -243,8 +263,10 @@ def _run_with_progress(campaign: Campaign, total: int, on_failure: Callable[[See
         text = f"{done}/{total} seeds, {failed} failed"
         if is_terminal:
             progress.update(task, completed=done, description=text, refresh=True)
-        elif done % SEEDS_PER_PROGRESS_LINE == 0:
-            print_diagnostic(text)
+        elif not result.violations and (done in (1, total) or time.monotonic() - printed >= PROGRESS_SECONDS):
+            printed = time.monotonic()
+            elapsed = printed - started
+            print_diagnostic(f"{text}, {elapsed:.0f} s elapsed, about {elapsed * (total - done) / done:.0f} s left")
 
     with progress if is_terminal else nullcontext():
         return runner.simulate(campaign, on_seed)
@@ -252,7 +274,7 @@ def _run_with_progress(campaign: Campaign, total: int, on_failure: Callable[[See
 
 def _run_replay(path: Path, shrink_seconds: int, as_json: bool) -> bool:
     """Rerun a recorded seed, compare it with the recording and return whether it now passes."""
-    from sequencer.cli.testing.kept_failure import KeptFailure, get_commit
+    from sequencer.cli.testing.kept_failure import KeptFailure, get_commit, print_later_error
     from sequencer.testing.simulation.failures.replay import read_replay
     from sequencer.testing.simulation.runner import run_seed
 
@@ -260,9 +282,10 @@ def _run_replay(path: Path, shrink_seconds: int, as_json: bool) -> bool:
     with nullcontext() if replay.mutant is None else _find_mutant(replay.mutant).apply():
         result = run_seed(replay.seed, replay.options)
         if result.violations:
-            failure = KeptFailure(result, replay.options, replay.mutant)
-            if shrink_seconds:
-                failure.shrink(shrink_seconds)
+            with print_later_error("Explaining the failure"):
+                failure = KeptFailure(result, replay.options, replay.mutant)
+                if shrink_seconds:
+                    failure.shrink(shrink_seconds)
     if result.trace_hash != replay.trace_hash:
         print_diagnostic(
             f"This run at commit {get_commit()} differs from trace {replay.trace_hash}, recorded at {replay.commit}."

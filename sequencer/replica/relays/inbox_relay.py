@@ -89,6 +89,7 @@ class InboxRelay:
         return {
             "inbox_ranges": (len(self._ranges), MAX_RANGES),
             "inbox_votes": (sum(map(len, self._votes.values())), MAX_RANGES * MAX_COMMITTEE_SIZE),
+            "inbox_verified": (len(self._verified), MAX_RANGES),
         }
 
     def rebind(self, committee: Committee, own_index: ValidatorIndex | None, add_to_lane: AddToLane | None) -> None:

@@ -34,7 +34,9 @@ import time
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable
 from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import ExitStack, nullcontext
 from functools import partial
+from traceback import format_exception
 from typing import Self
 
 import trio
@@ -52,7 +54,9 @@ from sequencer.testing.chaos.settlement import SettlementAudit
 from sequencer.testing.chaos.vote_audit import VoteAudit
 from sequencer.testing.chaos.workload import Workload
 from sequencer.testing.devnet.api import Devnet
+from sequencer.testing.devnet.comparison import find_disagreement, read_state
 from sequencer.testing.devnet.errors import DevnetError
+from sequencer.testing.interrupts import describe_error, ignore_interrupts, interrupt_on_termination
 from sequencer.testing.invariants import (
     Chain,
     Invariant,
@@ -87,7 +91,8 @@ class Checker:
     """A context manager that sends and checks bundles in background threads.
 
     Enter it before injecting faults. Leaving the `with` block heals the devnet, completes the checks and raises
-    `ViolationError` if any failed. It then writes a report, and the devnet keeps its files.
+    `ViolationError` if any failed. It then writes a report, and the devnet keeps its files. A later error or
+    signal becomes a note of that exception. Within the block, SIGTERM acts like Ctrl-C.
 
     Args:
         devnet: A running devnet. Nothing else may spend from the accounts that `Workload` and `BridgeWorkload` use.
@@ -147,14 +152,16 @@ class Checker:
         self._draining, self._stopped = threading.Event(), threading.Event()
         self._pool = ThreadPoolExecutor(MAX_THREADS, "checker")
         self._tasks: list[Future[None]] = []
+        self._signals = ExitStack()
 
     def __enter__(self) -> Self:
+        self._signals.enter_context(interrupt_on_termination())
         self._tasks += [self._pool.submit(self._follow, node) for node in self._urls]
         try:
             if not self._wait(lambda: self._check_state(0)):  # This sample sets the expected totals.
                 raise TimeoutError("the checker cannot read the state; enter it before injecting faults")
-        except BaseException:
-            self._stop()
+        except BaseException as error:
+            self._finish(error)
             raise
         self._tasks += [self._pool.submit(self._send, node) for node in self._validators]
         self._tasks.append(self._pool.submit(self._sample))
@@ -162,16 +169,43 @@ class Checker:
             self._tasks.append(self._pool.submit(self.bridge.run, self._draining, self._stopped))
         return self
 
-    def __exit__(self, error_type: type[BaseException] | None, *exc_info: object) -> None:
+    def __exit__(self, error_type: type[BaseException] | None, error: BaseException | None, traceback: object) -> None:
         try:
-            if error_type is None and not self.violations:
+            if error is None and not self.violations:
                 self._check_recovery()
-        finally:
-            self._stop()
-        if self.violations:
-            summary = self._devnet.report_failure(self.make_report())
-            if error_type is None or issubclass(error_type, TimeoutError):
-                raise ViolationError(summary)
+        except BaseException as later:
+            self._finish(later)
+            raise
+        self._finish(error)
+
+    def _finish(self, error: BaseException | None) -> None:
+        """Stop the threads, and raise `ViolationError` if there is a violation, whatever else has gone wrong."""
+        errors = [] if error is None else [error]
+        with self._signals:
+            try:
+                with ignore_interrupts() if self.violations else nullcontext():
+                    self._stop()
+            except BaseException as later:
+                if not self.violations:
+                    raise
+                if later is not error:
+                    errors.append(later)
+            if self.violations:
+                with ignore_interrupts():
+                    raise self._make_error(errors) from None
+
+    def _make_error(self, later_errors: list[BaseException]) -> ViolationError:
+        self.notes += [f"The run was then ended by {describe_error(error)}." for error in later_errors]
+        try:
+            failure = ViolationError(self._devnet.report_failure(self.make_report()))
+        except Exception as error:  # noqa: BLE001 - the violations matter more than their report
+            report = Report("", 0, notes=[*self.notes, f"The report was lost to {describe_error(error)}."])
+            explain(report, self.violations, ())
+            failure = ViolationError(report.summarize())
+        for later in later_errors:
+            if isinstance(later, Exception):
+                failure.add_note("".join(format_exception(later)).rstrip())
+        return failure
 
     def make_report(self) -> Report:
         """Return the report of the run so far. The devnet must still be running."""
@@ -378,6 +412,17 @@ class Checker:
                 if count < MAX_VIOLATIONS_PER_INVARIANT and violation.detail not in self._reported:
                     self._reported.add(violation.detail)
                     self.violations.append(violation._replace(node=violation.node or node))
+            if not count and violation.invariant in ("agreement", "progress"):
+                self._compare_nodes()
+
+    def _compare_nodes(self) -> None:
+        """Put a divergence before its symptoms. This cannot wait for the report, because nodes forget old states."""
+        if (found := find_disagreement(dict(self._urls))) is None:
+            return
+        with self._lock:
+            if found.detail not in self._reported:
+                self._reported.add(found.detail)
+                self.violations.insert(0, Violation("agreement", found.height, found.detail, found.node, found.values))
 
     def _send(self, validator: str) -> None:
         """Each validator has its own thread, so that one that hangs does not delay the load on the others."""
@@ -515,12 +560,7 @@ class Checker:
         return self._clients[rollup].read(url, number, list(self.workload.geth_recipients))
 
     def _read_state(self, node: str, rollup: str, height: int) -> State:
-        page = call(self._urls[node], "dev_getEntries", rollup=rollup, height=height)
-        state = dict(page["entries"])
-        while page["next"] is not None:
-            page = call(self._urls[node], "dev_getEntries", rollup=rollup, height=height, after=page["next"])
-            state.update(page["entries"])
-        return state
+        return read_state(self._urls[node], rollup, height)
 
     def _read_burned_wei(self, node: str, rollup: str, number: int) -> int:
         """Return the base fees of an EVM rollup's blocks up to `number`."""

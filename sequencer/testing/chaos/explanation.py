@@ -25,10 +25,11 @@ def explain(report: Report, violations: Sequence[Violation], submissions: Sequen
         for each in submissions
         if each.decided_at is not None
     ]
+    report.values = [Value(*value) for violation in violations[:1] for value in violation.values]
     for violation in violations:
         if found := next((each for each in submissions if each.marker.bundle_id in violation.detail), None):
             report.bundle_id, report.bundle_history = found.marker.bundle_id, list(_list_steps(found, started_at))
-            report.values = [Value(*each) for each in violation.values]
+            report.values = report.values or [Value(*each) for each in violation.values]
             return
 
 

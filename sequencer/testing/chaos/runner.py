@@ -12,6 +12,7 @@ from functools import partial
 from sequencer.node.executor.geth_process import find_geth
 from sequencer.protocol.chain.kinds import GETH_VM
 from sequencer.testing.chaos.checker import Checker, ViolationError
+from sequencer.testing.chaos.explanation import explain
 from sequencer.testing.chaos.schedule import (
     EPOCH_SECONDS,
     FULL_NODES,
@@ -26,8 +27,9 @@ from sequencer.testing.chaos.vote_audit import VoteAudit
 from sequencer.testing.devnet.api import Devnet
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
 from sequencer.testing.devnet.traffic.legs import Legs
+from sequencer.testing.interrupts import describe_error, ignore_interrupts
 from sequencer.testing.invariants import Violation
-from sequencer.testing.reports.model import Report
+from sequencer.testing.reports.model import Finding, Report
 
 
 @dataclass(slots=True)
@@ -43,7 +45,9 @@ class ChaosResult:
     faults: list[Fault] = field(default_factory=list)
     violations: list[Violation] = field(default_factory=list)
     outcomes: Counter[str] = field(default_factory=Counter)
-    report: Report = field(default_factory=lambda: Report("", 0))
+    report: Report = field(default_factory=lambda: Report("The run on a devnet", 0))
+    error: BaseException | None = None
+    """The signal or the error that ended the run early or spoilt its shutdown, if any."""
 
     def to_json(self) -> dict[str, object]:
         latencies = [latency.seconds for latency in self.report.latencies]
@@ -64,7 +68,7 @@ def run_chaos(seed: int, minutes: float, network: Network, on_progress: Callable
     """Inject the faults of `draw_schedule`, and stop early at a violation.
 
     An episode begins only when the network has recovered from the previous one. A slow machine therefore takes longer
-    than `minutes`, but injects the same faults.
+    than `minutes`, but injects the same faults. Once the devnet runs, an error or Ctrl-C becomes part of the result.
 
     Raises:
         LocalError: The network is invalid, has no rollup that the checker supports, or needs a missing geth.
@@ -76,24 +80,41 @@ def run_chaos(seed: int, minutes: float, network: Network, on_progress: Callable
     result = ChaosResult(seed)
     options = ["--epoch-seconds", str(EPOCH_SECONDS), "--param", f"jail_min_views={JAIL_MIN_VIEWS}"]
     options += ["--l1", "anvil"] * network.has_l1
-    with Devnet(
-        validators=network.validators, rollups=network.rollups, full_nodes=len(FULL_NODES), options=options
-    ) as devnet:
-        checker, started = Checker(devnet), time.monotonic()
-        checker.notes.append(f"Repeat its faults with: sequencer chaos --minutes {minutes:g} --seed {seed} {network}")
-        try:
-            with checker:
-                _run_episodes(devnet, checker, draw_schedule(seed, 60 * minutes, network), started, result, on_progress)
-        except ViolationError as error:
-            on_progress(str(error))
-        result.seconds, result.report = time.monotonic() - started, checker.make_report()
-    result.height, result.violations, result.outcomes = (
-        checker.chain.height,
-        checker.violations,
-        checker.count_outcomes(),
-    )
-    result.events = checker.count_events()
+    devnet = Devnet(validators=network.validators, rollups=network.rollups, full_nodes=len(FULL_NODES), options=options)
+    checker = None
+    try:
+        with devnet:
+            checker = Checker(devnet)
+            started = time.monotonic()
+            checker.notes.append(
+                f"Repeat its faults with: sequencer chaos --minutes {minutes:g} --seed {seed} {network}"
+            )
+            result.violations = checker.violations
+            episodes = draw_schedule(seed, 60 * minutes, network)
+            try:
+                with checker:
+                    _run_episodes(devnet, checker, episodes, started, result, on_progress)
+            except ViolationError as error:
+                on_progress(str(error))
+            finally:
+                with ignore_interrupts():
+                    result.seconds = time.monotonic() - started
+                    _record_observations(checker, result)
+    except (Exception, KeyboardInterrupt, BaseExceptionGroup) as error:
+        if checker is None:
+            raise
+        result.error = error
+        finding = Finding("The run", "", f"it was ended by {describe_error(error)}")
+        result.report.findings = [*result.report.findings, finding]
     return result
+
+
+def _record_observations(checker: Checker, result: ChaosResult) -> None:
+    explain(result.report, checker.violations, ())  # This much remains if the full report fails.
+    result.height = checker.chain.height
+    result.outcomes = checker.count_outcomes()
+    result.events = checker.count_events()
+    result.report = checker.make_report()
 
 
 def _run_episodes(

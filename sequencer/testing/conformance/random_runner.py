@@ -64,7 +64,7 @@ class RandomRunner:
         """The first case of each draw, by which filters select the draw."""
         return list(self._draws)
 
-    def run(self, checks: Iterable[Check]) -> list[Result]:
+    def run(self, checks: Iterable[Check], on_result: Callable[[Result], None]) -> None:
         """Run cases of the draws to which the checks belong. An unsupported draw has one skipped result."""
         selected = [self._draws[check] for check in checks]
         self.report_progress(f"drawing {self.case_count} cases with --seed {self.seed}")
@@ -94,7 +94,8 @@ class RandomRunner:
             if time.monotonic() - reported_at >= PROGRESS_SECONDS:
                 reported_at = time.monotonic()
                 self.report_progress(f"{len(results)} of {self.case_count} cases passed")
-        return [*results, *skipped.values()]
+        for result in (*results, *skipped.values()):
+            on_result(result)
 
     def _run_first(self, draw: Draw) -> None:
         case, _ = self._make_case(draw, 0, frozenset())
@@ -131,7 +132,7 @@ class RandomRunner:
         self.report_progress(f"{draw.handler} failed ({failure.case.name}); shrinking it, which Ctrl-C cuts short")
         try:
             self._save(draw, failure.case, directory)
-            with suppress(KeyboardInterrupt, LocalError):  # Neither may hide the failure.
+            with suppress(KeyboardInterrupt, Exception):  # Nothing may hide the failure.
                 shrink(failure.parts, attempt)
             self._save(draw, smallest.case, directory)
             note = f"saved as a vector; replay it with --vectors {shlex.quote(str(directory))}"

@@ -13,6 +13,7 @@ from typing import Literal, TypeAlias
 from sequencer.testing.conformance.binding import select_binding
 from sequencer.testing.conformance.comparison import Difference, find_difference
 from sequencer.testing.conformance.handlers import find_handlers
+from sequencer.testing.conformance.state_changes import explain_changes
 from sequencer.testing.conformance.vectors import Json, VectorCase, VectorFile
 
 Status: TypeAlias = Literal["passed", "failed", "skipped"]
@@ -64,12 +65,14 @@ def require_equal(subject: str, expected: Json, actual: Json) -> None:
 
 def bind_vector(handler: str, case: VectorCase, implementation: Implementation) -> Check:
     """Return the check that an implementation computes the expected output of a case."""
-    return Check(
-        handler,
-        case.name,
-        case.rules,
-        lambda: require_equal("output", case.expected, implementation(handler, case.input)),
-    )
+
+    def run() -> None:
+        output = implementation(handler, case.input)
+        if difference := find_difference(case.expected, output):
+            explanation = explain_changes(case, output, difference.path)
+            raise CaseFailed(f"{explanation}\nwrong output" if explanation else "wrong output", difference)
+
+    return Check(handler, case.name, case.rules, run)
 
 
 def bind_requirements(handler: str, case: VectorCase, implementation: Implementation) -> Check:
@@ -111,6 +114,12 @@ def select_checks(checks: Iterable[Check], handlers: list[str], rules: list[str]
         and (not rules or any(rule in rules or rule.split(".")[0] in rules for rule in check.rules))
         and text.lower() in check.name.lower()
     ]
+
+
+def run_checks(checks: Iterable[Check], on_result: Callable[[Result], None]) -> None:
+    """Run checks in order. Each result is passed on at once, so that an interruption loses none."""
+    for check in checks:
+        on_result(run_check(check))
 
 
 def run_check(check: Check) -> Result:

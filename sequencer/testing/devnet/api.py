@@ -22,8 +22,10 @@ from typing import Any, Literal, Self
 import msgspec
 
 from sequencer.api.discovery import read_published
+from sequencer.testing.devnet.comparison import find_disagreement
 from sequencer.testing.devnet.errors import DevnetError
 from sequencer.testing.devnet.temporary import temporary_directory
+from sequencer.testing.interrupts import describe_error
 from sequencer.testing.reports.model import Finding, NodeHistory, Report
 from sequencer.testing.reports.storage import make_failure_directory, write_report
 from sequencer.testing.rpc import call_batch, send
@@ -146,6 +148,14 @@ class Devnet:
     def __exit__(self, error_type: type[BaseException] | None, error: BaseException | None, traceback: object) -> None:
         """Raise `RuntimeError` if the devnet does not shut down cleanly, unless the block has already failed."""
         try:
+            self._shut_down(error)
+        except (Exception, KeyboardInterrupt) as later:
+            if error is None:
+                raise
+            error.add_note(f"The shutdown of the devnet was then cut short by {describe_error(later)}.")
+
+    def _shut_down(self, error: BaseException | None) -> None:
+        try:
             self._keep_after(error)
             if self._devnet is not None and (status := _terminate(self._devnet)) and error is None:
                 self._keep_after(failure := RuntimeError(f"the devnet exited with status {status}"))
@@ -184,6 +194,14 @@ class Devnet:
             return f"The devnet is kept in {self._kept}"
         report = self.make_report()
         report.findings = [Finding("The scenario", "", f"{type(error).__name__}: {str(error)[:2_000]}")]
+        with suppress(OSError, KeyError, DevnetError):
+            running = [node for node in self.control("fault_list")["nodes"] if node["state"] not in ("dead", "paused")]
+            if found := find_disagreement(
+                {node["name"]: node["rpc"] for node in running if node["name"] not in self.byzantine}
+            ):
+                place = f"on {found.node} at height {found.height}"
+                report.findings = [Finding("Agreement", place, found.detail), *report.findings]
+                report.values = found.values
         return self.report_failure(report)
 
     @property

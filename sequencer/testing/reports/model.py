@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 MAX_FINDINGS_PRINTED = 3
+MAX_VALUES = 20
 MAX_VALUES_PRINTED = 3
 
 

@@ -8,12 +8,13 @@ still runs such steps itself on the true state.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from functools import lru_cache
 from typing import Any, TypeAlias
 
 from sequencer.protocol.chain.block import BlockHeader
+from sequencer.protocol.chain.commitment import Commitment
 from sequencer.protocol.chain.directory import amend_genesis, decode_directory
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import decode as decode_node_object
@@ -25,15 +26,23 @@ from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.evm_bundle import EvmBundle
 from sequencer.protocol.items.inbox import ListedEntry
 from sequencer.protocol.items.item import CertifiedRange, CheckedItem, SignedBundle
+from sequencer.protocol.items.leaves import ExecutionEntry
 from sequencer.protocol.items.outcome import ItemResult, Rejection, Status
 from sequencer.protocol.items.steps import Step, StepResult
-from sequencer.protocol.primitives import Digest, RollupId
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, RollupId
 from sequencer.protocol.share_allocation import ValidatorShares
+from sequencer.testing.divergence import (
+    SPECIFICATION,
+    Divergence,
+    Execution,
+    States,
+    find_divergence,
+)
 from sequencer_spec.encoding import decode
 from sequencer_spec.encoding import encode as encode_spec_object
 from sequencer_spec.ethereum import EvmTerms, decode_transaction
 from sequencer_spec.execution.block import apply_block
-from sequencer_spec.execution.commitment import compute_commitment
+from sequencer_spec.execution.commitment import compute_commitment, list_execution_entries
 from sequencer_spec.execution.genesis import make_genesis_state
 from sequencer_spec.execution.plugins import PluginVm
 from sequencer_spec.execution.state import ChainState, Environment
@@ -156,6 +165,23 @@ class ReferenceInterpreter(ChainState):
 
     def _amend_network(self) -> None:
         self.network = amend_genesis(self.network, decode_directory(encode_spec_object(self.directory.in_force)))
+
+    def read_states(self, namespaces: Iterable[RollupId]) -> States:
+        """Return the latest states of those namespaces that exist and are not frozen."""
+        return {
+            namespace: self.system_state if namespace == SYSTEM_NAMESPACE else self.get_state(namespace, None)
+            for namespace in namespaces
+            if namespace == SYSTEM_NAMESPACE or (namespace in self.base and namespace not in self.frozen)
+        }
+
+    def compare(self, actual: Execution) -> Divergence | None:
+        """Return how a node's result of the latest block differs. Comparing a commitment hashes every state."""
+        expected = Execution(SPECIFICATION, self.read_states(actual.states))
+        if actual.commitment is not None:
+            commitment = compute_commitment(self, translate(self._header, block.BlockHeader), actual.commitment.parent)
+            entries = [translate_back(entry, ExecutionEntry) for entry in list_execution_entries(self)]
+            expected = replace(expected, commitment=translate_back(commitment, Commitment), entries=entries)
+        return find_divergence(self.height, expected, actual, self.network)
 
     def compute_commitment_digest(self, parent: Digest) -> Digest:
         """Return the digest of the latest block's commitment, given the previous one. This hashes every state."""

@@ -6,12 +6,14 @@ Results are aggregated in seed order, so the totals and the combined trace hash 
 from __future__ import annotations
 
 import gc
+import multiprocessing
+import signal
 import time
 import traceback
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
-from concurrent.futures import ProcessPoolExecutor
-from contextlib import AbstractContextManager, contextmanager, nullcontext
+from collections.abc import Callable, Iterator
+from concurrent.futures import Future, ProcessPoolExecutor
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
 from dataclasses import dataclass, field
 from hashlib import sha256
 from itertools import combinations
@@ -86,6 +88,8 @@ class CampaignResult:
     """The pairs of features that some seed had."""
     failures: list[SeedResult] = field(default_factory=list)
     """The results of the seeds with violations."""
+    error: BaseException | None = None
+    """The signal or the error that ended the campaign after a seed had failed, if any."""
     _hashes: list[str] = field(default_factory=list)
 
     def add(self, result: SeedResult, cpu_seconds: float) -> None:
@@ -203,24 +207,53 @@ def deferred_gc() -> Iterator[None]:
 
 
 def simulate(campaign: Campaign, on_seed: Callable[[SeedResult], None] | None = None) -> CampaignResult:
-    """Run all seeds of `campaign`, passing each result to `on_seed` in seed order."""
+    """Run all seeds of `campaign`, passing each result to `on_seed` in seed order.
+
+    An error or Ctrl-C ends the campaign. It is raised only if no seed has failed, and is otherwise part of the result.
+    That result includes the failures that workers had found ahead of their turn, which `on_seed` does not get.
+    """
     total = CampaignResult()
-    for result, cpu_seconds in _run_all(campaign):
-        total.add(result, cpu_seconds)
-        if on_seed is not None:
-            on_seed(result)
-        if result.violations and campaign.stops_at_failure:
-            break
+    seeds = range(campaign.first_seed, campaign.end_seed)
+    futures: dict[int, Future[tuple[SeedResult, float]]] = {}
+    try:
+        with ExitStack() as stack:
+            if campaign.workers > 1 and len(seeds) > 1:
+                pool = stack.enter_context(_open_pool(campaign.workers))
+                futures = {seed: pool.submit(_run_timed, seed, campaign.options) for seed in seeds}
+            for seed in seeds:
+                result, cpu_seconds = futures[seed].result() if futures else _run_timed(seed, campaign.options)
+                total.add(result, cpu_seconds)
+                futures.pop(seed, None)
+                if on_seed is not None:
+                    on_seed(result)
+                if result.violations and campaign.stops_at_failure:
+                    break
+    except (Exception, KeyboardInterrupt) as error:
+        for future in futures.values():
+            if future.done() and not future.cancelled() and future.exception() is None:
+                total.add(*future.result())
+        if not total.failures:
+            raise
+        total.error = error
     return total
 
 
-def _run_all(campaign: Campaign) -> Iterator[tuple[SeedResult, float]]:
-    seeds: Sequence[int] = range(campaign.first_seed, campaign.end_seed)
-    if campaign.workers <= 1 or len(seeds) <= 1:
-        yield from (_run_timed(seed, campaign.options) for seed in seeds)
-        return
-    with ProcessPoolExecutor(campaign.workers) as pool:
-        yield from pool.map(_run_timed, seeds, [campaign.options] * len(seeds))
+@contextmanager
+def _open_pool(workers: int) -> Iterator[ProcessPoolExecutor]:
+    """Provide worker processes, and end them on exit without waiting for their seeds."""
+    others = set(multiprocessing.active_children())
+    with ProcessPoolExecutor(workers, initializer=_leave_signals_to_parent) as pool:
+        try:
+            yield pool
+        finally:
+            for process in set(multiprocessing.active_children()) - others:
+                process.terminate()
+
+
+def _leave_signals_to_parent() -> None:
+    signal.signal(signal.SIGINT, signal.SIG_IGN)
+    signal.signal(signal.SIGHUP, signal.SIG_IGN)
+    signal.signal(signal.SIGTERM, signal.SIG_DFL)
 
 
 def _run_timed(seed: int, options: SimulationOptions) -> tuple[SeedResult, float]:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import random
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
@@ -38,6 +38,13 @@ from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.replica.attestation.attester import ExecutorIdentity
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.recovery import recover
+from sequencer.testing.divergence import (
+    Divergence,
+    Execution,
+    find_divergence,
+    find_wrong_result,
+    read_execution,
+)
 from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.checkers.liveness import Obligation, run_until_nothing_is_owed
 from sequencer.testing.simulation.encryption import make_decryption_key
@@ -83,6 +90,8 @@ class Upgrades(Observer):
         self._executors: list[StoppedExecutor] = []
         self._corrupt_rollups: set[int] = set()
         self._blocks: dict[Height, tuple[FinalizedBlock, ExecutedBlock]] = {}
+        self._executions: dict[Height, Callable[[], Execution]] = {}
+        """Reads the result of the node that executed each of those blocks first."""
         self._admitted: set[Digest] = set()
         self._height = 0
 
@@ -195,13 +204,16 @@ class Upgrades(Observer):
         last = max(self._blocks, default=0) if self._export is None else self._export.commitment.height
         for height in range(first := parent.height + 1, last + 1):
             block, executed = self._blocks[height]
-            if self._apply(block) != executed.results:
-                return self._report("the results differ from the reference interpreter's")
+            if divergence := find_wrong_result(self._apply(block), executed.results):
+                return self._report_divergence(divergence, height)
             if (
                 height in (first, last)
                 and self._reference.compute_commitment_digest(parent.digest) != executed.commitment.digest
             ):
-                return self._report("the state differs from the reference interpreter's")
+                divergence = self._reference.compare(self._executions[height]())
+                divergence = divergence or Divergence("E2", "the commitment does not link to the previous one")
+                # The first block shows the changes that resuming has made to the exported state.
+                return self._report_divergence(divergence, height, rule="U4" if height == first else "")
             parent = executed.commitment
         return None
 
@@ -296,11 +308,21 @@ class Upgrades(Observer):
         self._history.report_shared("I30", self._height, f"after upgrade {self.counts['upgrade']}, {problem}")
         self._history.has_failed = True
 
+    def _report_divergence(self, divergence: Divergence, height: Height, rule: str = "") -> None:
+        detail = f"after upgrade {self.counts['upgrade']}, {divergence.detail}"
+        self._history.report_divergence(divergence._replace(detail=detail), height, rule=rule)
+        self._history.has_failed = True
+
     def on_executed(self, node: SimulatedNode, block: ExecutedBlock) -> None:
+        engine = None if node.replica is None else node.replica.engine
+        read = partial(read_execution, f"node {node.index}", block, engine)
         if (height := block.header.height) not in self._blocks:
             self._blocks[height] = node.store.durable.blocks[height], block
+            self._executions[height] = read
         elif self._blocks[height][1].commitment != block.commitment:
-            self._report(f"the nodes disagree on height {height}")
+            divergence = find_divergence(height, self._executions[height](), read(), self._reference.network)
+            assert divergence is not None
+            self._report_divergence(divergence, height, rule="E2")
 
     def on_banned(self, node: SimulatedNode, peer: int, reason: str) -> None:
         self._report(f"node {node.index} has banned node {peer}: {reason}")

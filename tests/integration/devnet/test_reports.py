@@ -93,7 +93,9 @@ def test_transcript_changes_nothing_and_reports_only_real_differences() -> None:
     with MUTANTS["fee_not_burned"].apply():
         result, report = explain_seed(0, options)
         assert result.trace_hash == run_seed(0, options).trace_hash
-    assert ("A17" in report.findings[0].rule, report.values) == (True, [])
+    assert "A17" in report.findings[0].rule
+    assert report.values
+    assert all(value.subject.endswith("on system") for value in report.values)
 
 
 def test_wrong_balance_on_an_executor_is_traced_to_an_item_without_a_marker(monkeypatch: pytest.MonkeyPatch) -> None:

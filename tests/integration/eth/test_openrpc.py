@@ -43,6 +43,7 @@ async def test_response_of_every_method_matches_the_document(node: EthNode) -> N
         "seq_getRollupState": [0],
         "seq_getGethBlocks": [1, 1],
         "dev_getEntries": ["system"],
+        "dev_getRoots": [],
     }
     responses = {name: await node.ask(name, *params.get(name, ()), path="/") for name in METHODS}
     assert {name: each["error"]["code"] for name, each in responses.items() if "error" in each} == {

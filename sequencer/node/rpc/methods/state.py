@@ -11,6 +11,7 @@ from sequencer.api.methods import (
     GethBlocksParams,
     NoParams,
     RollupStateParams,
+    RootsParams,
     StateParams,
 )
 from sequencer.api.results.state import (
@@ -19,11 +20,13 @@ from sequencer.api.results.state import (
     EntriesResponse,
     GethBlocksResponse,
     RollupStateResponse,
+    RootsResponse,
     StateResponse,
 )
 from sequencer.api.transactions import read_rollup
 from sequencer.node.rpc.dispatch import CallContext, handles
 from sequencer.node.rpc.methods.blocks import raise_not_found
+from sequencer.protocol.codec import encode
 from sequencer.protocol.primitives import Height
 
 MAX_ENTRIES_PER_QUERY = 5_000
@@ -80,6 +83,18 @@ async def get_entries(call: CallContext, params: EntriesParams) -> EntriesRespon
     page = tuple((key, state_value_to_json(value)) for key, value in entries[:MAX_ENTRIES_PER_QUERY])
     last_key = page[-1][0] if len(page) < len(entries) else None
     return EntriesResponse(listing.height, listing.resolved_height, page, last_key)
+
+
+@handles(methods.DEV_GET_ROOTS)
+async def get_roots(call: CallContext, params: RootsParams) -> RootsResponse:
+    """Return this node's own roots of a block, with which a test can find where nodes have diverged."""
+    _require_devnet(call)
+    height = await _choose_height(call, params.height)
+    records = await call.backend.get_blocks(height, height + 1)
+    if not records:
+        await raise_not_found(call, height)
+    block = records[0].block
+    return RootsResponse(height, encode(block.commitment), tuple(entry.to_bytes() for entry in block.exec_entries))
 
 
 async def _choose_height(call: CallContext, height: Height | None) -> Height:

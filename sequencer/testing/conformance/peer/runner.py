@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory, mkdtemp
@@ -31,18 +31,18 @@ class PeerRunner:
         self._session: Session | None = None
         self._is_reachable = True
 
-    def run(self, checks: Iterable[Check]) -> list[Result]:
+    def run(self, checks: Iterable[Check], on_result: Callable[[Result], None]) -> None:
         """Run a selection of `self.checks`, and leave neither a process nor a file behind."""
         with TemporaryDirectory(prefix="sequencer-peer-") as self._directory:
-            return trio.run(self._run_checks, checks)
+            trio.run(self._run_checks, checks, on_result)
 
-    async def _run_checks(self, checks: Iterable[Check]) -> list[Result]:
+    async def _run_checks(self, checks: Iterable[Check], on_result: Callable[[Result], None]) -> None:
         async with trio.open_nursery() as self._nursery:
             try:
-                results = [await trio.to_thread.run_sync(run_check, check) for check in checks]
+                for check in checks:
+                    on_result(await trio.to_thread.run_sync(run_check, check))
             finally:
                 await self._stop()
-        return results
 
     async def _stop(self) -> None:
         if self._session is not None:

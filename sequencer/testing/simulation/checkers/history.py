@@ -5,9 +5,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
 from sequencer.protocol.chain.batch import Batch, BatchHeader, decode_payload
 from sequencer.protocol.chain.block import BlockHeader, FinalizedBlock, Proposal
@@ -18,7 +18,11 @@ from sequencer.protocol.errors import UnknownEpochError
 from sequencer.protocol.host.effects import Effect, StoreExecution
 from sequencer.protocol.host.peer_messages import BlockHeaders, ForwardedProposal, PeerMessage
 from sequencer.protocol.host.recovery import VoteRecord
-from sequencer.protocol.primitives import Digest, Epoch, Height, RollupId, StateValue
+from sequencer.protocol.primitives import Digest, Epoch, Height
+from sequencer.testing.divergence import (
+    Difference,
+    Divergence,
+)
 from sequencer.testing.simulation.checkers.epoch_history import EpochHistory
 from sequencer.testing.simulation.runtime.node import Observer
 from sequencer.testing.simulation.runtime.scheduler import Scheduler
@@ -48,34 +52,6 @@ class Violation:
     """The epoch of a view."""
 
 
-def format_value(value: StateValue | None) -> str:
-    """Return a value of a state as text for a report."""
-    if isinstance(value, bytes):
-        return f"0x{value[:72].hex()}{'…' * (len(value) > 72)}"
-    return "absent" if value is None else str(value)
-
-
-class Difference(NamedTuple):
-    """A key whose value after a block is not that of the reference interpreter."""
-
-    height: Height
-    rollup: RollupId
-    key: str
-    expected: StateValue | None
-    actual: StateValue | None
-
-    def __str__(self) -> str:
-        return f"{self.key} should be {format_value(self.expected)}, but is {format_value(self.actual)}"
-
-
-def list_differences(
-    height: Height, rollup: RollupId, expected: Mapping[str, StateValue], actual: Mapping[str, StateValue]
-) -> list[Difference]:
-    """Return the differences between two states, sorted by key."""
-    keys = sorted({key for key, _ in expected.items() ^ actual.items()})
-    return [Difference(height, rollup, key, expected.get(key), actual.get(key)) for key in keys]
-
-
 class RunHistory(Observer):
     """All headers, batches and delivered blocks of one run, across all nodes and epochs. It names nodes by number."""
 
@@ -92,6 +68,8 @@ class RunHistory(Observer):
         self.owners = {each.public_key: index for index, each in enumerate(genesis.validators)}
         """The node that holds each consensus key."""
         self.violations: list[Violation] = []
+        self.differences: Sequence[Difference] = ()
+        """The wrong keys of the first wrong state that was seen."""
         self.has_failed = False
         """Whether a reported violation has ended the run."""
         self.on_failure: Callable[[], None] | None = None
@@ -123,6 +101,12 @@ class RunHistory(Observer):
     def report_shared(self, rule: str, number: int, detail: str, unit: str = "height") -> None:
         """Record a violation in a result that all nodes compute, even if a faulty node computed it first."""
         self.report(rule, number, -1, detail, unit)
+
+    def report_divergence(self, divergence: Divergence, height: Height, node: int = -1, rule: str = "") -> None:
+        """Record a wrong result of a block under `rule`, by default the rule that defines the wrong value."""
+        if node not in self.faulty:
+            self.differences = self.differences or divergence.differences
+        self.report(rule or divergence.rule, height, node, divergence.detail)
 
     def get_items(self, height: Height) -> list[bytes]:
         """Return the encoded items of a delivered block, in order."""

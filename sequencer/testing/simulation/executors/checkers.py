@@ -9,11 +9,19 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
+from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Height, RollupId
 from sequencer.protocol.results.executed import Decision, ExecutedBlock
-from sequencer.testing.simulation.checkers.history import Difference, RunHistory, list_differences
+from sequencer.testing.divergence import (
+    SPECIFICATION,
+    Divergence,
+    Execution,
+    find_divergence,
+    read_execution,
+)
+from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.checkers.liveness import Obligation
 from sequencer.testing.simulation.client import Attempts, Client
 from sequencer.testing.simulation.executors.behaviours import Executor
@@ -50,8 +58,8 @@ class ExecutorChecker(Observer):
         self._compromised = {rollup for rollup, count in forgers.items() if count >= sets[rollup].threshold}
         self._markers: set[tuple[RollupId, str]] = set()
         self._expected: dict[Height, _Expected] = {}
-        self.differences: list[Difference] = []
-        """Those of the first wrong state."""
+        self._engines: dict[Height, ExecutionEngine] = {}
+        """The engine of the validator that executed each block first."""
         self.counts: Counter[str] = Counter()
         """How often each feature and outcome occurred."""
 
@@ -60,10 +68,20 @@ class ExecutorChecker(Observer):
         expected = self._expected.get(block.header.height)
         if expected is None and not isinstance(node, Executor):
             self._record(block)
+            if node.replica is not None:
+                self._engines[block.header.height] = node.replica.engine
         elif expected is not None and type(node) is Executor:
             if (block.commitment, block.decisions) != (expected.block.commitment, expected.block.decisions):
-                self._history.report("I16", block.header.height, node.index, "outcomes differ from the validators'")
+                self._report_block(node, block, expected.block)
             self._check_state(node, expected)
+
+    def _report_block(self, node: Executor, block: ExecutedBlock, expected: ExecutedBlock) -> None:
+        height = block.header.height
+        actual = read_execution("the executor", block, None if node.replica is None else node.replica.engine)
+        wanted = read_execution("a validator", expected, self._engines.get(height))
+        divergence = find_divergence(height, wanted, actual, self._reference.network)
+        reordered = Divergence("I16", "its decisions have other positions than the validators'")
+        self._history.report_divergence(divergence or reordered, height, node.index, rule="I16")
 
     def _record(self, block: ExecutedBlock) -> None:
         reference, height = self._reference, block.header.height
@@ -94,8 +112,8 @@ class ExecutorChecker(Observer):
             return
         state = dict(node.replica.engine.get_state(rollup).get_entries())
         self.counts["executor_states_checked"] += 1
-        differences = list_differences(height, rollup, expected.states.get(rollup, state), state)
-        self.differences = self.differences or differences
+        actual = Execution("the executor", {rollup: state})
+        divergence = find_divergence(height, Execution(SPECIFICATION, expected.states), actual, self._reference.network)
         if rollup not in expected.states:
             report("A12", height, node.index, f"still executes rollup {rollup} after a false verdict")
         elif wrong := {key for key in state if key.startswith(MARKER)} ^ {
@@ -106,8 +124,8 @@ class ExecutorChecker(Observer):
                 "has the writes of the uncommitted" if min(wrong) in state else "lacks the writes of the committed"
             )
             report("I16", height, node.index, f"its state {problem} bundle {next(ids, min(wrong))}")
-        elif differences:
-            report("I16", height, node.index, str(differences[0]))
+        if divergence:
+            self._history.report_divergence(divergence, height, node.index, rule="I16")
 
     def _classify(self, decision: Decision, height: Height) -> Iterator[str]:
         """Yield the names of the counters to which a decision contributes."""

@@ -10,7 +10,7 @@ from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.primitives import Digest, Height, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
-from sequencer.testing.simulation.checkers.history import Difference
+from sequencer.testing.divergence import Difference
 
 
 def index_items(items: Iterable[CheckedItem]) -> Iterator[tuple[Digest, CheckedItem]]:

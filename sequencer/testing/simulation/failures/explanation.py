@@ -17,9 +17,12 @@ from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import SYSTEM_NAME, Digest, Epoch, RollupId, View
 from sequencer.protocol.results.block_layout import list_block_items
 from sequencer.protocol.results.executed import ExecutedBlock
-from sequencer.testing.reports.model import Finding, Message, NodeHistory, Report, Span, Value
+from sequencer.testing.divergence import (
+    format_values,
+)
+from sequencer.testing.reports.model import MAX_VALUES, Finding, Message, NodeHistory, Report, Span, Value
 from sequencer.testing.simulation.checkers.execution.log import list_deliveries
-from sequencer.testing.simulation.checkers.history import Violation, format_value
+from sequencer.testing.simulation.checkers.history import Violation
 from sequencer.testing.simulation.executors.behaviours import Executor
 from sequencer.testing.simulation.failures.attribution import find_suspect, index_items
 from sequencer.testing.simulation.failures.transcript import ConsensusMessage, Transcript, get_view
@@ -31,7 +34,6 @@ from sequencer.testing.simulation.runtime.scheduler import SECOND
 from sequencer.testing.simulation.simulator import SeedResult, Simulation
 
 MAX_FINDINGS = 20
-MAX_VALUES = 20
 _PACKAGED = Path(__file__).with_name("coverage.md")
 _RULE_INDEX = _PACKAGED if _PACKAGED.exists() else Path(__file__).parents[4] / "specs" / "coverage.md"
 
@@ -55,7 +57,7 @@ def read_rule_titles() -> dict[str, str]:
 class _Explanation:
     def __init__(self, simulation: Simulation, transcript: Transcript) -> None:
         self._simulation, self._transcript, self._history = simulation, transcript, simulation.history
-        self._differences = transcript.differences or simulation.executors.checker.differences
+        self._differences = transcript.differences or simulation.history.differences
         deliveries = (each for _, _, block in transcript.blocks.values() for each in list_deliveries(block))
         self._items = dict(index_items((*simulation.checked.values(), *simulation.plaintexts, *deliveries)))
         self._rollups = {each.id: each.name for each in simulation.reference.network.rollups}
@@ -153,11 +155,7 @@ class _Explanation:
         """Describe an item that a violation names. One with wrong writes comes first, since it can cause the others."""
         transcript, users = self._transcript, self._simulation.users
         report.values = [
-            Value(
-                f"After block {height}, {_shorten(key)} on {self._name(rollup)}",
-                format_value(expected),
-                format_value(actual),
-            )
+            Value(f"After block {height}, {key} on {self._name(rollup)}", *format_values(expected, actual))
             for height, rollup, key, expected, actual in self._differences[:MAX_VALUES]
         ]
         ordered = (result.item_id for _, _, block in transcript.blocks.values() for result in block.results)
@@ -236,4 +234,5 @@ def _describe_message(message: ConsensusMessage) -> str:
 
 
 def _shorten(key: str) -> str:
-    return re.sub(r"([0-9a-f]{8})[0-9a-f]{28,}([0-9a-f]{4})", r"\1…\2", key)
+    """Abbreviate addresses and digests. Values start with 0x and stay whole, because any digit may differ."""
+    return re.sub(r"(?<![0-9a-fx…])([0-9a-f]{8})[0-9a-f]{28,}([0-9a-f]{4})", r"\1…\2", key)

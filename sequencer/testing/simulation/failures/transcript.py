@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.chain.block import Proposal
@@ -12,7 +12,11 @@ from sequencer.protocol.host.effects import RespondToSubmission
 from sequencer.protocol.host.peer_messages import PeerMessage
 from sequencer.protocol.primitives import Digest, Epoch, Height, View
 from sequencer.protocol.results.executed import ExecutedBlock
-from sequencer.testing.simulation.checkers.history import Difference, list_differences
+from sequencer.testing.divergence import (
+    Difference,
+    list_differences,
+    read_states,
+)
 from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
 from sequencer.testing.simulation.simulator import Simulation
 
@@ -34,7 +38,7 @@ class Transcript(Observer):
         self.submissions: dict[Digest, tuple[float, int, str]] = {}
         """The time, the node and the status of the first answer to each item."""
         self.differences: list[Difference] = []
-        """Those after the first block at which an embedded rollup was seen to have any."""
+        """Those after the first block at which a validator was seen to have any."""
         simulation.observers.add(self)
         simulation.recorder.listener = _Listener(self._record_action)
 
@@ -60,13 +64,11 @@ class Transcript(Observer):
     def on_executed(self, node: SimulatedNode, block: ExecutedBlock) -> None:
         self.blocks.setdefault(block.header.height, (self.seconds, node.index, block))
         if node.replica and node.replica.engine.height == self._simulation.reference.height and not self.differences:
-            self.differences = list(self._compare(node.replica.engine))
+            self.differences = self._compare(node.replica.engine)
 
-    def _compare(self, engine: ExecutionEngine) -> Iterator[Difference]:
-        reference = self._simulation.reference
-        for rollup in sorted(reference.network.item_rules.embedded_rollups.intersection(engine.local_rollups)):
-            expected, actual = reference.get_state(rollup, None), dict(engine.get_state(rollup).get_entries())
-            yield from list_differences(engine.height, rollup, expected, actual)
+    def _compare(self, engine: ExecutionEngine) -> list[Difference]:
+        actual = read_states(engine)
+        return list_differences(engine.height, self._simulation.reference.read_states(actual), actual)
 
 
 class _Listener(Observer):

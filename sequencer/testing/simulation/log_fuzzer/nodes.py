@@ -16,12 +16,22 @@ from sequencer.protocol.items.attestation import VerdictAttestation
 from sequencer.protocol.items.outcome import ItemResult
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.testing.divergence import (
+    Divergence,
+    Execution,
+    find_divergence,
+    find_wrong_result,
+    read_execution,
+)
 from sequencer.testing.simulation.log_fuzzer.checks import LogChecker, State, check_markers, require
 from sequencer.testing.simulation.log_fuzzer.generator import Items, LogGenerator
 
 
 class ExecutionNode:
     """An execution engine that runs the embedded rollups and the external rollups in `runs`."""
+
+    block: ExecutedBlock
+    """The result of the latest `execute`."""
 
     def __init__(self, genesis: Genesis, runs: Iterable[RollupId]) -> None:
         self.genesis = genesis
@@ -33,7 +43,8 @@ class ExecutionNode:
         self.engine.begin(header, items)
         while not self.engine.step(slice_size):
             pass
-        return self.engine.finish()
+        self.block = self.engine.finish()
+        return self.block
 
     def restart(self) -> None:
         """Replace the engine with one restored from a snapshot."""
@@ -65,7 +76,7 @@ class NodeChecker:
         for node in self.nodes:
             block = node.execute(header, items)
             first = first or block
-            require(block.commitment == first.commitment, "E2", "commitments differ between nodes")
+            _require_same_commitment(self.nodes[0], node, "another node")
             require(block.decisions == first.decisions, "A8", "decisions differ between nodes")
         if first is not None:
             self._compare_block(first, results)
@@ -73,13 +84,7 @@ class NodeChecker:
             self.compare(node)
 
     def _compare_block(self, block: ExecutedBlock, results: tuple[ItemResult, ...]) -> None:
-        for actual, expected in zip(block.results, results, strict=False):
-            require(
-                actual == expected,
-                find_violated_rule(actual, expected),
-                f"{describe(actual)}, should be {describe(expected)}",
-            )
-        require(len(block.results) == len(results), "A19", "the block has a wrong number of deliveries")
+        _require_none(find_wrong_result(results, block.results))
         expected_decisions = list(self._generator.reference.decisions)
         decided = [(d.item_id, d.ordered_height, d.ordered_index, d.status, d.reason, d.fee) for d in block.decisions]
         for one, other in zip(decided, expected_decisions, strict=False):
@@ -97,11 +102,9 @@ class NodeChecker:
         """Compare a node's state, suspensions and resolved heights with the reference."""
         reference, states = self._generator.reference, node.get_states()
         check_markers(self._log, states, self._log.lossy_rollups, self._log.recent)
-        for rollup, state in states.items():
+        for rollup in states:
             require(rollup not in reference.frozen, "A12", f"frozen rollup {rollup} is still being executed")
-            require(
-                state == reference.states[rollup], "A11", describe_difference(rollup, state, reference.states[rollup])
-            )
+        _require_none(reference.compare(Execution("the node", states)))
         for listed in self._generator.genesis.rollups:
             is_running = listed.id in states or listed.id not in node.external_rollups
             require(is_running or listed.id in reference.frozen, "A12", f"rollup {listed.name} is frozen without cause")
@@ -115,32 +118,15 @@ class NodeChecker:
             if isinstance(attestation, VerdictAttestation):
                 is_false = (attestation.bundle_id, attestation.rollup) in reference.false_verdicts
                 require(is_false, "A12", f"a true verdict on {attestation.bundle_id.hex()} is disputed")
-        self._compare_system(dict(node.engine.get_state(SYSTEM_NAMESPACE).get_entries()))
-
-    def _compare_system(self, system: State) -> None:
-        reference = self._generator.reference
-        if reference.secured and system != (whole := reference.system_state):
-            require(False, "W6", describe_difference(SYSTEM_NAMESPACE, system, whole))
-        expected: State = {f"deposit/{payer.hex()}": amount for payer, amount in reference.fee_balances.items()}
-        expected |= {
-            f"sequence/{p.hex()}/{nonce_key}": number for (p, nonce_key), number in reference.sequences.items()
-        }
-        expected |= {"held": reference.accounts.held, "burned": reference.accounts.burned}
-        expected |= reference.quotas.entries | reference.reserves.entries
-        for key, value in expected.items():
-            require(
-                system.get(key, 0) == value,
-                "A17" if key[0] != "s" else "A6",
-                f"{key} is {system.get(key)!r}, should be {value!r}",
-            )
+        system = dict(node.engine.get_state(SYSTEM_NAMESPACE).get_entries())
+        _require_none(reference.compare(Execution("the node", {SYSTEM_NAMESPACE: system})))
 
     def check_replay(self, subset: Iterable[RollupId]) -> None:
         """Check that a new node reaches the same state when it replays the log with a different slice size."""
         late = ExecutionNode(self._generator.genesis, self._generator.config.external.intersection(subset))
         for header, items in self._generator.blocks:
             late.execute(header, items, slice_size=100)
-        same = late.engine.commitment == self.nodes[0].engine.commitment
-        require(same, "E2", "replaying the log gave a different commitment")
+        _require_same_commitment(self.nodes[0], late, "a node that replays the log")
         self.compare(late)
         check_markers(self._log, late.get_states(), self._log.lossy_rollups, self._log.bundles)
 
@@ -150,30 +136,13 @@ class NodeChecker:
             require(not node.engine.pending, "A8", "items are still pending at the end")
 
 
-def describe(result: ItemResult) -> str:
-    """Format an item's result for a violation message."""
-    return f"item {result.index} is {result.status.name} {result.reason} with fee {result.fee}"
+def _require_none(divergence: Divergence | None, rule: str = "") -> None:
+    if divergence is not None:
+        require(False, rule or divergence.rule, divergence.detail)
 
 
-def find_violated_rule(actual: ItemResult, expected: ItemResult) -> str:
-    """Attribute a wrong result to a rule by its actual or expected reason."""
-    rules = {
-        "DEP:": "A16",
-        "TIMEOUT:": "A8",
-        "SUSPENDED:": "A13",
-        "CONTENDED": "A26",
-        "DEPOSIT_UNFUNDED": "A26",
-        "SEQUENCE": "A6",
-        "RESERVE": "A24",
-        "UNBONDED": "W5",
-        "UPLOAD_": "W8",
-    }
-    rules |= {"STALE": "A9", "DUPLICATE": "A9", "UNFUNDED": "A17", "PENDING_FULL": "A3", "ACCESS": "A7"}
-    reasons = (actual.reason, expected.reason)
-    return next((rule for prefix, rule in rules.items() if any(reason.startswith(prefix) for reason in reasons)), "A8")
-
-
-def describe_difference(rollup: RollupId, actual: State, expected: State) -> str:
-    """Describe the first key that differs, or return an empty string."""
-    keys = sorted(key for key in {*actual, *expected} if actual.get(key) != expected.get(key))
-    return f"rollup {rollup}: {keys[0]} is {actual.get(keys[0])!r}, should be {expected.get(keys[0])!r}" if keys else ""
+def _require_same_commitment(first: ExecutionNode, other: ExecutionNode, name: str) -> None:
+    if first.engine.commitment != other.engine.commitment:
+        expected = read_execution("the first node", first.block, first.engine)
+        actual = read_execution(name, other.block, other.engine)
+        _require_none(find_divergence(first.engine.height, expected, actual, first.genesis), rule="E2")

@@ -61,7 +61,7 @@ class FinalityChecker(SecuredChecker):
             self._check_truth(engine, system)
         if sum_fees(system) != self._fee_total:
             self._report("A17", "fee balances, stakes, deposits and burned fees do not add up")
-        self._check_reference(system, "W6")
+        self._check_reference(system)
 
     def _has_window_passed(self, segment: int) -> bool:
         parameters, start = self._history.genesis.parameters, self._secured.assertions[segment].block

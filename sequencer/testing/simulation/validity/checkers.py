@@ -46,7 +46,7 @@ class ValidityChecker(SecuredChecker):
         for node in self.executors:
             if not node.forges and read_stake(system.get, node.identity.signer.public_key).is_slashed:
                 self._report("I29", f"the honest executor {node.index} was slashed")
-        self._check_reference(system, "Z6")
+        self._check_reference(system)
 
     def _check_voids(self, system: dict[str, StateValue], rollup: RollupId, item_ids: list[Digest]) -> None:
         is_marked = all(make_void_key(rollup, each) in system for each in item_ids)

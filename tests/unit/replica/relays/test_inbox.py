@@ -127,6 +127,16 @@ def test_B4_ranges_and_votes_stay_bounded() -> None:
     assert (bounds["inbox_ranges"][0], bounds["inbox_votes"][0]) == (MAX_RANGES, 2 * MAX_RANGES)
 
 
+def test_I11_verified_signatures_are_counted_until_their_range_is_executed() -> None:
+    cluster = BridgeCluster()
+    block = make_block(deposit(1))
+    cluster.finalize(block, (0,))
+    assert cluster.replicas[0].inbox.get_bounds()["inbox_verified"] == (1, MAX_RANGES)
+    cluster.finalize(block, (1, 2, 3))
+    cluster.run_to_balance(1)
+    assert cluster.replicas[0].inbox.get_bounds()["inbox_verified"] == (0, MAX_RANGES)
+
+
 def test_B7_changed_finalized_block_stops_the_bridge_but_not_ordering() -> None:
     cluster, original = BridgeCluster(), make_block(deposit(1))
     cluster.finalize(original, (0, 1))

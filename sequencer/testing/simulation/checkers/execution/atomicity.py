@@ -13,7 +13,7 @@ from collections.abc import Callable, Mapping, Sequence
 from itertools import zip_longest
 from typing import TYPE_CHECKING, Any
 
-from msgspec.structs import asdict, astuple
+from msgspec.structs import astuple
 
 from sequencer.execution.staking.genesis import map_genesis_bonds
 from sequencer.execution.staking.ledger import read_amount, read_stake
@@ -24,11 +24,20 @@ from sequencer.protocol.chain.directory import RollupRequest
 from sequencer.protocol.codec import decode
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.item import CheckedItem
-from sequencer.protocol.items.outcome import ItemResult, Status
+from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Digest, Height
 from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.testing.divergence import (
+    Divergence,
+    Execution,
+    find_divergence,
+    find_wrong_result,
+    format_outcome,
+    read_execution,
+    read_states,
+)
 from sequencer.testing.simulation.checkers.execution.assets import AssetChecker
-from sequencer.testing.simulation.checkers.history import RunHistory, format_value
+from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.log_fuzzer.checks import find_markers
 from sequencer.testing.simulation.reference import ReferenceInterpreter, translate_back
 from sequencer.testing.simulation.runtime.node import Observer
@@ -38,8 +47,6 @@ if TYPE_CHECKING:
     from sequencer.testing.simulation.runtime.node import SimulatedNode
 
 
-_RULE_BY_REASON = {"DEP:": "A16", "ACCESS@": "A7", "SEQUENCE_": "A6", "UNFUNDED": "A17"}
-"""Attributes a wrong result to a rule, by a substring of its actual or expected reason."""
 _WRONG_WRITES = {
     Status.COMMIT: "has committed, but its writes are missing from",
     Status.ABORT: "has aborted, but its writes are in",
@@ -58,27 +65,35 @@ class ExecutionChecker(Observer):
         self._check_item = check
         self._height = 0
         self._executed: dict[Height, ExecutedBlock] = {}
+        self._first_engines: dict[Height, tuple[str, ExecutionEngine | None]] = {}
+        """The name and the engine of the node that executed each block first."""
         self._decided: dict[Digest, Height] = {}
         self.counts: Counter[str] = Counter()
 
     def on_executed(self, node: SimulatedNode, block: ExecutedBlock) -> None:
         height = block.header.height
         first = self._executed.setdefault(height, block)
-        if first.commitment.digest != block.commitment.digest:
-            own, other = asdict(block.commitment), asdict(first.commitment)
-            fields = " and ".join(name for name in own if own[name] != other[name])
-            self._history.report("E2", height, node.index, f"its commitment differs from another node's in {fields}")
-        if first.results != block.results:
-            self._history.report("A8", height, node.index, _describe_difference(block.results, first.results)[1])
-        if first is block:
-            self._check_first(block)
         engine = None if node.replica is None else node.replica.engine
+        name = f"node {node.index}"
+        first_name, first_engine = self._first_engines.setdefault(height, (name, engine))
+        if first.commitment.digest != block.commitment.digest:
+            expected = read_execution(first_name, first, first_engine)
+            if divergence := find_divergence(
+                height, expected, read_execution(name, block, engine), self._reference.network
+            ):
+                self._history.report_divergence(divergence, height, node.index, rule="E2")
+        if first.results != block.results and (divergence := find_wrong_result(first.results, block.results)):
+            self._history.report_divergence(divergence, height, node.index)
+        if first is block:
+            self._check_first(block, engine)
         if (
             engine
             and engine.height == self._height
             and engine.genesis.directory_digest != self._reference.directory.digest
         ):
-            self._history.report("A50", height, node.index, "the directory differs from the reference interpreter's")
+            divergence = self._reference.compare(Execution(name, read_states(engine)))
+            stale = Divergence("A50", "the directory in force is not the one in its system state")
+            self._history.report_divergence(divergence or stale, height, node.index, rule="A50")
 
     def on_installed(self, node: SimulatedNode, header: BlockHeader, commitment: Commitment) -> None:
         executed = self._executed.get(header.height)
@@ -90,7 +105,7 @@ class ExecutionChecker(Observer):
         if executed is None or executed.commitment.digest != certificate.digest:
             self._history.report("E2", certificate.height, node.index, "certified an unknown commitment")
 
-    def _check_first(self, block: ExecutedBlock) -> None:
+    def _check_first(self, block: ExecutedBlock, engine: ExecutionEngine | None) -> None:
         height = block.header.height
         finalized = self._history.log.get(height)
         if finalized is None or finalized.header.digest != block.header.digest:
@@ -105,13 +120,14 @@ class ExecutionChecker(Observer):
         expected = self._reference.apply(finalized.header, items, finalized.shares)
         for decision in block.decisions:
             self._count(decision.item_id, height)
-        if block.results != expected:
-            rule, detail = _describe_difference(block.results, expected)
-            self._history.report_shared(rule, height, detail)
+        if divergence := find_wrong_result(expected, block.results):
+            self._history.report_divergence(divergence, height)
         elif [astuple(decision)[:6] for decision in block.decisions] != list(map(tuple, self._reference.decisions)):
             self._history.report_shared("A8", height, _describe_decisions(block, self._reference.decisions))
         elif block.commitment.claims_root != self._reference.claims_root:
-            self._history.report_shared("S2", height, "claims differ from the reference interpreter's")
+            divergence = self._reference.compare(read_execution("the node", block, engine))
+            assert divergence is not None
+            self._history.report_divergence(divergence, height)
 
     def _check_commitment(self, block: ExecutedBlock) -> None:
         """Check the commitment's header fields and parent link. A comparison of nodes would miss a shared bug (E2)."""
@@ -139,16 +155,10 @@ class ExecutionChecker(Observer):
         """Compare every key of the reference state with each up-to-date node (A11)."""
         for node in nodes:
             engine = None if node.replica is None else node.replica.engine
-            if engine is not None and engine.height == self._height:
-                self._compare_states(node.index, engine)
-
-    def _compare_states(self, node: int, engine: ExecutionEngine) -> None:
-        for rollup in sorted(self._reference.network.item_rules.embedded_rollups):
-            for key, value in self._reference.get_state(rollup, None).items():
-                if (actual := engine.get_state_value(rollup, key)) != value:
-                    detail = f"{key} of rollup {rollup} should be {format_value(value)}, but is {format_value(actual)}"
-                    self._history.report("A11", engine.height, node, detail)
-                    return
+            if engine is None or engine.height != self._height:
+                continue
+            if divergence := self._reference.compare(Execution(f"node {node.index}", read_states(engine))):
+                self._history.report_divergence(divergence, engine.height, node.index)
 
 
 class AtomicityChecker(Observer):
@@ -253,27 +263,10 @@ class AtomicityChecker(Observer):
                 self._check_sums(node.replica.engine)
 
 
-def _describe_difference(actual: Sequence[ItemResult], expected: Sequence[ItemResult]) -> tuple[str, str]:
-    """Return the rule that the first wrong result breaks, and a description of the difference."""
-    for index, (left, right) in enumerate(zip(actual, expected, strict=False)):
-        if left != right:
-            reasons = (left.reason, right.reason)
-            rule = next(
-                (rule for substring, rule in _RULE_BY_REASON.items() if any(substring in r for r in reasons)), "A8"
-            )
-            wanted, found = (_describe_outcome(each.status, each.reason, each.fee) for each in (right, left))
-            return rule, f"item {left.item_id.hex()[:8]} at index {index} should be {wanted}, but is {found}"
-    return "A8", f"{len(actual)} results instead of {len(expected)}"
-
-
 def _describe_decisions(block: ExecutedBlock, expected: Sequence[Sequence[Any]]) -> str:
     pairs = zip_longest(map(tuple, expected), (astuple(each)[:6] for each in block.decisions))
     wanted, found = (
-        "absent" if each is None else f"{_describe_outcome(*each[3:])} for bundle {each[0].hex()[:8]}"
+        "absent" if each is None else f"{format_outcome(*each[3:])} for bundle {each[0].hex()[:8]}"
         for each in next(pair for pair in pairs if pair[0] != pair[1])
     )
     return f"the block's next decision should be {wanted}, but is {found}"
-
-
-def _describe_outcome(status: Status, reason: str, fee: int) -> str:
-    return f"{status.name}{f' ({reason})' if reason else ''} with a fee of {fee}"

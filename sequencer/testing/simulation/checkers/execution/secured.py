@@ -13,8 +13,11 @@ from sequencer.protocol.items.steps import L1_DESTINATION
 from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, RollupId, StateValue
 from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.testing.divergence import (
+    Execution,
+)
 from sequencer.testing.simulation.checkers.execution.log import LogObserver
-from sequencer.testing.simulation.checkers.history import RunHistory, list_differences
+from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.runtime.node import SimulatedNode
 from sequencer_spec.types import transfer as specified
@@ -74,7 +77,6 @@ class SecuredChecker(LogObserver):
         if system.get(make_withdrawn_key(payee), 0) != withdrawn:
             self._report("I28", f"the withdrawals are not the {withdrawn} gwei of the true results that are final")
 
-    def _check_reference(self, system: dict[str, StateValue], rule: str) -> None:
-        if system != (expected := self._reference.system_state):
-            difference = list_differences(self._height, SYSTEM_NAMESPACE, expected, system)[0]
-            self._report(rule, f"the system key {difference}")
+    def _check_reference(self, system: dict[str, StateValue]) -> None:
+        if divergence := self._reference.compare(Execution("the node", {SYSTEM_NAMESPACE: system})):
+            self._history.report_divergence(divergence, self._height)

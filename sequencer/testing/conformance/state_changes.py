@@ -1,0 +1,36 @@
+"""Explain wrong `changes` in the output of an execution handler with the comparison that all test tools share."""
+
+from __future__ import annotations
+
+import re
+
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.errors import SequencerError
+from sequencer.protocol.primitives import SYSTEM_NAME, SYSTEM_NAMESPACE
+from sequencer.testing.conformance.vectors import Json, VectorCase, from_hex
+from sequencer.testing.divergence import SPECIFICATION, Execution, find_divergence
+
+
+def explain_changes(case: VectorCase, output: Json, path: str) -> str | None:
+    """Return the rule, namespace, key and values of a wrong state, if the first difference at `path` is in one."""
+    if not (match := re.match(r"\$\.blocks\[(\d+)\]\.changes", path)):
+        return None
+    expected = case.expected["blocks"][int(match[1])]
+    actual = output["blocks"][int(match[1])]
+    try:
+        genesis = Genesis.from_bytes(from_hex(case.input["genesis"]))
+        names = {SYSTEM_NAMESPACE: SYSTEM_NAME} | {rollup.id: rollup.name for rollup in genesis.rollups}
+
+        def read(party: str, own: Json, other: Json) -> Execution:
+            states = {
+                namespace: dict.fromkeys(other.get(name, ()), "the previous value") | own.get(name, {})
+                for namespace, name in names.items()
+            }
+            return Execution(party, states)
+
+        wanted = read(SPECIFICATION, expected["changes"], actual["changes"])
+        found = read("the implementation", actual["changes"], expected["changes"])
+        divergence = find_divergence(expected["height"], wanted, found, genesis)
+    except (AttributeError, KeyError, TypeError, SequencerError):
+        return None  # The changes are malformed, which the path and the two values show.
+    return None if divergence is None else f"block {expected['height']} breaks {divergence.rule}: {divergence.detail}"

@@ -1,0 +1,46 @@
+"""Handle the signals that stop a test tool, so that it can still report what it has found.
+
+Python runs signal handlers only in the main thread. In other threads, these context managers do nothing.
+"""
+
+from __future__ import annotations
+
+import signal
+import threading
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import AbstractContextManager, ExitStack, contextmanager
+from types import FrameType
+
+_TERMINATING = (signal.SIGTERM, signal.SIGHUP)
+
+
+def interrupt_on_termination() -> AbstractContextManager[None]:
+    """Make SIGTERM and SIGHUP raise `KeyboardInterrupt`, unless the program already handles or ignores them."""
+    return _handle([number for number in _TERMINATING if signal.getsignal(number) == signal.SIG_DFL], _interrupt)
+
+
+def ignore_interrupts() -> AbstractContextManager[None]:
+    """Let a tool that is about to end finish its report. The work in this context must be bounded in time."""
+    return _handle((signal.SIGINT, *_TERMINATING), lambda number, frame: None)
+
+
+def describe_error(error: BaseException) -> str:
+    """Return what has ended a run early, such as "a signal" or "OSError: disk full"."""
+    while isinstance(error, BaseExceptionGroup):
+        error = error.exceptions[0]
+    return "a signal" if isinstance(error, KeyboardInterrupt) else f"{type(error).__name__}: {error}".rstrip(". ")
+
+
+def _interrupt(number: int, frame: FrameType | None) -> None:
+    """Act as Ctrl-C does. While trio runs, only its own handler can raise `KeyboardInterrupt` safely."""
+    handler = signal.getsignal(signal.SIGINT)
+    (handler if callable(handler) else signal.default_int_handler)(signal.SIGINT, frame)
+
+
+@contextmanager
+def _handle(numbers: Iterable[int], handler: Callable[[int, FrameType | None], None]) -> Iterator[None]:
+    with ExitStack() as stack:
+        if threading.current_thread() is threading.main_thread():
+            for number in numbers:
+                stack.callback(signal.signal, number, signal.signal(number, handler))
+        yield

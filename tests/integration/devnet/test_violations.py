@@ -1,0 +1,92 @@
+"""A devnet's report says where nodes have diverged, and nothing that happens later hides a violation."""
+
+from __future__ import annotations
+
+import os
+import re
+import signal
+from pathlib import Path
+
+import pytest
+
+from sequencer.cli.main import main
+from sequencer.testing.chaos import runner
+from sequencer.testing.chaos.checker import Checker, ViolationError
+from sequencer.testing.devnet import Devnet
+from sequencer.testing.devnet.api import wait_until
+from sequencer.testing.invariants import Violation
+from sequencer.testing.reports.storage import FAILURES_VARIABLE
+
+pytestmark = pytest.mark.slow
+
+UNEVEN_METERS = """
+import contextlib, functools, os
+from sequencer.execution.atomicity.meters import Meters
+
+@functools.cache
+def is_first_process():
+    with contextlib.suppress(FileExistsError), open(__file__ + ".taken", "x"):
+        return True
+    return False
+
+def add_unevenly(self, namespace, resource, amount, *arguments, add=Meters.add):
+    add(self, namespace, resource, amount and amount + {surplus}, *arguments)
+
+Meters.add = add_unevenly
+"""
+
+
+@pytest.fixture(autouse=True)
+def keep_failures_in_tmp_path(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv(FAILURES_VARIABLE, str(tmp_path / "failures"))
+
+
+def fail(*_: object) -> None:
+    raise RuntimeError("a later error")
+
+
+@pytest.mark.parametrize("surplus", ["is_first_process()", "os.getpid() % 997"], ids=["alarm", "no quorum"])
+def test_diverged_nodes_are_reported_with_the_key_and_both_values(
+    surplus: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "sitecustomize.py").write_text(UNEVEN_METERS.format(surplus=surplus))
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=os.pathsep)
+    with pytest.raises(ViolationError) as raised, Devnet(4, "alpha,beta") as devnet, Checker(devnet) as checker:
+        wait_until(lambda: bool(checker.violations), 60, "a violation")
+    print(raised.value)
+    pattern = r"Agreement .*state_root .*system.* meter/.* val\d has (0x\w+), but val\d has (?!\1)0x\w+.* A54"
+    assert re.match(pattern, str(raised.value))
+
+
+@pytest.mark.parametrize("event", ["error", "SIGTERM", "teardown"])
+def test_violation_comes_before_a_later_event(event: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    devnet = Devnet(1, "alpha,beta", options=["--mutant", "abort_skips_a_rollup"])
+    with (
+        pytest.raises(ViolationError, match=r"^(Atomicity|Conservation)") as raised,
+        devnet,
+        Checker(devnet) as checker,
+    ):  # noqa: PT012
+        wait_until(lambda: bool(checker.violations), 60, "a violation")
+        if event == "error":
+            fail()
+        elif event == "SIGTERM":
+            signal.raise_signal(signal.SIGTERM)
+        else:
+            monkeypatch.setattr(Devnet, "make_report", fail)
+    assert ("a signal" if event == "SIGTERM" else "a later error") in str(raised.value)
+
+
+@pytest.mark.parametrize(("has_violation", "status"), [(True, 1), (False, 2)])
+def test_terminated_chaos_run_writes_its_report(
+    has_violation: bool, status: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def terminate(devnet: Devnet, checker: Checker, *_: object) -> None:
+        if has_violation:
+            checker.violations.append(Violation("durability", 1, "a bundle is lost"))
+        signal.raise_signal(signal.SIGTERM)
+
+    monkeypatch.setattr(runner, "_run_episodes", terminate)
+    report = tmp_path / "report.html"
+    assert main(["chaos", "--rollups", "alpha,beta", "--report", str(report)]) == status
+    assert "a signal" in report.read_text()
+    assert ("a bundle is lost" in report.read_text()) == has_violation
