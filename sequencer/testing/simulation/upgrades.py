@@ -45,7 +45,7 @@ from sequencer.testing.divergence import (
     find_wrong_result,
     read_execution,
 )
-from sequencer.testing.simulation.checkers.history import RunHistory
+from sequencer.testing.simulation.checkers.history import CONTINUATION_HEIGHT, RunHistory
 from sequencer.testing.simulation.checkers.liveness import Obligation, run_until_nothing_is_owed
 from sequencer.testing.simulation.encryption import make_decryption_key
 from sequencer.testing.simulation.executors.behaviours import Executor
@@ -310,7 +310,7 @@ class Upgrades(Observer):
 
     def _report_divergence(self, divergence: Divergence, height: Height, rule: str = "") -> None:
         detail = f"after upgrade {self.counts['upgrade']}, {divergence.detail}"
-        self._history.report_divergence(divergence._replace(detail=detail), height, rule=rule)
+        self._history.report_divergence(divergence._replace(detail=detail), height, rule=rule, unit=CONTINUATION_HEIGHT)
         self._history.has_failed = True
 
     def on_executed(self, node: SimulatedNode, block: ExecutedBlock) -> None:

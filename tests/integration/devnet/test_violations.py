@@ -53,7 +53,6 @@ def test_diverged_nodes_are_reported_with_the_key_and_both_values(
     monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=os.pathsep)
     with pytest.raises(ViolationError) as raised, Devnet(4, "alpha,beta") as devnet, Checker(devnet) as checker:
         wait_until(lambda: bool(checker.violations), 60, "a violation")
-    print(raised.value)
     pattern = r"Agreement .*state_root .*system.* meter/.* val\d has (0x\w+), but val\d has (?!\1)0x\w+.* A54"
     assert re.match(pattern, str(raised.value))
 
@@ -61,11 +60,11 @@ def test_diverged_nodes_are_reported_with_the_key_and_both_values(
 @pytest.mark.parametrize("event", ["error", "SIGTERM", "teardown"])
 def test_violation_comes_before_a_later_event(event: str, monkeypatch: pytest.MonkeyPatch) -> None:
     devnet = Devnet(1, "alpha,beta", options=["--mutant", "abort_skips_a_rollup"])
-    with (
+    with (  # noqa: PT012
         pytest.raises(ViolationError, match=r"^(Atomicity|Conservation)") as raised,
         devnet,
         Checker(devnet) as checker,
-    ):  # noqa: PT012
+    ):
         wait_until(lambda: bool(checker.violations), 60, "a violation")
         if event == "error":
             fail()

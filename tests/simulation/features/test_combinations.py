@@ -53,7 +53,9 @@ def test_I30_two_upgrades_lose_nothing_and_a_wrong_takeover_is_noticed(monkeypat
     result = run_seed(0, SimulationOptions(faults=(), external="always", upgrades="always"))
     assert (result.violations, result.fired["upgrade"]) == ((), 2)
     monkeypatch.setattr("sequencer.execution.engine.takeover.retire_validators", lambda *_: None)
-    assert run_seed(0, SimulationOptions(faults=(), upgrades="always")).violations[0].rule == "U4"
+    violation = run_seed(0, SimulationOptions(faults=(), upgrades="always")).violations[0]
+    assert violation.rule == "U4"
+    assert "namespace 0 (system) differs at the key" in violation.detail
 
 
 def test_R2_validator_that_missed_a_gap_between_finalizations_syncs_backwards() -> None:

@@ -32,6 +32,10 @@ if TYPE_CHECKING:
     from sequencer.testing.simulation.runtime.store import StoreRecord
 
 
+CONTINUATION_HEIGHT = "the continuation's height"
+"""The unit of a violation after an upgrade, whose blocks differ from the original network's at the same heights."""
+
+
 @dataclass(frozen=True, slots=True)
 class Violation:
     """A violation of a specification rule or invariant."""
@@ -102,11 +106,13 @@ class RunHistory(Observer):
         """Record a violation in a result that all nodes compute, even if a faulty node computed it first."""
         self.report(rule, number, -1, detail, unit)
 
-    def report_divergence(self, divergence: Divergence, height: Height, node: int = -1, rule: str = "") -> None:
+    def report_divergence(
+        self, divergence: Divergence, height: Height, node: int = -1, rule: str = "", unit: str = "height"
+    ) -> None:
         """Record a wrong result of a block under `rule`, by default the rule that defines the wrong value."""
         if node not in self.faulty:
             self.differences = self.differences or divergence.differences
-        self.report(rule or divergence.rule, height, node, divergence.detail)
+        self.report(rule or divergence.rule, height, node, divergence.detail, unit)
 
     def get_items(self, height: Height) -> list[bytes]:
         """Return the encoded items of a delivered block, in order."""

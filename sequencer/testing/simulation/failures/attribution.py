@@ -8,7 +8,7 @@ from sequencer.protocol.items.evm_bundle import EvmBundle
 from sequencer.protocol.items.item import CheckedItem, SignedBundle
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.items.transfer import Transfer
-from sequencer.protocol.primitives import Digest, Height, RollupId
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, Height, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.divergence import Difference
 
@@ -41,6 +41,8 @@ def find_suspect(
 
 def _names_key(item: CheckedItem, difference: Difference) -> bool:
     """A key is either an argument, or a prefix followed by assets, addresses and slots from the arguments."""
+    if difference.rollup == SYSTEM_NAMESPACE:
+        return False  # The protocol writes these keys, and no argument names them.
     values = list(_list_values(item, difference.rollup))
     if difference.key.startswith("kv/"):
         return difference.key in values

@@ -22,7 +22,7 @@ from sequencer.testing.divergence import (
 )
 from sequencer.testing.reports.model import MAX_VALUES, Finding, Message, NodeHistory, Report, Span, Value
 from sequencer.testing.simulation.checkers.execution.log import list_deliveries
-from sequencer.testing.simulation.checkers.history import Violation
+from sequencer.testing.simulation.checkers.history import CONTINUATION_HEIGHT, Violation
 from sequencer.testing.simulation.executors.behaviours import Executor
 from sequencer.testing.simulation.failures.attribution import find_suspect, index_items
 from sequencer.testing.simulation.failures.transcript import ConsensusMessage, Transcript, get_view
@@ -158,6 +158,8 @@ class _Explanation:
             Value(f"After block {height}, {key} on {self._name(rollup)}", *format_values(expected, actual))
             for height, rollup, key, expected, actual in self._differences[:MAX_VALUES]
         ]
+        if violations[0].unit == CONTINUATION_HEIGHT:
+            return  # The transcript has only the blocks of the original network.
         ordered = (result.item_id for _, _, block in transcript.blocks.values() for result in block.results)
         known = {each.hex()[:8]: each for each in (*users.bundles, *transcript.submissions, *ordered) if any(each)}
         words = (word for each in violations for word in re.findall(r"\b[0-9a-f]{8}\b", each.detail))

@@ -63,6 +63,8 @@ class Transcript(Observer):
 
     def on_executed(self, node: SimulatedNode, block: ExecutedBlock) -> None:
         self.blocks.setdefault(block.header.height, (self.seconds, node.index, block))
+        if node.index in self._simulation.roles.unreliable:
+            return  # Reading its state would fill its cache, and so change when it notices damage on its disk.
         if node.replica and node.replica.engine.height == self._simulation.reference.height and not self.differences:
             self.differences = self._compare(node.replica.engine)
 
