@@ -6,6 +6,8 @@ import json
 import os
 import signal
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import replace
 from functools import cache
 from pathlib import Path
@@ -47,6 +49,17 @@ def test_error_or_signal_after_a_failure_does_not_hide_it(
     output = capsys.readouterr()
     assert json.loads(output.out)["violations"][0]["rule"] == "A17"
     assert output.err.index("A17") < output.err.index("a signal" if is_signal else "a later error")
+
+
+def test_error_in_the_cleanup_of_a_seed_follows_its_violation() -> None:
+    @contextmanager
+    def mutate_and_fail() -> Iterator[None]:
+        with MUTANT.apply():
+            yield
+        raise OSError("a later error")
+
+    violations = runner.run_seed(0, MUTANT.options, mutate_and_fail).violations
+    assert (violations[0].rule, violations[-1].rule) == ("A17", "RAISED")
 
 
 def test_failure_ahead_of_its_turn_survives_the_death_of_a_worker(

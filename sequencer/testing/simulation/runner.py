@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import gc
 import multiprocessing
+import os
 import signal
 import time
 import traceback
@@ -14,11 +15,12 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ProcessPoolExecutor
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from hashlib import sha256
 from itertools import combinations
 from statistics import median
 
+from sequencer.testing.interrupts import describe_error
 from sequencer.testing.simulation.checkers.history import Violation
 from sequencer.testing.simulation.features import FEATURES
 from sequencer.testing.simulation.options import SimulationOptions
@@ -170,8 +172,17 @@ class CampaignResult:
 
 def run_seed(seed: int, options: SimulationOptions, mutate: Mutate | None = None) -> SeedResult:
     """Run one seed, optionally with a mutant applied. An exception is reported as a violation of rule `RAISED`."""
-    with deferred_gc(), remove_new_directories(), mutate() if mutate is not None else nullcontext():
-        return run_simulation(Simulation(seed, options))
+    result = None
+    try:
+        with deferred_gc(), remove_new_directories(), mutate() if mutate is not None else nullcontext():
+            result = run_simulation(Simulation(seed, options))
+    except (Exception, KeyboardInterrupt) as error:
+        if result is None or not result.violations:
+            raise
+        detail = f"its cleanup was ended by {describe_error(error)}"
+        later = Violation("RAISED", number=0, node=-1, time_ms=result.violations[-1].time_ms, detail=detail)
+        return replace(result, violations=(*result.violations, later))
+    return result
 
 
 def run_simulation(simulation: Simulation) -> SeedResult:
@@ -219,7 +230,7 @@ def simulate(campaign: Campaign, on_seed: Callable[[SeedResult], None] | None = 
         with ExitStack() as stack:
             if campaign.workers > 1 and len(seeds) > 1:
                 pool = stack.enter_context(_open_pool(campaign.workers))
-                futures = {seed: pool.submit(_run_timed, seed, campaign.options) for seed in seeds}
+                futures = {seed: pool.submit(_run_in_worker, seed, campaign.options) for seed in seeds}
             for seed in seeds:
                 result, cpu_seconds = futures[seed].result() if futures else _run_timed(seed, campaign.options)
                 total.add(result, cpu_seconds)
@@ -254,6 +265,21 @@ def _leave_signals_to_parent() -> None:
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     signal.signal(signal.SIGHUP, signal.SIG_IGN)
     signal.signal(signal.SIGTERM, signal.SIG_DFL)
+
+
+def _run_in_worker(seed: int, options: SimulationOptions) -> tuple[SeedResult, float]:
+    """Run a seed. On SIGTERM, unwind the stack so that its disks are removed, and then end the process."""
+
+    def unwind(*_: object) -> None:
+        signal.signal(signal.SIGTERM, signal.SIG_IGN)
+        raise SystemExit
+
+    try:
+        signal.signal(signal.SIGTERM, unwind)
+        return _run_timed(seed, options)
+    finally:
+        if signal.signal(signal.SIGTERM, signal.SIG_DFL) == signal.SIG_IGN:
+            os._exit(1)  # The pool would catch any exception, and start the next seed.
 
 
 def _run_timed(seed: int, options: SimulationOptions) -> tuple[SeedResult, float]:
