@@ -377,7 +377,14 @@ _RESERVES = (
         seed=64,
     ),
     # The relay's own check would keep an overdraft out of the log, so both are removed.
-    Mutant("send_reserve_unchecked", "A24", Edit("$_", "()"), killed_by=("I17", "A8"), options=_WITH_EXECUTORS, seed=3),
+    Mutant(
+        "send_reserve_unchecked",
+        "A24",
+        Edit("$_", "()"),
+        killed_by=("I17", "A8", "A19"),
+        options=_WITH_EXECUTORS,
+        seed=3,
+    ),
 )
 
 _WITH_EPOCHS = SimulationOptions(epochs="always")
@@ -471,7 +478,7 @@ _WATCHING = (
         "liable_bond_released",
         "W5",
         Edit("any($_)", "False"),
-        killed_by=("W6",),
+        killed_by=("K1", "K4"),
         options=SimulationOptions(optimistic="always", epochs="always", faults=()),
         seed=19,
     ),
@@ -481,7 +488,7 @@ _WATCHING = (
 _SECURITY = (
     Mutant("secured_burn_accepted", "W3", NEVER),
     Mutant("steps_overtake", "W2", Edit("$_ if $_ else $ACCESS", "$ACCESS"), killed_by=("A3", "A8", "A9", "A26")),
-    Mutant("false_transfer_repeats_id", "W7", ALWAYS, killed_by=("W6",), seed=55),
+    Mutant("false_transfer_repeats_id", "W7", ALWAYS, killed_by=("A19",), seed=55),
     Mutant(
         "void_slashed_at_assertion",
         "W7",
@@ -490,16 +497,16 @@ _SECURITY = (
             "$MATCH or isinstance(result, Void) and bonds.slash(context, [context.rollup.seat_accounts[seat]"
             " for seat in context.get_segment(assertion.segment).iterate_signers(step)], 'W7', None)",
         ),
-        killed_by=("W5", "W6"),
+        killed_by=("W5", "K3"),
         seed=1,
     ),
     Mutant("challenged_assertion_unchecked", "W12", Edit("$A is not None and $_", "$A is not None"), killed_by=("W8",)),
     Mutant(
-        "challenged_step_unchecked", "W12", Edit("not $A or $_", "not $A or index >= len(digests)"), killed_by=("W6",)
+        "challenged_step_unchecked", "W12", Edit("not $A or $_", "not $A or index >= len(digests)"), killed_by=("W10",)
     ),
-    Mutant("incomplete_witness_accepted", "W12", Edit("$_ is None or $B", "$B"), killed_by=("W6",), seed=1),
-    Mutant("later_assertions_kept", "W12", Edit("range($FIRST, $_)", "($FIRST,)"), killed_by=("W6",), seed=5),
-    Mutant("failed_challenge_refunded", "W12", Edit("is_fraud", "True"), killed_by=("W6",)),
+    Mutant("incomplete_witness_accepted", "W12", Edit("$_ is None or $B", "$B"), killed_by=("W10",), seed=1),
+    Mutant("later_assertions_kept", "W12", Edit("range($FIRST, $_)", "($FIRST,)"), killed_by=("W10",), seed=5),
+    Mutant("failed_challenge_refunded", "W12", Edit("is_fraud", "True"), killed_by=("A17",)),
 )
 
 _WITH_VALIDITY = SimulationOptions(validity="always", faults=())
