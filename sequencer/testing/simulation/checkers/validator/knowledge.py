@@ -228,6 +228,8 @@ class ModelTracker(Observer):
             max(view + 1, highest) for view in (model.finalized_view, model.certain_finalized_view)
         )
         model.entered_ms = model.certain_entered_ms = node.get_instant().mono_ms
+        model.view_before = model.certain_view
+        model.finalized_before = model.certain_finalized_view
         for batch in durable.batches.values():
             if batch.header.epoch == epoch:
                 model.record_have(node.index, batch.header.lane, batch.header.position)
@@ -237,13 +239,13 @@ class ModelTracker(Observer):
             if record.kind is not RecordKind.PROPOSAL and record.number > model.finalized_view:
                 self._add_vote(node, model, node.index, VoteKind(record.kind), record.number, record.digest)
         model.is_entered_by_certificate = False
-        model.view_before, model.finalized_before = model.certain_view, model.certain_finalized_view
 
     def on_installed(self, node: SimulatedNode, header: BlockHeader, commitment: Commitment) -> None:
         """Treat the block of an installed snapshot as final (R2)."""
         model = self.models[node.index]
         model.installed_view = header.view
         model.finalized_view = max(model.finalized_view, header.view)
+        model.view = max(model.view, header.view + 1)
 
     def _reset_for_snapshot(self, node: SimulatedNode, model: ValidatorModel) -> None:
         """Discard the knowledge that may not survive a snapshot install (R2).
@@ -262,9 +264,10 @@ class ModelTracker(Observer):
     def on_handled(self, node: SimulatedNode, event: Event | None, effects: tuple[Effect, ...]) -> None:
         """Update the model from the event, then check the validator's reaction."""
         model = self.models[node.index]
-        model.view_before, model.finalized_before = model.certain_view, model.certain_finalized_view
-        if model.fresh:
-            model.fresh = set()
+        if event is not None:  # A start processes the logged certificates as if they had just arrived (R1, V12).
+            model.view_before = model.certain_view
+            model.finalized_before = model.certain_finalized_view
+            model.fresh.clear()
         if model.assembled:
             model.assembled = []
         if model.stored_batches:
