@@ -70,7 +70,7 @@ def encode(value: object) -> bytes:
 
 def to_array(value: Any) -> tuple[Any, ...]:
     """Return the elements of an object's array: its `KIND`, if it has one, and then its fields."""
-    fields = tuple(getattr(value, field.name) for field in dataclasses.fields(value))
+    fields = tuple([getattr(value, name) for name in _get_field_names(value.__class__)])
     return (value.KIND, *fields) if hasattr(value, "KIND") else fields
 
 
@@ -159,6 +159,11 @@ def _convert_object(value: Any, cls: Any) -> Any:
         except InvalidError as error:
             raise DecodeError(str(error)) from error
     return result
+
+
+@cache
+def _get_field_names(cls: Any) -> tuple[str, ...]:
+    return tuple(field.name for field in dataclasses.fields(cls))
 
 
 @cache

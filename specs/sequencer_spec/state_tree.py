@@ -16,6 +16,12 @@ MAX_DEPTH = 64
 
 def compute_state_root(state: Mapping[str, StateValue], depth: int = 0) -> Digest:
     """Return the digest of the subtree at `depth` that holds these entries."""
+    return _hash_subtree(tuple(state.items()), depth) if state else ZERO_DIGEST
+
+
+@lru_cache(1 << 10)  # Most subtrees stay the same from one block to the next.
+def _hash_subtree(entries: tuple[tuple[str, StateValue], ...], depth: int) -> Digest:
+    state = dict(entries)
     if _is_bucket(state, depth):
         return _hash_bucket(tuple(sorted(state.items())))
     return hash_tagged(Tag.STATE_NODE, *(compute_state_root(child, depth + 1) for child in _split(state, depth)))

@@ -63,7 +63,7 @@ def test_node_passes_a_few_random_logs(run: Run) -> None:
 @pytest.mark.slow
 @pytest.mark.guide("conformance", "Random cases")
 def test_node_passes_one_case_of_every_draw(terminal: Terminal) -> None:
-    result = terminal.run("--random", "--json", replace={"3000": len(DRAWS)}).result
+    result = terminal.run("--random", "--json", replace={"2000": len(DRAWS)}).result
     assert (result["passed"], result["skipped"]) == (len(DRAWS), 0)
     assert set(result["handlers"]) == {draw.handler for draw in DRAWS}
 

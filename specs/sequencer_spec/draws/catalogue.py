@@ -57,7 +57,9 @@ def _corrupted(handler: str, field: str, rules: str) -> Draw:
 
     @cache
     def list_inputs() -> list[Json]:
-        return [case.input for case in find_handlers()[handler].list_cases() if not case.is_negative]
+        return [
+            case.input for case in find_handlers()[handler].list_cases() if not case.is_negative and field in case.input
+        ]
 
     def make_input(rng: Sampler) -> Json:
         given = rng.choice(list_inputs())
@@ -115,6 +117,7 @@ DRAWS = [
         Feature.EVM | Feature.EXTERNAL | Feature.EXECUTOR,
         Feature.CONGESTION | Feature.INBOX | Feature.OPTIMISTIC,
     ),
+    _log("execution_devnet", "registration with an EVM", "A51 A53", Feature.DIRECTORY | Feature.EVM, Feature.INBOX),
     _log("execution_development", "test controls", "A43 A44", Feature.EVM | Feature.CONTROLS, Feature.EPOCHS),
     _log(
         "execution_upgrades",
@@ -135,11 +138,19 @@ DRAWS = [
     _log(
         "block_queries", "queries with an EVM", "objects#proof-files", Feature.QUERIES | Feature.EVM, Feature.DIRECTORY
     ),
+    _log(
+        "block_queries",
+        "queries of a watcher",
+        "W10 W13",
+        Feature.QUERIES | Feature.OPTIMISTIC | Feature.EXECUTOR,
+        Feature.EPOCHS,
+    ),
     Draw("thresholds", "weighted signers", "G1", functions.draw_thresholds, weight=24),
     Draw("leader_schedule", "weighted leaders", "E7", functions.draw_leader_schedule),
     Draw("batch_order", "uneven lanes", "O3", functions.draw_batch_order),
     Draw("signed_height", "intervals", "E2", functions.draw_signed_height),
     Draw("lane_throttling", "useless items", "L9", functions.draw_lane_throttling),
+    Draw("certificate_inclusion", "ranks", "A14", functions.draw_certificate_inclusion),
     Draw("state_price", "growth", "A54", functions.draw_state_price),
     Draw("merkle_list", "elements", "objects#merkle-lists", functions.draw_merkle_list),
     Draw("state_tree", "entries", "objects#state-tree", functions.draw_state_tree),
@@ -153,6 +164,8 @@ DRAWS = [
     Draw("commitment_certificate", "weighted signers", "E2 G1", proofs.draw_commitment_certificate),
     Draw("epoch_change", "changing committees", "E5", proofs.draw_epoch_change),
     Draw("light_client", "changing committees", "E8 E9 E10", proofs.draw_light_client, weight=24),
+    Draw("fork_detection", "weighted signers", "E12", proofs.draw_fork_detection, weight=4),
+    Draw("current_state", "ages", "E11", proofs.draw_current_state),
     _file("inclusion_proof", "inclusion", InclusionProof),
     _file("receipt_proof", "outcome", Receipt),
     _file("state_proof", "state", StateProof),
@@ -164,6 +177,10 @@ DRAWS = [
     _corrupted("executor_certificate", "file", "objects#proof-files"),
     _corrupted("solvency_proof", "file", "S8"),
     _corrupted("data_proof", "proof", "objects#data-proofs"),
+    _corrupted("directory_proof", "directory", "A50"),
+    _corrupted("export", "export", "U2"),
+    _corrupted("export", "continuation", "U3"),
+    _corrupted("snapshot_form", "snapshot", "R2"),
     _corrupted("evidence", "file", "objects#evidence"),
     _corrupted("merkle_path", "path", "objects#merkle-lists"),
     _corrupted("tree_proof", "proof", "objects#state-tree"),

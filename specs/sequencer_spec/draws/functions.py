@@ -86,9 +86,11 @@ def draw_lane_throttling(rng: Sampler) -> Json:
         1: ("EXPIRED", "SEQUENCE_GAP", "SEQUENCE_USED", "UNFUNDED", "UNDERPRICED", "PENDING_FULL", "GAS_FULL"),
         2: ("STALE", "DUPLICATE", "UNBONDED"),
         4: ("STALE",),
+        6: ("DECRYPTION_FULL", "GAS_FULL", "SEQUENCE_GAP", "SEQUENCE_USED"),
         7: ("SEQUENCE_USED", "GAS_FULL", "UNDERPRICED", "CONDITION_FAILED"),
         8: ("STALE", "BAD_SIGNATURE"),
         9: ("STALE", "DUPLICATE"),
+        10: ("STALE", "UNBONDED"),
     }
     items: list[Json] = []
     for _ in rng.parts(rng.integer(1, 16)):
@@ -101,6 +103,27 @@ def draw_lane_throttling(rng: Sampler) -> Json:
         )
     items.sort(key=lambda item: item["height"])
     return {"lanes": lanes, "parent_height": parent_height, "max_delivery_lag": lag, "items": items}
+
+
+def draw_certificate_inclusion(rng: Sampler) -> Json:
+    """Draw a validator that holds several executor certificates, some of them on the same subject."""
+    validators = rng.integer(1, 20)
+    first_height = rng.integer(1, 2**40)
+    deadlines = {to_hex(rng.randbytes(32)): first_height + rng.randint(1, 50) for _ in range(3)}
+    held = []
+    for number in rng.parts(rng.randint(1, 4)):
+        subject = rng.choice(list(deadlines))
+        held.append({"id": to_hex(fill(number)), "subject": subject, "deadline": deadlines[subject]})
+    return {
+        "validators": validators,
+        "index": rng.randrange(validators),
+        "epoch": rng.integer(0, 2**32),
+        "faulty_run": rng.randint(1, 6),
+        "held": held,
+        "first_height": first_height,
+        "last_height": first_height + 14,
+        "seen_height": first_height + rng.integer(0, 10) if rng.option(0.5) else None,
+    }
 
 
 def draw_state_price(rng: Sampler) -> Json:

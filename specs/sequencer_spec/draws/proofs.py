@@ -13,7 +13,7 @@ from sequencer_spec.draws.sampler import Sampler
 from sequencer_spec.encoding import U64_MAX, decode, encode
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Json, from_hex, to_hex
-from sequencer_spec.generators.client_checks import ANY_FILE
+from sequencer_spec.generators.client_checks import ANY_FILE, prove_key
 from sequencer_spec.generators.epoch_changes import L1, Network, make_validator
 from sequencer_spec.generators.proofs import FIRST, SYSTEM, prove_outcome
 from sequencer_spec.generators.queries.answers import run_queries
@@ -73,7 +73,7 @@ def draw_proof_file(query: str, file_type: type[Any], rng: Sampler) -> Json:
     if log.blocks and query == "list":
         log.blocks[-1]["queries"] = [[query, namespace] for namespace in (0, *log.state.base)]
     if log.blocks and query == "inclusion":
-        log.blocks[-1]["queries"] = [[query, rng.randint(0, len(log.state.items))] for _ in range(3)]
+        log.blocks[-1]["queries"] = [[query, index] for index in range(len(log.state.items))][-8:]
     answers = [decode(from_hex(answer), ANY_FILE) for answer in run_queries(log.to_input())["answers"] if answer]
     files = [answer for answer in answers if isinstance(answer, file_type)]
     if not files:
@@ -82,6 +82,31 @@ def draw_proof_file(query: str, file_type: type[Any], rng: Sampler) -> Json:
     last = file.chain.commitments[-1]
     chain = replace(file.chain, certificate=_certify(rng, log.genesis, last.height, last.digest))
     return {"genesis": to_wire(log.genesis), "file": _encode(rng, replace(file, chain=chain), 0.3)}
+
+
+def draw_fork_detection(rng: Sampler) -> Json:
+    """Draw state proofs of several heights and epochs, of which the last may contradict an earlier one."""
+    genesis = _draw_genesis(rng)
+    blocks = [(0, 6), (0, 7), (1, 7), (1, 2**40)]
+    subjects = [(*rng.choice(blocks), 1) for _ in rng.parts(4)]
+    subjects = [*dict.fromkeys(subjects), (*rng.choice(blocks), rng.choice((1, 2, 2)))]
+    files = []
+    for epoch, height, value in subjects:
+        signers = tuple(draw_signers(rng, genesis.committee, failure_rate=0.03))
+        files.append(to_wire(prove_key(value=value, genesis=genesis, signers=signers, epoch=epoch, height=height)))
+    return {"genesis": to_wire(genesis), "files": files}
+
+
+def draw_current_state(rng: Sampler) -> Json:
+    """Draw state proofs in any order, of which the last has about the maximum age."""
+    genesis = replace(samples.SMALL_GENESIS, time_ms=rng.near(DEVELOPMENT_TIME_MS))
+    max_age_ms = rng.integer(10, 10**6)
+    heights = rng.sample(range(6, 10), rng.randint(1, 3))
+    times_ms = {height: genesis.time_ms + rng.near(height * max_age_ms) for height in heights}
+    files = [to_wire(prove_key(genesis=genesis, height=height, time_ms=times_ms[height])) for height in heights]
+    # A client whose clock is behind a verified block may use either time.
+    now_ms = max(rng.near(times_ms[heights[-1]] + max_age_ms), *times_ms.values())
+    return {"genesis": to_wire(genesis), "files": files, "now_ms": str(now_ms), "max_age_ms": max_age_ms}
 
 
 def _draw_history(rng: Sampler, first_epoch: int) -> tuple[Network, list[EpochChange]]:
@@ -119,7 +144,8 @@ def draw_light_client(rng: Sampler) -> Json:
     if changes and rng.option(0.5):
         changes = changes[rng.randrange(len(changes)) :]
         trust = {"epoch": changes[0].commitment.epoch, "digest": to_hex(changes[0].commitment.digest)}
-    committee = rng.choice(list(network.committees.values()))
+    known_epochs = [change.commitment.epoch + 1 for change in changes]
+    committee = network.committees[rng.choice([*network.committees, *known_epochs * 3])]
     commitment = replace(
         FIRST,
         genesis_hash=genesis.hash,

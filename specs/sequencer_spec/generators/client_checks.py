@@ -37,7 +37,7 @@ ANY_FILE = (
 )
 
 
-def _prove(
+def prove_key(
     namespace: int = ALPHA,
     key: str = "kv/a",
     value: int | bytes | None = 1,
@@ -81,9 +81,9 @@ def _list_request_cases() -> list[Case]:
     )
     sequence, deposit = f"sequence/{ALICE.hex()}/2", f"deposit/{ALICE.hex()}"
     answers: list[tuple[str, Json, Any]] = [
-        ("state", alpha | {"key": "kv/a", "height": 5}, _prove(genesis=GENESIS)),
-        ("sequence", {"address": alice, "nonce_key": 2, "height": 5}, _prove(0, sequence, genesis=GENESIS)),
-        ("fee_balance", {"address": alice, "height": 5}, _prove(0, deposit, genesis=GENESIS)),
+        ("state", alpha | {"key": "kv/a", "height": 5}, prove_key(genesis=GENESIS)),
+        ("sequence", {"address": alice, "nonce_key": 2, "height": 5}, prove_key(0, sequence, genesis=GENESIS)),
+        ("fee_balance", {"address": alice, "height": 5}, prove_key(0, deposit, genesis=GENESIS)),
         ("outcome", {"id": to_hex(receipt.outcome.bundle_id)}, receipt),
         ("inclusion", {"id": to_hex(inclusion.item_id)}, inclusion),
         ("effects", {"id": to_hex(effects.list_transactions(GENESIS)[-1])}, effects),
@@ -110,8 +110,8 @@ def _list_request_cases() -> list[Case]:
             give("outcome", {"id": to_hex(receipt.legs[0][0])}, receipt),
         ),
         ("A heartbeat in place of a verdict", rule, give("verdict", answers[8][1], unrelated)),
-        ("A sequence number of a rollup", rule, give(*answers[1][:2], _prove(ALPHA, sequence, genesis=GENESIS))),
-        ("A fee balance of a rollup", rule, give(*answers[2][:2], _prove(ALPHA, deposit, genesis=GENESIS))),
+        ("A sequence number of a rollup", rule, give(*answers[1][:2], prove_key(ALPHA, sequence, genesis=GENESIS))),
+        ("A fee balance of a rollup", rule, give(*answers[2][:2], prove_key(ALPHA, deposit, genesis=GENESIS))),
     ]
     ethereum = prove_outcome(EVM_BUNDLE)
     for kind, file in (("outcome", ethereum), ("inclusion", ethereum.inclusion)):
@@ -147,7 +147,7 @@ def _list_directory_cases() -> list[Case]:
     entries = tuple(DirectoryEntry(rollup, b"", 0 if rollup.id == ALPHA else 3) for rollup in GENESIS.rollups[:3])
     data = encode(entries)
     digest = hash_tagged(Tag.DIRECTORY, data)
-    proven, absent = _prove(0, "directory", digest), _prove(0, "directory", None)
+    proven, absent = prove_key(0, "directory", digest), prove_key(0, "directory", None)
     valid = [
         ("A directory with a proof of its hash", (data, proven)),
         ("No directory with a proof of absence", (b"", absent)),
@@ -155,9 +155,9 @@ def _list_directory_cases() -> list[Case]:
     invalid = [
         ("No directory although the state has a hash", (b"", proven)),
         ("A directory although the state has no hash", (data, absent)),
-        ("A directory whose hash is under another key", (data, _prove(0, "kv/directory", digest))),
-        ("A directory whose hash is in a rollup's state", (data, _prove(ALPHA, "directory", digest))),
-        ("A directory whose hash lacks a quorum", (data, _prove(0, "directory", digest, signers=(0, 1)))),
+        ("A directory whose hash is under another key", (data, prove_key(0, "kv/directory", digest))),
+        ("A directory whose hash is in a rollup's state", (data, prove_key(ALPHA, "directory", digest))),
+        ("A directory whose hash lacks a quorum", (data, prove_key(0, "directory", digest, signers=(0, 1)))),
         *(
             (f"A directory whose {position} rollup is renamed", (encode(put(entries, [i, 0, 1], "fake")), proven))
             for i, position in name_positions(3).items()
@@ -182,7 +182,7 @@ def _list_age_cases() -> list[Case]:
 
     def give(genesis: Genesis, *ages: int, max_age_ms: int = limit) -> Json:
         now_ms = START_MS + 10 * limit
-        files = [_prove(genesis=genesis, height=10**7 - age, time_ms=now_ms - age) for age in ages]
+        files = [prove_key(genesis=genesis, height=10**7 - age, time_ms=now_ms - age) for age in ages]
         return {
             "genesis": to_wire(genesis),
             "files": [*map(to_wire, files)],
@@ -220,15 +220,15 @@ def _find_fork(given: Json) -> Json:
 
 
 def _list_fork_cases() -> list[Case]:
-    one, rival = _prove(), _prove(value=2, signers=(1, 2, 3))
-    others = tuple(_prove(height=height) for height in (6, 7, 8))
+    one, rival = prove_key(), prove_key(value=2, signers=(1, 2, 3))
+    others = tuple(prove_key(height=height) for height in (6, 7, 8))
     harmless = {
-        "Two certificates of one commitment are no fork": (one, _prove(signers=(1, 2, 3))),
+        "Two certificates of one commitment are no fork": (one, prove_key(signers=(1, 2, 3))),
         "Certificates of different heights are no fork": (one, others[0]),
-        "Certificates of different epochs are no fork": (one, _prove(value=2, epoch=1)),
+        "Certificates of different epochs are no fork": (one, prove_key(value=2, epoch=1)),
     }
     refused = {
-        "A conflicting certificate without a quorum is invalid and no fork": (one, _prove(value=2, signers=(0, 1))),
+        "A conflicting certificate without a quorum is invalid and no fork": (one, prove_key(value=2, signers=(0, 1))),
         "Conflicting certificates convict their common signers": (one, rival),
         "The evidence does not depend on the order of the certificates": (rival, one),
         **{

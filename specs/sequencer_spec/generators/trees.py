@@ -4,6 +4,8 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from sequencer_spec.claims import Claim, ClaimKind, encode_pages
+from sequencer_spec.draws.fixed import fix_cases
+from sequencer_spec.draws.functions import draw_merkle_list
 from sequencer_spec.encoding import U64_MAX, decode, require
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
 from sequencer_spec.generators.samples import fill, list_validity_cases, report_validity, to_wire
@@ -16,16 +18,6 @@ def _build_list(given: Json) -> Json:
     elements = [from_hex(element) for element in given["elements"]]
     paths = [to_wire(MerklePath.build(elements, index)) for index in range(len(elements))]
     return {"root": to_hex(compute_root(elements)), "paths": paths}
-
-
-def _list_list_cases() -> list[Case]:
-    lists = {
-        f"A list of length {n} has one path per element": [bytes([97 + i]) for i in range(n)]
-        for n in (0, 1, 2, 3, 6, 8, 13)
-    }
-    lists["Repeating the last element changes the root"] = [b"a", b"b", b"c", b"c"]
-    lists["An empty element differs from no element"] = [b""]
-    return [Case(name, "objects#merkle-lists", {"elements": [*map(to_hex, each)]}) for name, each in lists.items()]
 
 
 @report_validity
@@ -202,7 +194,7 @@ HANDLERS = [
         """Build a Merkle list (objects.md, "Merkle lists").
         Input: {elements}. Output: {root, paths (the encoded path of each element)}.""",
         _build_list,
-        _list_list_cases,
+        fix_cases(draw_merkle_list, "objects#merkle-lists", count=10),
     ),
     Handler(
         "merkle_path",

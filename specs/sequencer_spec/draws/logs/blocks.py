@@ -20,7 +20,9 @@ _SECURED = Feature.OPTIMISTIC | Feature.VALIDITY
 ACTIONS: list[tuple[Callable[[Log], None], Feature, float]] = [
     (bundles.add_bundle, Feature.NONE, 6),
     (bundles.add_sends, Feature.NONE, 1),
-    (bundles.add_send_flood, Feature.CONGESTION, 0.05),
+    (bundles.add_data_flow, Feature.NONE, 1),
+    (bundles.add_overdraft, _ANY_EXTERNAL, 0.4),
+    (bundles.add_send_flood, Feature.EXTERNAL, 0.03),
     (bundles.add_burst, Feature.CONGESTION, 1),
     (bundles.add_large_write, Feature.CONGESTION, 1.5),
     (system.add_payment, Feature.NONE, 0.7),
@@ -29,7 +31,7 @@ ACTIONS: list[tuple[Callable[[Log], None], Feature, float]] = [
     (system.add_stake_change, _SECURED, 0.5),
     (system.add_validator_keys, Feature.STAKING, 3),
     (system.add_unjail, Feature.STAKING, 1),
-    (system.add_accusation, Feature.STAKING, 0.7),
+    (system.add_accusation, Feature.STAKING, 0.5),
     (system.add_registration, Feature.DIRECTORY, 2),
     (system.add_renewal, Feature.DIRECTORY, 2),
     (system.add_seat_changes, Feature.DIRECTORY, 3),
@@ -41,9 +43,9 @@ ACTIONS: list[tuple[Callable[[Log], None], Feature, float]] = [
     (security.add_assertions, Feature.OPTIMISTIC, 8),
     (security.add_challenge, Feature.OPTIMISTIC, 2),
     (security.add_proof, Feature.VALIDITY, 2),
-    (ethereum.add_evm_item, Feature.EVM, 6),
-    (ethereum.add_wrapper, Feature.EVM, 4),
-    (ethereum.add_plain_wrapper, Feature.EVM, 2),
+    (ethereum.add_evm_item, Feature.EVM, 10),
+    (ethereum.add_wrapper, Feature.EVM, 6),
+    (ethereum.add_plain_wrapper, Feature.EVM, 4),
 ]
 """Each action, the features of which it needs one, and its typical weight."""
 
@@ -151,8 +153,8 @@ class _BlockProducer:
             return 0
         committee = self.log.state.committee
         header = self.log.chain.header
-        if rng.option(0.15):
-            self._offline ^= {rng.choice(committee.validators).account}
+        if rng.option(0.2):
+            self._offline = {validator.account for validator in rng.subset(committee.validators, 0.3)}
         view = 1 if header.is_closing else header.view + 1
         skipped = rng.integer(1, 300) if rng.option(0.1) else 0
         for _ in range(8):
@@ -173,7 +175,7 @@ class _BlockProducer:
         if actions:
             actions += [lambda _: self._act()] * rng.randint(0, 2)
         if Feature.CONTROLS not in log.features or has_control:
-            actions += [_repeat_item] * rng.choice((0, 0, 0, 1, 2))
+            actions += [_repeat_item] * rng.choice((0, 0, 0, 0, 1))
         rng.shuffle(actions)
         for index in rng.parts(len(actions)):
             actions[index](log)

@@ -65,6 +65,44 @@ def add_sends(log: Log) -> None:
     log.add_bundle(draw_terms(log, log.make_bundle(author.signer, [leg(source.id, *sends, signer=author.signer)])))
 
 
+def add_data_flow(log: Log) -> None:
+    """Add a bundle in which several legs produce amounts, and a last one stores or spends them in another order."""
+    rng = log.rng
+    rollups = [rollup for rollup in list_builtin(log) if rollup.vm != "data"]
+    sources = rng.choices([rollup for rollup in rollups if not rollup.is_secured], k=rng.randint(2, 3))
+    legs = [leg(source.id, op("add", f"kv/sum{rng.randrange(3)}", rng.integer(0, 50))) for source in sources]
+    target = rng.choice(rollups)
+    author = LegAuthor(log, target, [])
+    references = rng.shuffled([OutputReference(index, "value") for index in range(len(legs))])
+    operations = [op("set", key, reference) for key, reference in zip(KEYS, references, strict=False)]
+    if target.vm in BALANCE_VMS:
+        operations[0] = op("send", author.draw_destination(), author.asset, rng.choice(USERS), references[0])
+    if target.security is Security.VALIDITY:
+        del operations[1:]
+    legs.append(leg(target.id, *operations, signer=author.signer))
+    log.add_bundle(draw_terms(log, log.make_bundle(rng.choice(USERS), legs)))
+
+
+def add_overdraft(log: Log) -> None:
+    """Add a bundle that takes about the whole reserve of an external rollup, whose executors will certify it."""
+    rng = log.rng
+    holders = [rollup for rollup in list_builtin(log) if rollup.vm in BALANCE_VMS]
+    legs = []
+    for source in rng.shuffled(rng.subset([rollup for rollup in holders if rollup.executors], 0.6)):
+        author = LegAuthor(log, source, [])
+        total = rng.near(log.state.reserves.held[source.id, author.asset])
+        burned = 0 if source.is_secured else rng.choice((0, total // 2))
+        send = op("send", author.draw_destination(), author.asset, author.signer, total - burned)
+        legs.append(leg(source.id, send, signer=author.signer))
+        if burned:
+            legs.append(leg(source.id, op("burn", author.asset, burned), signer=author.signer))
+            legs.append(leg(rng.choice(holders).id, op("mint", author.asset, author.signer, burned)))
+    if legs:
+        bundle = draw_terms(log, log.make_bundle(rng.choice(USERS), legs))
+        log.overdrafts.add(bundle.id)
+        log.add_bundle(bundle)
+
+
 def add_send_flood(log: Log) -> None:
     """Add bundles whose sends approach the limits on transfers in flight. They wait, and then abort."""
     rng = log.rng
@@ -75,8 +113,8 @@ def add_send_flood(log: Log) -> None:
     source = rng.choice([rollup for rollup in rollups if rollup.vm in BALANCE_VMS and not rollup.executors])
     author = LegAuthor(log, source, [])
     send = op("send", author.draw_destination(), author.asset, author.signer, 1)
-    for _ in rng.parts(rng.randint(2, 4)):
-        legs = [leg(source.id, *[send] * 64, signer=author.signer)] * 4
+    for _ in rng.parts(rng.randint(3, 4)):
+        legs = [leg(source.id, *[send] * count, signer=author.signer) for count in (64, 64, 64, 63, rng.near(1))]
         log.add_bundle(draw_terms(log, log.make_bundle(author.signer, [*legs, fail(external[0].id)])))
 
 
@@ -259,7 +297,9 @@ class LegAuthor:
             "add_liquidity": [self.asset, other_asset, amount, self.draw_amount(other_asset)],
         }
         arguments = by_name[name]
-        if self._log.errs():
+        if self._log.errs() and rng.chance(0.3):
+            arguments = rng.choice((arguments[:1], arguments[:-1], [*arguments, 1]))
+        elif self._log.errs():
             wrong: list[Argument] = [0, U64_MAX, "", "kv/", "usd", b"", bytes(20), OutputReference(0, "value")]
             arguments[rng.randrange(len(arguments))] = rng.choice(wrong)
         return op(name, *arguments)

@@ -41,6 +41,7 @@ def _draw_control(log: Log) -> control.Control:
         *(control.TakeSnapshot(number) for number in range(3)),
         *(control.RestoreSnapshot(number) for number in range(3)),
         control.EditAccounts(rollup, (edit,)),
+        control.EditAccounts(rollup, (control.AccountEdit(rng.choice(SENDERS), nonce=rng.integer(0, 300)), edit)),
         control.IncreaseTime(rng.integer(0, 10**6)),
         control.SetTime(max(0, log.state.block.time_ms // 1_000 + rng.randint(-20, 100)), rng.chance(0.5)),
         control.Mine(rng.integer(1, 5), rng.integer(0, 100)),

@@ -8,18 +8,21 @@ from dataclasses import replace
 from sequencer_spec.draws.logs.bundles import declare_access, draw_legs, draw_terms
 from sequencer_spec.draws.logs.log import Log
 from sequencer_spec.draws.logs.network import PAYEES, SENDERS, USERS
+from sequencer_spec.draws.logs.programs import GAS_PER_CALL, encode_batch
 from sequencer_spec.encoding import encode
 from sequencer_spec.ethereum import MIN_BASE_FEE, PAYER_MARKER_ADDRESS, EvmCondition, EvmTerms, Transaction
 from sequencer_spec.evm_calls import CALLS_ADDRESS
 from sequencer_spec.evm_mailbox import MAILBOX_ADDRESS, Message
 from sequencer_spec.execution.claims import GWEI, WITHDRAWALS_ADDRESS
 from sequencer_spec.generators.evm_programs import MARKER_CONTRACT, encode_crossing, encode_send, encode_take
+from sequencer_spec.generators.execution.devnet import BATCH
 from sequencer_spec.generators.execution.wrappers import bind_legs, make_plain_leg
 from sequencer_spec.generators.samples import authorize, bind, sign_as_sender
-from sequencer_spec.types.bundle import Leg
-from sequencer_spec.types.genesis import Rollup
+from sequencer_spec.types.bundle import Leg, Operation
+from sequencer_spec.types.genesis import GETH_VM, Rollup
 from sequencer_spec.types.item import EvmBundle
 from sequencer_spec.types.primitives import Digest
+from sequencer_spec.wrappers import PERMIT_GAS, compute_delivery_gas
 
 
 def add_evm_item(log: Log) -> None:
@@ -37,7 +40,7 @@ def draw_evm_item(log: Log, payer_marker: Digest | None = None) -> tuple[bytes, 
     if payer_marker is not None:
         marker = (PAYER_MARKER_ADDRESS, (payer_marker,))
         legs = [replace(leg, type=leg.type or 1, access_list=(marker,), gas=leg.gas + 4_300) for leg in legs]
-    conditions = tuple(_draw_condition(log, rng.choice(rollups)) for _ in rng.parts(rng.choice((0, 0, 0, 1, 2))))
+    conditions = tuple(_draw_condition(log, rng.choice(rollups)) for _ in rng.parts(rng.choice((0, 0, 0, 0, 0, 1, 2))))
     terms = EvmTerms(0 if is_plain else _draw_expiry(log), conditions)
     signed = [sign_as_sender(legs[0])] if is_plain else bind(terms, *legs, network_id=log.genesis.network_id)
     return encode((EvmBundle.KIND, terms, [leg.raw for leg in signed])), sum(leg.gas for leg in legs)
@@ -70,34 +73,54 @@ def add_wrapper(log: Log) -> None:
         others = [declare_access(log, bundle, leg) for leg in draw_legs(log)[:2]]
     position = rng.randint(0, len(others))
     parts: list[Leg | Transaction] = [*others[:position], *transactions, *others[position:]]
-    declared = {position + index: [message] for index, message in messages.items() if not log.errs()}
+    declared = {position + index: sent[log.errs() :] for index, sent in messages.items()}
     legs = bind_legs(log.state.genesis, *parts, messages=declared, until=_draw_expiry(log))
     legs = [replace(leg, signer=bundle.payer) if leg.gas else leg for leg in legs]
+    _add_courier_gas(log, legs, declared)
     log.add_bundle(draw_terms(log, replace(bundle, legs=tuple(legs))))
+
+
+def _add_courier_gas(log: Log, legs: list[Leg], declared: dict[int, list[Message]]) -> None:
+    """Raise the gas of each leg on a geth rollup by what its messages cost (A36)."""
+    waiting: list[Message] = []
+    for index, leg in enumerate(legs):
+        rollup = log.state.genesis.get_rollup(leg.rollup)
+        sent = declared.get(index, [])
+        arriving = [message for message in waiting if message.chain_id == rollup.chain_id]
+        waiting = [message for message in waiting if message not in arriving] + sent
+        if rollup.vm == GETH_VM:
+            gas = leg.gas + sum(map(compute_delivery_gas, arriving)) + PERMIT_GAS * bool(sent)
+            legs[index] = replace(leg, operations=(Operation("transact", (gas,)),))
 
 
 def _draw_expiry(log: Log) -> int:
     return max(1, log.state.block.time_ms // 1_000 + log.rng.choice((-1, 0, 0, 1, 3, *[1_000] * 8)))
 
 
-def _draw_bundled(log: Log, rollups: Sequence[Rollup]) -> tuple[list[Transaction], dict[int, Message]]:
+def _draw_bundled(log: Log, rollups: Sequence[Rollup]) -> tuple[list[Transaction], dict[int, list[Message]]]:
     """Return the transactions of a bundle, and the messages that they send by the sender's index."""
     rng = log.rng
     legs = [_draw_transaction(log, rng.choice(rollups), [], is_plain=False)]
-    for _ in rng.parts(rng.choice((0, 1, 1, 2, 3))):
+    for _ in rng.parts(rng.choice((0, 1, 1, 2, 3, 3))):
         legs.append(_draw_transaction(log, rng.choice(rollups), legs, is_plain=False))
-    messages = {}
-    unused = rng.shuffled(range(len(legs)))
-    while len(unused) >= 2 and rng.chance(0.35):
-        sender, taker = sorted((unused.pop(), unused.pop()), reverse=log.errs())
+    messages: dict[int, list[Message]] = {}
+    calls: dict[int, list[tuple[bytes, bytes]]] = {}
+    for _ in rng.parts(rng.choice((0, 0, 0, 1, 2, 4)) if len(legs) > 1 else 0):
+        sender, taker = sorted(rng.sample(range(len(legs)), 2), reverse=log.errs())
         source = legs[sender].chain_id or 0
         payload = rng.randbytes(rng.integer(0, 100))
         message = Message(bytes(20), legs[taker].chain_id or 0, bytes(20), rng.randbytes(32), payload)
-        messages[sender] = message
-        legs[sender] = replace(legs[sender], to=MAILBOX_ADDRESS, data=encode_send(source, message), gas=90_000)
+        messages.setdefault(sender, []).append(message)
+        calls.setdefault(sender, []).append((MAILBOX_ADDRESS, encode_send(source, message)))
         if rng.chance(0.85):
-            legs[taker] = replace(legs[taker], to=MAILBOX_ADDRESS, data=encode_take(source, message), gas=90_000)
+            calls.setdefault(taker, []).append((MAILBOX_ADDRESS, encode_take(source, message)))
+    for index, listed in calls.items():
+        legs[index] = _call_all(legs[index], rng.shuffled(listed) if rng.chance(0.3) else listed)
     return legs, messages
+
+
+def _call_all(transaction: Transaction, calls: Sequence[tuple[bytes, bytes]]) -> Transaction:
+    return replace(transaction, to=BATCH, data=encode_batch(calls), value=0, gas=GAS_PER_CALL * (len(calls) + 1))
 
 
 def _read_account(log: Log, rollup: Rollup, address: bytes) -> tuple[int, int]:
@@ -132,7 +155,12 @@ def _draw_transaction(log: Log, rollup: Rollup, earlier: Sequence[Transaction], 
         transaction = replace(transaction, type=4, authorizations=(authorization,))
     marker = rng.randbytes(33 if rng.chance(0.15) else 32)  # The contract reverts after a surplus byte.
     others = [evm.chain_id for evm in log.state.evms.values() if evm.chain_id != rollup.chain_id]
-    if rng.chance(0.3):
+    if rng.chance(0.2):
+        group = list(log.state.evms[rollup.id].call_group) if rollup.id in log.state.evms else []
+        calls = [(MARKER_CONTRACT, rng.randbytes(32)) for _ in range(rng.randint(1, 3))]
+        calls += [(CALLS_ADDRESS, encode_crossing(chain_id, rng.randbytes(32))) for chain_id in rng.subset(group, 0.8)]
+        return _call_all(transaction, rng.shuffled(calls))
+    if rng.chance(0.25):
         return replace(transaction, to=MARKER_CONTRACT, data=marker)
     if others and rollup.id in log.state.evms and rng.chance(0.3):
         data = encode_crossing(rng.choice(others), marker)

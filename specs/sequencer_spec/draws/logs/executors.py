@@ -80,7 +80,7 @@ def _add_verdict(log: Log, entry: LogEntry, rollup: RollupId, assumption: Digest
     if rollup in log.silent_rollups:
         return
     run = run_on_rollup(log.state, entry, entry.bundle, rollup)
-    reason = run.rejection
+    reason = "" if entry.item_id in log.overdrafts else run.rejection
     outputs = get_outputs(entry.bundle, rollup, run.outputs)
     if log.errs() or (reason and log.rng.chance(0.1)):
         reason = "" if reason else "REVERT@legs[0]"

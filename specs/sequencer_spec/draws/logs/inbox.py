@@ -34,7 +34,7 @@ def _draw_entry(log: Log) -> tuple[bytes, str]:
     if rng.chance(0.01):
         return FREEZE, "freeze"
     if rng.chance(0.2):
-        epoch = max(0, log.state.epochs.current - rng.integer(1, 5))
+        epoch = max(0, log.state.epochs.current - rng.randint(1, 7))
         return checkpoint(epoch, rng.randint(0, log.state.height)), f"checkpoint of epoch {epoch}"
     rollup = rng.choice(list(log.state.directory.rollups.values())).rollup
     recipient = rng.choice(SENDERS if bool(rollup.chain_id) != log.errs() else USERS)

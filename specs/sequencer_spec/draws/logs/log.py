@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from sequencer_spec.draws.logs.network import USER_NAMES, Feature, draw_genesis
+from sequencer_spec.draws.logs.programs import run_code
 from sequencer_spec.draws.sampler import Sampler
 from sequencer_spec.encoding import U32_MAX, U64_MAX
 from sequencer_spec.execution.block import end_block
@@ -15,7 +16,6 @@ from sequencer_spec.execution.evm.transactions import CodeResult
 from sequencer_spec.generators.case import Json, to_hex
 from sequencer_spec.generators.code_results import record_results, render_results
 from sequencer_spec.generators.encrypted_bundles import record_shares
-from sequencer_spec.generators.evm_programs import run_program
 from sequencer_spec.generators.execution.run import Chain
 from sequencer_spec.generators.execution.scenario import leg
 from sequencer_spec.generators.samples import get_key, get_seed, to_wire
@@ -37,7 +37,7 @@ class Log:
         self.genesis = self.first_genesis
         """The genesis of the latest upgrade, which lacks the registered rollups."""
         self.code_results: dict[Digest, CodeResult] = {}
-        self.chain = Chain(self.genesis, run_code=record_results(self.code_results, run_program))
+        self.chain = Chain(self.genesis, run_code=record_results(self.code_results, run_code))
         self.state = self.chain.state
         self.blocks: list[Json] = []
         self.items: list[bytes] = []
@@ -48,6 +48,8 @@ class Log:
         """The account, the content and the number of sent bytes of each unfinished upload."""
         self.silent_rollups: set[RollupId] = set()
         """The external rollups whose executors currently certify no verdicts."""
+        self.overdrafts: set[Digest] = set()
+        """The bundles on which executors certify YES whatever the result."""
         self.key_names: dict[bytes, str] = {}
         """The name from which each public key derives."""
         self._unapplied_counts: Counter[tuple[Address, int]] = Counter()
@@ -94,7 +96,7 @@ class Log:
             decide_within=0,
             deps=(),
             legs=tuple(legs),
-            max_price=rng.choice((1, 2, 3)) if rng.chance(0.15) else rng.integer(1, U32_MAX),
+            max_price=rng.choice((1, 2, 3)) if rng.chance(0.25) else rng.integer(1, U32_MAX),
         )
         if Feature.INBOX in self.features and self.errs():
             return replace(bundle, valid_from=U64_MAX)  # Such a bundle can only be forced (B8).

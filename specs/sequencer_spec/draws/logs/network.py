@@ -17,6 +17,7 @@ from sequencer_spec.execution.evm.rollup import Account
 from sequencer_spec.execution.quotas import Quotas
 from sequencer_spec.execution.vm import BALANCE_VMS, State, measure
 from sequencer_spec.generators.evm_programs import PROGRAMS, WITHDRAWAL_PROGRAM
+from sequencer_spec.generators.execution.devnet import BATCH, BATCH_PROGRAM
 from sequencer_spec.generators.execution.network import balance
 from sequencer_spec.generators.execution.staking import L1
 from sequencer_spec.generators.samples import get_key, get_seed
@@ -39,6 +40,7 @@ SENDERS = tuple(get_address(get_seed(name)) for name in USER_NAMES[:3])
 PAYEES = (b"\xa1" * 20, b"\x07" * 20, b"\xfe" * 20)
 ASSETS = ("usd", "Gold", "eth")
 KEYS = ("kv/a", "kv/b", "kv/c", "kv/longer/key")
+_CONTRACTS = PROGRAMS | {BATCH: BATCH_PROGRAM}
 
 
 class Feature(enum.Flag):
@@ -76,11 +78,11 @@ PARAMETER_RANGES = {
     "evm_max_item_gas": (2**24, 10**8),
     "stake_unit": (1, 10**9),
     "unbonding_ms": (500, 30_000),
-    "jail_min_views": (1, 6),
+    "jail_min_views": (1, 4),
     "rollup_rent": (0, 10**9),
     "executor_bond": (1, 10**9),
-    "challenge_ms": (500, 20_000),
-    "challenge_heights": (1, 8),
+    "challenge_ms": (500, 12_000),
+    "challenge_heights": (1, 6),
     "upload_deposit": (1, 10**9),
 }
 """Ranges within which a parameter takes effect during a short log."""
@@ -108,7 +110,7 @@ def draw_validators(rng: Sampler, features: Feature, prefix: str) -> tuple[Genes
     """Return validators whose keys derive from their names."""
     count = rng.randint(1, 4)
     if Feature.STAKING in features:
-        count = rng.randint(20, 30) if rng.chance(0.04) else rng.randint(1, 9)
+        count = rng.randint(20, 30) if rng.chance(0.04) else rng.randint(2, 11)
     validators = []
     for index, power in enumerate(draw_powers(rng, count, highest=10**7)):
         name = f"{prefix}{index}"
@@ -150,11 +152,11 @@ def draw_genesis(rng: Sampler, features: Feature) -> Genesis:
         scheme=SCHEME,
         validators=validators,
         rollups=rollups,
-        parameters=draw_parameters(rng, features, Parameters(), probability=0.9),
+        parameters=draw_parameters(rng, features, Parameters(), probability=0.95),
         l1=L1 if Feature.INBOX in features else None,
         allowed_validators=draw_allowed(rng),
         is_development=Feature.CONTROLS in features,
-        ethereum_state=tuple(sorted(_deploy(PROGRAMS).items())) if Feature.EVM in features else (),
+        ethereum_state=tuple(sorted(_deploy(_CONTRACTS).items())) if Feature.EVM in features else (),
         registration=RegistrationRules(
             accounts=draw_allowed(rng),
             call_groups=(1,),
@@ -185,9 +187,12 @@ def _draw_rollups(rng: Sampler, features: Feature) -> tuple[Rollup, ...]:
         Feature.OPTIMISTIC: (rng.choice(BALANCE_VMS), Security.OPTIMISTIC),
         Feature.VALIDITY: ("transfer", Security.VALIDITY),
         Feature.EVM: ("evm", None),
+        Feature.EVM | Feature.OPTIMISTIC: ("evm", Security.OPTIMISTIC),
+        Feature.EVM | Feature.EXTERNAL: (rng.choice(("evm", "geth")), Security.ATTESTED),
     }
     kinds = [kind for feature, kind in required.items() if feature in features]
-    kinds += rng.choices(list_kinds(features), k=rng.randint(1, 4))
+    kinds.append(kinds[-1])  # Two rollups of one kind show whether a node treats each of them, and in which order.
+    kinds += rng.choices(list_kinds(features), k=rng.randint(0, 3))
     # The numeric order of these ids differs from that of their texts, their low bytes and their names.
     ids = rng.sample(range(1, rng.choice((13, 40, 1_000, U32_MAX))), len(kinds))
     if rng.chance(0.03):
@@ -214,7 +219,7 @@ def _draw_rollup(rng: Sampler, features: Feature, rollup_id: int, vm: str, secur
         state_quota=measure(state) + rng.integer(32, 30_000) if is_small else rng.integer(1 << 16, 1 << 40),
     )
     if security is None:
-        return replace(rollup, call_group=rng.choice((0, 1, 1, 1, 2)) if vm == "evm" else 0)
+        return replace(rollup, call_group=rng.choice((0, 1, 1, 1, 1, 1, 2)) if vm == "evm" else 0)
     seat_names = [f"{name}-{seat:x}" for seat in range(rng.choice((1, 1, 2, 3, 3, 4, 5, 9)))]
     has_rate = is_ethereum or security is not Security.ATTESTED
     return replace(
@@ -240,7 +245,7 @@ def _draw_state(rng: Sampler, features: Feature, vm: str, security: Security | N
 
 
 def _draw_ethereum_state(rng: Sampler, features: Feature, security: Security | None) -> State:
-    state = _deploy(PROGRAMS)
+    state = _deploy(_CONTRACTS)
     if security is Security.OPTIMISTIC:
         state |= _deploy({WITHDRAWALS_ADDRESS: WITHDRAWAL_PROGRAM})
     if Feature.INBOX not in features or security is Security.ATTESTED:

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from sequencer_spec.draws.logs.log import Log
 from sequencer_spec.draws.logs.network import KEYS
+from sequencer_spec.draws.logs.security import is_executed
 from sequencer_spec.generators.case import Json, to_hex
 from sequencer_spec.types.item import EvmBundle
 from sequencer_spec.types.outcome import Status
@@ -33,6 +34,12 @@ def _list_queries(log: Log) -> Iterator[Json]:
             item = state.items[entry.index][1]
             if isinstance(item, EvmBundle):
                 yield ["effects", to_hex(rng.choice(item.transactions).hash)]
+    if log.executes is not None and log.executes in state.secured:
+        secured = state.secured[log.executes]
+        if all(is_executed(log, log.executes, segment) for segment in range(secured.closed)):
+            yield ["challenge"]
+            if len(secured.assertions) < secured.closed:
+                yield ["assertion"]
     if state.block.is_closing:
         yield ["solvency"]
         return  # The state already has the next directory, whose new rollups are not under this block's roots.

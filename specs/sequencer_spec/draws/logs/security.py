@@ -27,7 +27,10 @@ def add_steps(log: Log) -> None:
     """Add bundles that each have a single leg on a secured rollup."""
     for rollup in log.rng.subset([rollup for rollup in list_builtin(log) if rollup.is_secured], 0.7):
         author = LegAuthor(log, rollup, [])
-        log.add_bundle(draw_terms(log, log.make_bundle(author.signer, [author.draw_leg()])))
+        if log.rng.chance(0.2):
+            author.asset = "none"  # Nobody holds it, so a payment is a void step.
+        bundle = log.make_bundle(author.signer, [author.draw_leg()])
+        log.add_bundle(draw_terms(log, bundle) if log.rng.chance(0.6) else bundle)
 
 
 def add_assertions(log: Log) -> None:
@@ -42,6 +45,12 @@ def add_assertions(log: Log) -> None:
             assertion = _falsify(log, assertion)
         if not log.errs():
             assertion = replace(assertion, start_root=secured.asserted_root)
+        if log.errs():
+            assertion = replace(assertion, results=assertion.results[1:] or assertion.results * 2)
+        if log.errs():
+            assertion = replace(
+                assertion, rollup=rng.choice(sorted(log.state.rollups.external)), segment=rng.near(segment)
+            )
         if rng.chance(0.25):
             _upload(log, rng.choice([*USERS, *secured.rollup.seat_accounts]), AccountAssertion(assertion))
         else:
@@ -70,8 +79,12 @@ def _falsify(log: Log, assertion: Assertion) -> Assertion:
         leg=0,
         operation=0,
     )
+    true_result = results[index]
+    if isinstance(true_result, Applied) and true_result.transfer is not None:
+        reserve = log.state.reserves.held[assertion.rollup, true_result.transfer.asset]
+        theft = replace(true_result.transfer, amount=rng.near(reserve))
     lies: list[StepResult] = [Void(item_id), Applied(rng.randbytes(32)), Applied(assertion.get_root(index + 1), theft)]
-    results[index] = rng.choice(lies)
+    results[index] = rng.choices(lies, weights=(1, 1, 3))[0]
     return replace(assertion, results=tuple(results))
 
 
@@ -103,7 +116,9 @@ def add_proof(log: Log) -> None:
     """Prove the closed segments of some validity rollups."""
     unproven = [rollup for rollup, proven in sorted(log.state.proven.items()) if proven.final < proven.closed]
     if rollups := log.rng.subset(unproven[:4], 0.8):
-        _upload(log, log.rng.choice(USERS), prove(log.state, *rollups, is_from_genesis=log.rng.chance(0.15)))
+        proof = prove(log.state, *rollups, is_from_genesis=log.rng.chance(0.15))
+        for account in log.rng.sample(USERS, log.rng.choice((1, 1, 2, 3))):
+            _upload(log, account, proof)
 
 
 def continue_upload(log: Log) -> None:
@@ -114,7 +129,7 @@ def continue_upload(log: Log) -> None:
 
 def _upload(log: Log, account: Address, content: UploadContent) -> None:
     data = encode(content)
-    if log.rng.option(2 * log.mistake_rate):
+    if log.rng.option(0.15):
         data = corrupt(log.rng, data)
     if log.rng.option(0.15):
         log.uploads.append((account, data, 0))

@@ -67,11 +67,13 @@ def add_validator_keys(log: Log) -> None:
     rng = log.rng
     account = _draw_account(log)
     owner = log.key_names[account]
-    key = rng.choice(list(log.key_names.values())) if log.errs() else f"{owner}-key{rng.randrange(6)}"
+    key = rng.choice(list(log.key_names.values())) if log.errs() else f"{owner}-key{rng.randrange(12)}"
     log.add_key(key)
-    hosts = [f"{rng.choice((owner, key))}-host{index}" if log.errs() else f"{owner}-host{index}" for index in range(3)]
+    hosts = [f"{owner}-host{index}" for index in range(3)]
     if rng.chance(0.4):
         hosts = [f"{key}-host{index}" for index in range(3)]
+    if rng.chance(0.1):
+        hosts[rng.randrange(3)] = f"{key}-host"
     name = rng.choice(("v0", "shared")) if rng.chance(0.1) else owner
     log.add_system_item(account, op("set_keys", encode(staking.register(log.genesis, account, name, key, hosts=hosts))))
     if account not in log.state.staking.stakes:
@@ -90,7 +92,9 @@ def add_accusation(log: Log) -> None:
     """Accuse a past, present or future validator of equivocation."""
     rng = log.rng
     committee = rng.choice(list(log.state.epochs.committees.values()))
-    key = log.key_names[rng.choice(committee.validators).public_key]
+    serving = {validator.public_key for validator in log.state.committee.validators}
+    retired = [validator for validator in committee.validators if validator.public_key not in serving]
+    key = log.key_names[rng.choice([*committee.validators, *retired * 5]).public_key]
     epoch = rng.near(committee.epoch)
     offence: Offence = staking.equivocate(log.genesis, key, epoch, rule=rng.randint(1, 6))
     if Feature.INBOX in log.features and rng.chance(0.4):
@@ -109,7 +113,7 @@ def add_registration(log: Log) -> None:
     vm, security = rng.choice(list_kinds(log.features))
     is_ethereum = vm in ("evm", "geth")
     request = RollupRequest(
-        name=f"new{rng.randrange(6)}",
+        name=f"new{rng.randrange(12)}",
         vm=vm,
         funded_address=rng.choice((b"", *SENDERS)) if is_ethereum else b"",
         recovery_address=rng.choice((b"", *PAYEES)),

@@ -5,8 +5,10 @@ from collections.abc import Iterator, Sequence
 from sequencer_spec.consensus import spam
 from sequencer_spec.consensus.ordering import order_positions
 from sequencer_spec.consensus.signed_heights import is_signed_height
+from sequencer_spec.draws.fixed import fix_cases
+from sequencer_spec.draws.functions import draw_batch_order, draw_leader_schedule
 from sequencer_spec.encoding import decode
-from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
+from sequencer_spec.generators.case import Case, Handler, Json, from_hex
 from sequencer_spec.generators.samples import fill, to_wire
 from sequencer_spec.types.block import BlockHeader, Tip
 from sequencer_spec.types.committee import Committee, Validator
@@ -21,12 +23,12 @@ def _read_headers(given: Json) -> tuple[BlockHeader, BlockHeader]:
     return decode(from_hex(given["header"]), BlockHeader), decode(from_hex(given["parent"]), BlockHeader)
 
 
-def _make_headers(before: Sequence[int], after: Sequence[int], view: int = 2, times: Sequence[int] = (1, 2)) -> Json:
+def _make_headers(before: Sequence[int], after: Sequence[int], times: Sequence[int]) -> Json:
     cuts = [tuple(Tip(position, fill(position)) for position in cut) for cut in (before, after)]
     parent = BlockHeader(0, 1, 1, 0, fill(0), times[0], 0, cuts[0])
     return {
         "parent": to_wire(parent),
-        "header": to_wire(BlockHeader(0, view, 2, 1, parent.digest, times[1], 0, cuts[1])),
+        "header": to_wire(BlockHeader(0, 2, 2, 1, parent.digest, times[1], 0, cuts[1])),
     }
 
 
@@ -59,35 +61,8 @@ def _run_leaders(given: Json) -> Json:
     return {"leaders": leaders, "faulty_run": committee.max_faulty_leader_run}
 
 
-def _list_leaders() -> Iterator[Case]:
-    for name, powers, seed in (
-        ("A single validator leads every view", [5], 1),
-        ("Equal validators take turns", [1] * 4, 1),
-        ("Another seed changes the turns", [1] * 4, 2),
-        ("Three of ten equal leaders in a row can be faulty", [2] * 10, 1),
-        ("Validators lead in proportion to their power", [1, 2, 3, 4], 1),
-        ("The table repeats although the total power does not divide its length", [10, 7, 5, 3, 2, 1, 1], 3),
-        ("A validator with too little power never leads", [1_000, 1_000, 1], 1),
-    ):
-        views = [*range(1, 13), *range(16 * len(powers) - 1, 16 * len(powers) + 3), 2**64 - 1]
-        given = {"powers": powers, "seed": to_hex(fill(seed)), "views": [*map(str, views)]}
-        yield Case(name, "E7.1", given, "never" in name)
-
-
 def _run_order(given: Json) -> Json:
     return {"batches": order_positions(from_hex(given["seed"]), *_read_headers(given))}
-
-
-def _list_orders() -> Iterator[Case]:
-    for name, headers in (
-        ("An unchanged cut orders no batch", _make_headers([1, 2, 0, 0], [1, 2, 0, 0])),
-        ("One lane keeps the order of its positions", _make_headers([1, 2, 0, 0], [1, 6, 0, 0])),
-        ("Lanes are sorted by their hash", _make_headers([0] * 7, [1] * 7)),
-        ("Another view sorts them differently", _make_headers([0] * 7, [1] * 7, view=2**40)),
-        ("Timestamps have no effect on the order", _make_headers([0] * 7, [1] * 7, times=(5, 900))),
-        ("A lane leaves the rounds when it runs out of batches", _make_headers([5, 0, 9, 2], [9, 1, 9, 4])),
-    ):
-        yield Case(name, "O3.1", {"seed": to_hex(fill(1)), **headers}, " no " in name)
 
 
 def _run_signed_height(given: Json) -> Json:
@@ -195,14 +170,14 @@ HANDLERS = [
         """Return {leaders, faulty_run} for a committee with these `powers` and the epoch `seed`.
         `leaders` has the leader of each of the `views` (E7). T1 defines `faulty_run`.""",
         _run_leaders,
-        _list_leaders,
+        fix_cases(draw_leader_schedule, "E7.1", count=12),
     ),
     Handler(
         "batch_order",
         """Return {batches}, the [lane, position] of each batch that the encoded BlockHeader `header` adds to `parent`,
         in execution order for the epoch `seed` (O2, O3).""",
         _run_order,
-        _list_orders,
+        fix_cases(draw_batch_order, "O3.1", count=10),
     ),
     Handler(
         "signed_height",

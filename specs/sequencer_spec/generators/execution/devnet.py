@@ -28,13 +28,14 @@ from sequencer_spec.types.primitives import Digest, RollupId
 THREE = 10
 BATCH = b"\xba" * 20
 WARM_GAS = 100
+BATCH_PROGRAM = bytes.fromhex(
+    "5f 5b 80 36 11 6009 57 00"  # for p = 0; p < calldatasize(); p += 64 + size:
+    "5b 80 6020 01 35 80 82 6040 01 5f 37"  # size = calldataload(p + 32); calldatacopy(0, p + 64, size)
+    "5f 5f 82 5f 5f 86 35 5a f1 50"  # call(gas(), calldataload(p), 0, 0, size, 0, 0)
+    "01 6040 01 6001 56"
+)
 _CODE = PROGRAMS | {
-    BATCH: bytes.fromhex(
-        "5f 5b 80 36 11 6009 57 00"  # for p = 0; p < calldatasize(); p += 64 + size:
-        "5b 80 6020 01 35 80 82 6040 01 5f 37"  # size = calldataload(p + 32); calldatacopy(0, p + 64, size)
-        "5f 5f 82 5f 5f 86 35 5a f1 50"  # call(gas(), calldataload(p), 0, 0, size, 0, 0)
-        "01 6040 01 6001 56"
-    ),
+    BATCH: BATCH_PROGRAM,
     MAILBOX_ADDRESS: bytes.fromhex(
         "5f 35 15 6017 57"  # if calldataload(0) != 0:
         f"{PROGRAMS[MAILBOX_ADDRESS].hex()} 00"  # log the calldata, and stop

@@ -4,6 +4,8 @@ from collections import Counter
 from collections.abc import Iterator
 from dataclasses import replace
 
+from sequencer_spec.draws.fixed import fix_cases
+from sequencer_spec.draws.functions import draw_state_price
 from sequencer_spec.encoding import decode
 from sequencer_spec.execution.charges import compute_step_fees, list_paid_uses
 from sequencer_spec.execution.fees import count_excess_bytes, count_work
@@ -51,13 +53,6 @@ def _price_state(given: Json) -> Json:
     return {"price": str(get_price(state, given["rollup"], "state"))}
 
 
-def _list_quotas() -> Iterator[Case]:
-    for exponent in (20, 25, 40):
-        genesis = replace(GENESIS, rollups=(replace(GENESIS.get_rollup(ALPHA), state_quota=2**exponent),))
-        given = {"genesis": to_wire(genesis), "rollup": ALPHA, "bytes": 2**21, "elapsed_ms": 2_000}
-        yield Case(f"A quota of 2^{exponent} bytes determines the target and the tolerance", "A54", given)
-
-
 HANDLERS = [
     Handler(
         "bundle_costs",
@@ -72,6 +67,6 @@ HANDLERS = [
         """Add bytes to the empty state meter of a rollup, and read its price after some time (A54).
         Input: {genesis (encoded), rollup (its id), bytes, elapsed_ms}. Output: {price (decimal)}.""",
         _price_state,
-        _list_quotas,
+        fix_cases(draw_state_price, "A54", count=20),
     ),
 ]

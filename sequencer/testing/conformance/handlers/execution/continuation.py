@@ -18,7 +18,7 @@ from sequencer.protocol.chain.commitment import Commitment
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import decode, encode
 from sequencer.protocol.crypto.signatures import verify_ed25519
-from sequencer.protocol.errors import LocalError, StoreError, VerificationError
+from sequencer.protocol.errors import DecodeError, LocalError, StoreError, VerificationError
 from sequencer.protocol.light import TrustedEpoch
 from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.protocol.state.state_tree import StateTree, build_tree
@@ -38,7 +38,7 @@ def _verify_export(given: Json) -> Json:
         return {"valid": True, "predecessor": to_hex(encode(continue_genesis(draft, export).predecessor))}
     try:
         verify_continuation(Genesis.from_bytes(from_hex(given["continuation"])), export)
-    except VerificationError:
+    except (DecodeError, VerificationError):
         return {"valid": True, "continues": False}
     return {"valid": True, "continues": True}
 
