@@ -17,7 +17,7 @@ from sequencer_spec.types.epoch_change import EpochChange
 from sequencer_spec.types.inbox import RangeVote
 from sequencer_spec.types.l1 import L1Vote
 from sequencer_spec.types.primitives import Digest, Epoch, Height, Position, RollupId, Signature, ValidatorIndex, View
-from sequencer_spec.types.vote import Certificate, Vote
+from sequencer_spec.types.vote import Certificate, Vote, VoteKind
 
 PROTOCOL_VERSION = 14
 
@@ -162,6 +162,22 @@ class BlockShares:
 
 
 @dataclass(frozen=True)
+class HeadProof:
+    """The sender's newest block with a finalization, and epoch changes that lead to its committee (R2)."""
+
+    header: BlockHeader
+    finalization: Certificate
+    changes: Annotated[tuple[EpochChange, ...], Range(0, 32)] = ()
+
+    def validate(self) -> None:
+        certificate = self.finalization
+        subject = certificate.kind, certificate.epoch, certificate.view, certificate.digest
+        require(
+            subject == (VoteKind.FINALIZE, self.header.epoch, self.header.view, self.header.digest), "another block"
+        )
+
+
+@dataclass(frozen=True)
 class SyncResponse:
     """The requested blocks, and the range of heights that the sender stores."""
 
@@ -171,6 +187,7 @@ class SyncResponse:
     newest: Height
     epoch_change: EpochChange | None = None
     first_shares: BlockShares | None = None
+    head: HeadProof | None = None
 
 
 @dataclass(frozen=True)

@@ -75,6 +75,7 @@ from sequencer.protocol.host.peer_messages import (
     GetSnapshot,
     GetSnapshotChunk,
     GetStateNodes,
+    HeadProof,
     SnapshotChunk,
     SnapshotOffer,
     StateNodes,
@@ -89,6 +90,8 @@ from sequencer.protocol.state.storage import MAX_INLINE_STATE_BYTES, StateList
 
 MAX_LOAD_BYTES = 3 << 20
 """A soft limit on the batch payloads or the proofs that are loaded for one response."""
+MAX_HEAD_PROOF_BYTES = 96 << 10
+"""A soft limit on the epoch changes in a `HeadProof`, which must fit a message together with the blocks."""
 MIN_FILE_HEIGHTS = 32
 """A block file is rotated after a quarter of the retained heights or after this many, whichever is more."""
 MIN_RETAINED_FILES = 8
@@ -321,16 +324,18 @@ class NodeStore:
 
     def _find_finalization(self) -> tuple[Certificate | None, BlockHeader | None]:
         """Return the newest finalization certificate in the block store or vote log, and its block's header."""
-        found: tuple[Certificate | None, BlockHeader | None] = (None, None)
-        for height in self.reader.get_finalized_heights():
-            stored = self.reader.get_stored_block(height)
-            if stored is not None and _is_own_finalization(stored.finalization, stored.header.digest):
-                found = (stored.finalization, stored.header)
-                break
+        found = self._find_stored_finalization()
         mark = None if self._vote_log is None else self._vote_log.mark
         if mark is not None and _get_rank(mark.header) > _get_rank(found[1]):
             return mark.finalization, mark.header
         return found
+
+    def _find_stored_finalization(self) -> tuple[Certificate | None, BlockHeader | None]:
+        for height in self.reader.get_finalized_heights():
+            stored = self.reader.get_stored_block(height)
+            if stored is not None and _is_own_finalization(stored.finalization, stored.header.digest):
+                return stored.finalization, stored.header
+        return None, None
 
     def _get_votes(self, finalized_view: View) -> tuple[VoteRecord, ...]:
         if self._vote_log is None:
@@ -492,7 +497,17 @@ class NodeStore:
         blocks = self.reader.get_blocks(request.from_height, request.count, MAX_LOAD_BYTES)
         until = blocks[-1].header.height if blocks else 0
         change = self._epoch_changes.get(blocks[-1].header.epoch) if blocks and blocks[-1].header.is_closing else None
-        return StoredBlocks(blocks, self.reader.get_newest_certificate(until), *self._get_stored_heights(), change)
+        oldest, newest = self._get_stored_heights()
+        head = self._prove_head(blocks[0].header) if blocks and newest > request.from_height else None
+        return StoredBlocks(blocks, self.reader.get_newest_certificate(until), oldest, newest, change, head)
+
+    def _prove_head(self, first: BlockHeader) -> HeadProof | None:
+        """Return the newest finalization above a block, with the epoch changes that lead to its committee."""
+        finalization, header = self._find_stored_finalization()
+        if finalization is None or header is None or header.height <= first.height:
+            return None
+        count = min(header.epoch - first.epoch, MAX_EPOCH_CHANGES_PER_RESPONSE)
+        return HeadProof(header, finalization, self._epoch_changes.get_range(first.epoch, count, MAX_HEAD_PROOF_BYTES))
 
     def load_epoch_changes(self, request: GetEpochChanges) -> EpochChanges:
         """Return the consecutive proofs from the requested epoch on that fit one message (E6)."""

@@ -28,7 +28,7 @@ from sequencer.protocol.chain.snapshot import (
     SNAPSHOT_CHUNK_BYTES,
     SnapshotManifest,
 )
-from sequencer.protocol.chain.vote import Certificate, Vote
+from sequencer.protocol.chain.vote import Certificate, Vote, VoteKind
 from sequencer.protocol.codec import U16, U32, WireStruct, check_size, decode, encode
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.items.inbox import RangeVote
@@ -192,6 +192,21 @@ class SyncRequest(WireStruct, frozen=True):
     count: Annotated[int, Meta(ge=0, le=MAX_SYNC_BLOCKS)]
 
 
+class HeadProof(WireStruct, frozen=True):
+    """The sender's newest block with a finalization, which shows a node that is catching up how far it lags (A13)."""
+
+    header: BlockHeader
+    finalization: Certificate
+    changes: Annotated[tuple[EpochChange, ...], Meta(max_length=MAX_EPOCH_CHANGES_PER_RESPONSE)]
+    """The ends of the epochs from that of the response's blocks on, as far as they fit."""
+
+    def validate(self) -> None:
+        certificate = self.finalization
+        subject = certificate.kind, certificate.epoch, certificate.view, certificate.digest
+        if subject != (VoteKind.FINALIZE, self.header.epoch, self.header.view, self.header.digest):
+            raise DecodeError("finalization", "must finalize the header")
+
+
 class SyncResponse(WireStruct, frozen=True):
     """The response to `SyncRequest` (R2)."""
 
@@ -210,6 +225,8 @@ class SyncResponse(WireStruct, frozen=True):
     """If the last block closes its epoch, this can replace its finalization. No response continues past it (E6)."""
     first_shares: BlockShares | None = None
     """The shares of the first requested block, if `blocks` is empty or has only headers. They need no finalization."""
+    head: HeadProof | None = None
+    """Present if the sender stores a finalization above the last block."""
 
 
 class GetEpochChanges(WireStruct, frozen=True):

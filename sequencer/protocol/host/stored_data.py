@@ -16,6 +16,7 @@ from sequencer.protocol.host.peer_messages import (
     GetSnapshot,
     GetSnapshotChunk,
     GetStateNodes,
+    HeadProof,
     SnapshotChunk,
     SnapshotOffer,
     StateNodes,
@@ -36,6 +37,8 @@ class StoredBlocks:
     """The highest stored height, or 0 if no block is stored."""
     epoch_change: EpochChange | None = None
     """The stored proof for the last block, if that closes its epoch. The blocks never continue past a closing one."""
+    head: HeadProof | None = None
+    """The newest stored finalization, if it is above the first block."""
 
 
 StoreRequest: TypeAlias = SyncRequest | GetBatches | GetEpochChanges | GetSnapshot | GetSnapshotChunk | GetStateNodes

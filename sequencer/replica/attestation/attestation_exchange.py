@@ -128,14 +128,17 @@ class AttestationExchange:
         if self._engine.genesis is not self._genesis:
             self._follow_directory()
 
-    def poll(self, lag: int, now: Instant) -> list[PublishExecutorVotes | PublishItems | CallExecutionClient]:
+    def poll(
+        self, lag: int, now: Instant, *, is_lag_known: bool = True
+    ) -> list[PublishExecutorVotes | PublishItems | CallExecutionClient]:
         """Put due certificates in this validator's lane and return the votes to gossip and any call to geth.
 
         `lag` is the number of unexecuted finalized blocks. An executor that lags too far does not vote, because the
         bundles it sees as pending have probably been decided. It still challenges, since attacks can make it lag (W13).
+        The same holds until a peer has told it how far the chain is.
         """
         effects: list[PublishExecutorVotes | PublishItems | CallExecutionClient] = []
-        if self._attester is not None and lag <= self._genesis.parameters.max_delivery_lag:
+        if self._attester is not None and is_lag_known and lag <= self._genesis.parameters.max_delivery_lag:
             votes = self._attester.sign_due_votes(self._pool, self._pool.pop_prediction_changed())
             if self._is_seated:  # Otherwise the attester republishes them once the key has taken effect.
                 self._pool.on_votes(votes)

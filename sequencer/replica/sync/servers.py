@@ -120,7 +120,8 @@ def make_blocks_response(loaded: StoredBlocks) -> SyncResponse:
     if not blocks:
         return SyncResponse((), None, loaded.oldest, loaded.newest, None, first_shares)
     change = change if blocks[-1].header.is_closing else None
-    return SyncResponse(blocks, loaded.commitment, loaded.oldest, loaded.newest, change, first_shares)
+    head = loaded.head if loaded.head is not None and loaded.head.header.height > blocks[-1].header.height else None
+    return SyncResponse(blocks, loaded.commitment, loaded.oldest, loaded.newest, change, first_shares, head)
 
 
 def _link_to_finalization(blocks: tuple[FinalizedBlock, ...]) -> tuple[FinalizedBlock, ...]:

@@ -257,6 +257,7 @@ class Simulation:
             environment,
             scheme,
             self.history,
+            self.nodes,
             self.reference,
             self.users,
             self.client,

@@ -459,6 +459,12 @@ def _list_message_cases() -> list[Case]:
     valid = [(f"The message {type(body).__name__} on its stream", rule, send(body)) for body in bodies]
     only_shares = messages.SyncResponse((), None, 1, 9, None, messages.BlockShares(9, (ValidatorShares(1, bytes(97)),)))
     valid.append(("A sync response with only the shares of a block", "H10", send(only_shares)))
+    finalization = replace(certificate, kind=VoteKind.FINALIZE, view=HEADER.view, digest=HEADER.digest)
+
+    def prove_head(proof: Certificate) -> tuple[str, object]:
+        return send(messages.SyncResponse((), None, 1, 9, head=messages.HeadProof(HEADER, proof, (change,))))
+
+    valid.append(("A sync response with a head proof", rule, prove_head(finalization)))
     valid.append(("A block with shares of validator 127", "H10", sync(ValidatorShares(127, bytes(97)))))
     valid.append(("A request for one batch", rule, send(messages.GetBatches(1, BATCH.digest, 1, 1))))
     valid.append(("A signed nullify vote", rule, send(SignedDigest(3, 0, 1, 2, fill(0), SIGNATURE))))

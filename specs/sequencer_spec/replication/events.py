@@ -130,10 +130,23 @@ def on_sync_response(node: Node, peer: int, response: messages.SyncResponse) -> 
         commitments.on_certificate(node, response.commitment)
     if response.epoch_change is not None:
         epochs.store_changes(node, [response.epoch_change])
+    if response.head is not None:
+        on_head_proof(node, peer, response.head)
+    if blocks or response.newest <= node.head.height:
+        node.is_lag_known = True
     for batch in (batch for block in blocks for batch in block.batches):
         fields = batch.header.epoch, batch.header.lane, batch.header.position, batch.digest, batch.signature
         evidence.compare(node, SignedDigest(SignatureKind.BATCH_HEADER, *fields))
     on_finalized(node, blocks)
+
+
+def on_head_proof(node: Node, peer: int, proof: messages.HeadProof) -> None:
+    """Learn how far the chain has come. A block of an unknown epoch only shows whom to ask for epoch changes (R2)."""
+    epochs.store_changes(node, proof.changes)
+    if proof.header.epoch == len(node.changes) and proof.header.height > node.proven_height:
+        proof.finalization.verify(node.genesis.hash, node.committees[-1])
+        node.proven_height = proof.header.height
+    node.claims[peer] = max(node.claims.get(peer, 0), proof.header.epoch)
 
 
 def receive(node: Node, peer: int, message: Any) -> None:
@@ -255,8 +268,12 @@ def advance(node: Node) -> None:
     node.pool.follow_directory(node.ledger.state)
     lane.add_items(node)
     if node.attester is not None and not node.has_alarm:
-        lag = max(node.newest_header.height, node.certified_height) - node.head.height
-        node.published += node.attester.sign_votes(node.ledger.state, node.pool, lag)
+        closed_height = node.changes[-1].commitment.height if node.changes else 0
+        lag = (
+            max(node.newest_header.height, node.certified_height, node.proven_height, closed_height) - node.head.height
+        )
+        if node.is_lag_known:
+            node.published += node.attester.sign_votes(node.ledger.state, node.pool, lag)
         node.published += node.attester.watcher.publish(node.head.height, lag)
     send_requests(node)
 

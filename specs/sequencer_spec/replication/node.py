@@ -193,6 +193,10 @@ class Node:
         self.heights: dict[int, Height] = {}
         self.claims: dict[int, Epoch] = {}
         """The newest epoch that each peer has named."""
+        self.proven_height: Height = 0
+        """The height of the highest valid head proof."""
+        self.is_lag_known = False
+        """Whether a peer has reported on the chain since the node started or installed a snapshot (A13)."""
         self.waiting: list[FinalizedBlock] = []
         """The finalized blocks above the head."""
         self.decryption: Decryption | None = None

@@ -8,7 +8,15 @@ from itertools import accumulate
 from typing import TypeVar
 
 from sequencer_spec.encoding import encode
-from sequencer_spec.peer_messages import SIZE_LIMITS, Batches, BlockShares, GetBatches, SyncRequest, SyncResponse
+from sequencer_spec.peer_messages import (
+    SIZE_LIMITS,
+    Batches,
+    BlockShares,
+    GetBatches,
+    HeadProof,
+    SyncRequest,
+    SyncResponse,
+)
 from sequencer_spec.replication.node import Node
 from sequencer_spec.types.batch import Batch
 from sequencer_spec.types.block import FinalizedBlock
@@ -29,7 +37,17 @@ def serve_blocks(node: Node, peer: int, request: SyncRequest) -> None:
         blocks = [replace(block, batches=(), shares=()) for block in run[: min(_list_proven(node, run), default=0)]]
         shares = BlockShares(request.from_height, stored[0].shares) if stored and stored[0].shares else None
     change = _find_change(node, blocks[-1]) if blocks else None
-    node.send(peer, SyncResponse(tuple(blocks), None, 0, 0, change, shares))
+    head = _prove_head(node, blocks[-1]) if blocks else None
+    node.send(peer, SyncResponse(tuple(blocks), None, 0, 0, change, shares, head))
+
+
+def _prove_head(node: Node, last: FinalizedBlock) -> HeadProof | None:
+    """Return the newest stored finalization, if it is above a response's last block (R2)."""
+    for block in reversed(node.stored):
+        if block.finalization is not None and block.header.height > last.header.height:
+            changes = node.changes[last.header.epoch : block.header.epoch]
+            return HeadProof(block.header, block.finalization, tuple(changes[:32]))
+    return None
 
 
 def serve_batches(node: Node, peer: int, request: GetBatches) -> None:

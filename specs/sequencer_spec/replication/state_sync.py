@@ -283,6 +283,7 @@ def install(node: Node) -> None:
         manifest.chain.certificate,
     )
     node.stored, node.waiting, node.decryption, node.waiting_since_ms = [], [], None, None
+    node.is_lag_known = False
     node.ledger, before = Ledger(node.genesis), node.epoch
     for block in node.settings.history[: node.head.height]:
         node.ledger.finish(node.ledger.begin(block), block.shares)

@@ -9,8 +9,8 @@ import pytest
 
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.engine.genesis_state import make_genesis_states
+from sequencer.node.store.node_store import NodeStore
 from sequencer.ordering.lanes.lanes import Lanes
-from sequencer.protocol.host.effects import PublishExecutorVotes
 from sequencer.protocol.items.attestation import Verdict, VerdictAttestation
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.replica.attestation import attester
@@ -70,7 +70,8 @@ def test_A13_restarted_executors_lift_the_suspension_whatever_their_clocks_show(
     assert result.external["recoveries_checked"] == 2
 
 
-def test_A13_executor_attests_nothing_while_it_downloads_old_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
+def restart_executor_far_behind() -> Simulation:
+    """Stop all executors for 120 blocks, and let the first catch up."""
     parameters = replace(PARAMETERS, pace_ms=100, idle_ms=100, commitment_interval_ms=200)
     simulation = Simulation(HONEST_SEED, SimulationOptions(external="always", parameters=parameters))
     simulation.start()
@@ -80,16 +81,22 @@ def test_A13_executor_attests_nothing_while_it_downloads_old_blocks(monkeypatch:
     while len(simulation.history.log) < 120:
         simulation.advance(SECOND)
         assert not simulation.history.has_failed
-    heights: list[int] = []
-    monkeypatch.setitem(
-        node._actions,
-        PublishExecutorVotes,
-        lambda effect: heights.extend(vote.attestation.number for vote in effect.votes),
-    )
     node.boot()
     simulation.network.reconnect_node(node.index)
     simulation.advance(5 * SECOND)
-    assert min(heights) > 115 - parameters.max_delivery_lag
+    return simulation
+
+
+def test_A13_executor_attests_nothing_while_it_downloads_old_blocks() -> None:
+    simulation = restart_executor_far_behind()
+    assert not simulation.history.violations
+    assert simulation.executors.nodes[0].store.durable.height > 120
+
+
+def test_A13_lagging_votes_are_reported_even_if_no_response_proves_the_lag(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(NodeStore, "_prove_head", lambda *_: None)
+    violation = restart_executor_far_behind().history.violations[0]
+    assert (violation.rule, violation.detail) == ("A13", "attested while it lagged")
 
 
 def test_A13_I19_executors_without_heartbeats_are_reported(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from sequencer.protocol.host.effects import Effect, PublishExecutorVotes, StoreExecution
 from sequencer.protocol.host.events import Event
+from sequencer.protocol.host.peer_messages import PeerMessage, SyncResponse
 from sequencer.protocol.items.attestation import Attestation, HeartbeatAttestation, RootAttestation, VerdictAttestation
 from sequencer.protocol.primitives import Digest, Height
 from sequencer.protocol.results.executed import ExecutedBlock
@@ -17,21 +20,48 @@ from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
 class AttestationChecker(Observer):
     """Compares the votes that an honest executor publishes after an event with its state at that moment."""
 
-    def __init__(self, history: RunHistory) -> None:
+    received_types = (SyncResponse,)
+
+    def __init__(self, history: RunHistory, validators: Sequence[SimulatedNode]) -> None:
+        self._validators = validators
         self._history = history
         self._verdicts: dict[tuple[int, Digest, Digest], Digest] = {}
         """The verdict that each node has signed for a bundle and an assumption, also before a restart."""
+        self._chain_heights: dict[int, Height] = {}
+        """Per executor: the highest final block that a correct validator had when it answered, since the last start."""
+
+    def on_boot(self, node: SimulatedNode) -> None:
+        self._chain_heights.pop(node.index, None)
+
+    def on_received(self, node: SimulatedNode, peer: int, message: PeerMessage) -> None:
+        """Look up on the sender's disk how far the chain was, whatever its response proves."""
+        assert isinstance(message, SyncResponse)
+        known = self._chain_heights.setdefault(node.index, 0)
+        if not message.blocks or peer >= len(self._validators) or peer in self._history.faulty:
+            return
+        store = self._validators[peer].store
+        if not store.is_corrupted:
+            blocks = map(store.durable.blocks.get, range(message.newest, known, -1))
+            final = (block.header.height for block in blocks if block is not None and block.finalization is not None)
+            self._chain_heights[node.index] = next(final, known)
 
     def on_handled(self, node: SimulatedNode, event: Event | None, effects: tuple[Effect, ...]) -> None:
-        if type(node) is not Executor or node.replica is None or event is None:
+        if type(node) is not Executor or node.replica is None:
             return
         published = (each for each in effects if isinstance(each, PublishExecutorVotes))
         signed = [vote.attestation for each in published for vote in each.votes]
         executed = [each.block for each in effects if isinstance(each, StoreExecution)]
         if not signed and not executed:
             return
-        obstacle = _find_obstacle(node, node.replica)
-        if obstacle is None and executed and executed[-1].header.height == node.replica.engine.height:
+        engine = node.replica.engine
+        true_height = max(self._history.log, default=0)
+        # An executor that has heard from no peer is judged by the whole chain.
+        obstacle = _find_obstacle(node, node.replica, self._chain_heights.get(node.index, true_height))
+        is_current = (
+            node.index in self._chain_heights
+            and true_height - engine.height <= engine.genesis.parameters.max_delivery_lag
+        )
+        if obstacle is None and is_current and executed and executed[-1].header.height == engine.height:
             self._check_due(node, node.replica, executed[-1], signed)
         elif obstacle is not None and signed:
             self._history.report(obstacle[0], node.replica.engine.height, node.index, f"attested {obstacle[1]}")
@@ -61,7 +91,7 @@ class AttestationChecker(Observer):
             self._history.report("A13", height, node.index, "signed no roots at a signed height")
 
 
-def _find_obstacle(node: Executor, replica: Replica) -> tuple[str, str] | None:
+def _find_obstacle(node: Executor, replica: Replica, chain_height: Height) -> tuple[str, str] | None:
     """Return the rule and the reason why the executor must not attest now, if there is one."""
     engine, identity, statistics = replica.engine, node.identity, replica.get_statistics()
     seats = engine.genesis.item_rules.executor_sets.get(identity.rollup)
@@ -69,7 +99,7 @@ def _find_obstacle(node: Executor, replica: Replica) -> tuple[str, str] | None:
         return "A9", "without a seat"
     if engine.is_frozen(identity.rollup) or statistics.alarm is not None:
         return "A12", "for a frozen rollup"
-    newest = max(statistics.finalized_height, statistics.certified_height)
+    newest = max(chain_height, statistics.finalized_height, statistics.certified_height)
     if newest - engine.height > engine.genesis.parameters.max_delivery_lag:
         return "A13", "while it lagged"
     return None

@@ -18,7 +18,7 @@ from sequencer.testing.simulation.executors.attestations import AttestationCheck
 from sequencer.testing.simulation.executors.behaviours import EXECUTOR_BEHAVIOURS, Executor
 from sequencer.testing.simulation.executors.checkers import ExecutorChecker, RecoveryChecker
 from sequencer.testing.simulation.reference import ReferenceInterpreter
-from sequencer.testing.simulation.runtime.node import Environment
+from sequencer.testing.simulation.runtime.node import Environment, SimulatedNode
 from sequencer.testing.simulation.runtime.observers import Observers
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
 from sequencer.testing.simulation.trace import Recorder
@@ -42,6 +42,7 @@ class ExecutorCluster:
         environment: Environment,
         scheme: SimulatedScheme,
         history: RunHistory,
+        validators: Sequence[SimulatedNode],
         reference: ReferenceInterpreter,
         users: Users,
         client: Client,
@@ -61,7 +62,7 @@ class ExecutorCluster:
             node.others = [each for each in seated if each is not node and each.identity.rollup == node.identity.rollup]
         self.checker = ExecutorChecker(history, reference, users, self.nodes)
         self.recovery = RecoveryChecker(history, reference, client, users.workload, self.nodes, self.checker.counts)
-        for observer in (recorder, NodeHealthChecker(history), self.checker, AttestationChecker(history)):
+        for observer in (recorder, NodeHealthChecker(history), self.checker, AttestationChecker(history, validators)):
             observers.add(observer)
 
     def _add_nodes(

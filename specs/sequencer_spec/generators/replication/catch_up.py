@@ -292,9 +292,9 @@ def _serve() -> Rows:
     )
     s.wait(50).respond(0, blocks[4])
     for first, count, expected in (
-        (1, 32, "1 2 3 4 shares 4 1"),
-        (1, 3, "1 2 shares 2 0"),
-        (3, 2, "3 4 shares 2 1"),
+        (1, 32, "1 2 3 4 shares 4 1 5"),
+        (1, 3, "1 2 shares 2 0 5"),
+        (3, 2, "3 4 shares 2 1 5"),
         (5, 1, "5 shares 1 0"),
         (1, 0, "shares 0 0"),
         (0, 1, "shares 0 0"),

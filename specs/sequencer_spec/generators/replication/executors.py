@@ -8,14 +8,52 @@ from sequencer_spec.encoding import encode
 from sequencer_spec.execution.executor import make_root_attestation
 from sequencer_spec.generators.case import to_hex
 from sequencer_spec.generators.execution.scenario import DIFFER, fail, leg, op, put, ref
-from sequencer_spec.generators.replication.rollups import ALPHA, NEW, OPTIMISTIC, OTHER, OWN, RollupScenario
+from sequencer_spec.generators.replication.rollups import ALPHA, NEW, OPTIMISTIC, OTHER, OWN, STEP_MS, RollupScenario
 from sequencer_spec.generators.replication.scenario import Rows, strip_batches
 from sequencer_spec.generators.samples import ALICE, BOB, CAROL, fill
 from sequencer_spec.peer_messages import Batches, EpochChanges
 from sequencer_spec.types.attestation import HeartbeatAttestation, Verdict, VerdictAttestation, compute_assumption
 from sequencer_spec.types.batch import decode_payload
+from sequencer_spec.types.block import FinalizedBlock
 from sequencer_spec.types.bundle import Argument, Leg
 from sequencer_spec.types.directory import RollupRequest
+
+
+def _start_behind(epoch_ms: int = 60_000) -> tuple[RollupScenario, list[FinalizedBlock]]:
+    """Return an executor that may lag by 2 blocks, and the 4 blocks that it lacks. The first has a bundle for it."""
+    s = RollupScenario("verdict", max_delivery_lag=2, epoch_ms=epoch_ms)
+    s.add(put(OWN))
+    return s, [s.extend() for _ in range(4)]
+
+
+def _list_head_proof_cases() -> Rows:
+    for name, epoch_ms in (("its epoch", 60_000), ("the next epoch", 3_000), ("a later epoch", 1_000)):
+        s, blocks = _start_behind(epoch_ms)
+        s.deliver(blocks[0], head=s.prove_head()).expect_published().deliver(blocks[1]).expect_published("verdict")
+        yield f"An executor does not attest while a proven head in {name} is too far ahead", "A13.6 A14.7", s
+
+    s, blocks = _start_behind(4_000)
+    s.receive(0, EpochChanges((s.network.end_epoch(0),))).deliver(blocks[0]).expect_published()
+    yield "An executor does not attest while the end of its epoch is too far ahead", "A13.6 A14.7", s
+
+    s, blocks = _start_behind()
+    s.receive(s.node.block_sync.last, SyncResponse((blocks[0],), None, 1, 99), wait=STEP_MS)
+    yield "A height that a peer only claims does not silence an executor", "A14.3", s.expect_published("verdict")
+
+    s, blocks = _start_behind(3_000)
+    s.deliver(blocks[0], head=replace(s.prove_head(), changes=()))
+    yield "A head of an unknown epoch does not silence an executor", "A14.3", s.expect_published("verdict")
+
+    s, blocks = _start_behind()
+    proof = s.prove_head()
+    forged = replace(proof.finalization, signatures=proof.finalization.signatures[::-1])
+    s.deliver(blocks[0], head=replace(proof, finalization=forged))
+    yield "A head proof with invalid signatures bans its sender", "R2.5", s.expect(banned=[0])
+
+    s, blocks = _start_behind()
+    s.deliver(blocks[0]).step(restart=True, wait=STEP_MS).expect_published()
+    s.report_no_blocks().expect_published("verdict")
+    yield "A restarted executor attests only after a peer has answered its request for blocks", "A13.6", s
 
 
 def list_rows() -> Rows:
@@ -38,7 +76,7 @@ def _predict() -> Rows:
         first, second, third = s.add(_spend(OWN)), s.add(_spend(OWN, 30), _spend(OWN)), s.add(_spend(OWN, 40))
         s.add(put(OTHER))
         s.block().expect_verdicts(first, third, no=[second]).block(s.predict(first)).expect_verdicts()
-        s.step(restart=True).expect_verdicts(third, no=[second])
+        s.restart().expect_verdicts(third, no=[second])
         yield (
             f"Each verdict on {name} rollup sees the writes of the predicted commits alone",
             "A9.3 A9.4 A14.1 A14.3 A14.4",
@@ -78,8 +116,8 @@ def _predict() -> Rows:
 
     s = RollupScenario("verdict")
     first, second, third = s.add(_spend(OWN, 1)), s.add(_spend(OWN), fail(OTHER)), s.add(_spend(OWN))
-    s.block().block(s.predict(second, OTHER)).expect_verdicts(third).step(restart=True).expect_verdicts(first, third)
-    s.deliver(s.extend(s.predict(first)), merge=True).step(restart=True).expect_verdicts(third)
+    s.block().block(s.predict(second, OTHER)).expect_verdicts(third).restart().expect_verdicts(first, third)
+    s.deliver(s.extend(s.predict(first)), merge=True).restart().expect_verdicts(third)
     yield "An aborted ancestor gets no verdict, and stays in later assumptions", "A9.4 A14.5", s
 
     s = RollupScenario("verdict")
@@ -196,6 +234,7 @@ def _publish() -> Rows:
     blocks = [s.extend() for _ in range(4)]
     s.deliver(blocks[0], certified=4).expect_published().deliver(blocks[1]).expect_published("roots 2", "verdict")
     yield "An executor does not attest while a certificate is more than max_delivery_lag ahead", "A13.6 A14.7", s
+    yield from _list_head_proof_cases()
 
     s = RollupScenario("roots", max_delivery_lag=2)
     s.deliver(*strip_batches([s.extend(b"item") for _ in range(4)]))
@@ -237,9 +276,7 @@ def _publish() -> Rows:
     s = RollupScenario("verdict roots")
     first = s.add(fail(OWN))
     s.block().add(put(OWN))
-    s.block(replace(s.predict(first), verdict=Verdict.YES, reason="")).expect_published().step(
-        restart=True
-    ).is_negative = True
+    s.block(replace(s.predict(first), verdict=Verdict.YES, reason="")).expect_published().restart().is_negative = True
     yield "An executor signs nothing after a false YES has committed", "A12.2", s.block().expect_published()
 
     for key, name in (("own-a", "An old key publishes until"), ("new key", "A new key publishes only after")):
@@ -272,7 +309,7 @@ def _publish() -> Rows:
     bundle, block = s.add(fail(OWN)), s.extend()
     false = s.extend(replace(s.predict(bundle), verdict=Verdict.YES, reason=""))
     s.network.grow(2)
-    s.deliver(block, certified=4).deliver(false).expect_published().step(restart=True).is_negative = True
+    s.deliver(block, certified=4).deliver(false).expect_published().restart().is_negative = True
     yield "An executor that freezes while it catches up does not sign the roots that were due", "A12.2", s
 
 

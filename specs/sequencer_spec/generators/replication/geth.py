@@ -55,14 +55,14 @@ def _simulate() -> Rows:
     reverted, refused, first = _wrap(s, 1, b"a"), _wrap(s, 2), _wrap(s, 1, b"b")
     second, third = _wrap(_add_plain(_add_plain(s, 2, b"a"), 9), 3, b"c"), _wrap(s, 0, b"c", "bob")
     s.block().expect_verdicts(first, second, no=[reverted, refused, third])
-    s.block(s.predict(reverted)).step(restart=True).expect_verdicts(first, second, no=[refused, third])
+    s.block(s.predict(reverted)).restart().expect_verdicts(first, second, no=[refused, third])
     yield "A simulation has the plain transactions and the bundles that get a YES", "A38.2 A14.1", s
 
     s = _start("verdict")
     dep = s.add(fail(OTHER))
     first, second, third = _wrap(s, 0), _wrap(s, 1, b"a", deps=(dep,)), _wrap(s, 1, b"a")
     s.block().expect_verdicts(first, second, no=[third]).gossip(s.predict(dep, OTHER)).expect_verdicts(third)
-    s.step(client="slow").step(restart=True).gossip(s.predict(dep, OTHER)).step(client="ready").expect_verdicts(
+    s.step(client="slow").restart().gossip(s.predict(dep, OTHER)).step(client="ready").expect_verdicts(
         first, second, third
     )
     yield "A bundle that is predicted to abort gets a verdict, but later ones do not see it", "A38 A14.5", s

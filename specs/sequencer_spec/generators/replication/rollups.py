@@ -25,7 +25,7 @@ from sequencer_spec.generators.samples import (
     sign_bundle,
     to_wire,
 )
-from sequencer_spec.peer_messages import EpochChanges, SyncResponse
+from sequencer_spec.peer_messages import EpochChanges, HeadProof, SyncResponse
 from sequencer_spec.signatures import sign
 from sequencer_spec.types.attestation import Attestation, ExecutorCertificate, ExecutorVote, VerdictAttestation
 from sequencer_spec.types.block import FinalizedBlock
@@ -113,18 +113,38 @@ class RollupScenario(Scenario):
         added, self._items = self._items, []
         return self.network.extend(*added, *(each if isinstance(each, bytes) else self.certify(each) for each in items))
 
-    def deliver(self, *blocks: FinalizedBlock, certified: int = 0, **options: Any) -> Self:
+    def deliver(
+        self, *blocks: FinalizedBlock, certified: int = 0, head: HeadProof | None = None, **options: Any
+    ) -> Self:
         """Pass blocks to the node, with the end of their epoch and perhaps the certificate of a height."""
         n, last = self.network, blocks[-1].header
         change = n.end_epoch(last.epoch) if last.is_closing else None
         if not self._is_member:
             response = SyncResponse(
-                (*prove_by_last(blocks),), n.certify_height(certified) if certified else None, 1, last.height, change
+                (*prove_by_last(blocks),),
+                n.certify_height(certified) if certified else None,
+                1,
+                last.height,
+                change,
+                head=head,
             )
             return self.receive(self.node.block_sync.last, response, wait=STEP_MS, **options)
         self.step(finalize=[*map(to_wire, prove_by_last(blocks))], wait=STEP_MS, **options)
         # An item that is due before the lane is confirmed (D3) may wait for the next block.
         return self.receive(0, EpochChanges((change,))).greet(0, 1, merge=True) if change else self
+
+    def prove_head(self) -> HeadProof:
+        """Return the proof of the network's newest block."""
+        header = self.network.blocks[-1].header
+        return HeadProof(header, self.network.finalize(header), tuple(map(self.network.end_epoch, range(header.epoch))))
+
+    def restart(self) -> Self:
+        """Restart an executor, and let it learn that it does not lag."""
+        return self.step(restart=True, merge=True).report_no_blocks()
+
+    def report_no_blocks(self) -> Self:
+        """Tell the node that its peer has no newer block."""
+        return self.receive(self.node.block_sync.last, SyncResponse((), None, 1, self.node.head.height), wait=STEP_MS)
 
     def block(self, *items: bytes | Attestation) -> Self:
         return self.deliver(self.extend(*items))

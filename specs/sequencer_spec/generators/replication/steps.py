@@ -327,7 +327,8 @@ def _list_details(message: Any) -> tuple[int, ...]:
     if isinstance(message, messages.Hello):
         return message.finalized_height, message.finalized_view, len(message.certificates)
     if isinstance(message, messages.SyncResponse):
-        return sum(len(block.batches) for block in message.blocks), int(message.epoch_change is not None)
+        head = () if message.head is None else (message.head.header.height,)
+        return sum(len(block.batches) for block in message.blocks), int(message.epoch_change is not None), *head
     return ()
 
 

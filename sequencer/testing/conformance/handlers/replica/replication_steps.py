@@ -428,7 +428,8 @@ def _list_details(message: messages.PeerMessage) -> tuple[int, ...]:
             sum(each.kind is VoteKind.FINALIZE for each in message.certificates),
         )
     if isinstance(message, messages.SyncResponse):
-        return sum(len(block.batches) for block in message.blocks), int(message.epoch_change is not None)
+        head = () if message.head is None else (message.head.header.height,)
+        return sum(len(block.batches) for block in message.blocks), int(message.epoch_change is not None), *head
     return ()
 
 
