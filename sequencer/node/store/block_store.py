@@ -106,6 +106,8 @@ class BlockStore:
             opened.callback(self._index.close)
             self._index_tail()
             self._remove_orphan_files()
+            # The index can cover unsynced frames, so a power loss can leave a hole before the indexed end.
+            self._writer.rotate_if_damaged()
             self._check = None if self._index.is_checked else IndexCheck(self.index_path)
             if self._check is not None:
                 opened.callback(self._check.close)

@@ -104,10 +104,12 @@ class Disk:
         """Rewrite a file in place and sync it. Do nothing if it is missing or has a bad sector.
 
         After a failed sync, the page cache can hold data that is marked clean but never reached the disk. Writing the
-        data again ensures that everything that recovery reads is durable.
+        data again ensures that everything that recovery reads is durable. The file's name is synced too,
+        because the previous process may have died right after creating it.
         """
         if self.durability is Durability.OS or not path.exists():
             return
+        self.sync_directory(path.parent)
         with wrap_os_errors("rewrite", path), path.open("r+b", buffering=0) as file:
             data = try_read(file.readall)
             if data is None:

@@ -8,11 +8,20 @@ from pathlib import Path
 
 import pytest
 
+from sequencer.node.store.block_store import INDEX_FILE
 from sequencer.node.store.disk import AppendFile
 from sequencer.node.store.interface import StoreEffect
 from sequencer.protocol.chain.block import FinalizedBlock
+from sequencer.protocol.chain.commitment import CommitmentCertificate
 from sequencer.protocol.chain.genesis import Genesis
-from sequencer.protocol.host.effects import PersistBatch, PersistBlock, PersistEpoch, PersistVote
+from sequencer.protocol.errors import StoreError
+from sequencer.protocol.host.effects import (
+    PersistBatch,
+    PersistBlock,
+    PersistEpoch,
+    PersistVote,
+    StoreCommitmentCertificate,
+)
 from sequencer.protocol.host.recovery import RecordKind, VoteRecord
 from sequencer.testing.simulation.runtime.crash_points import Survival
 from sequencer.testing.simulation.runtime.scratch import PREFIX, remove_abandoned, remove_new_directories
@@ -110,6 +119,33 @@ def test_bit_rot_makes_a_record_unreadable(genesis: Genesis) -> None:
     assert store.corrupt_record(random.Random(0))
     assert store.start().batches == ()
     assert not store.durable.batches
+
+
+def test_D2_batch_that_is_synced_after_a_torn_write_survives_a_rebuild_of_the_index(genesis: Genesis) -> None:
+    certificates = [CommitmentCertificate(0, height, bytes(32), b"\1", (b"s" * 64,)) for height in range(1, 40)]
+    for seed in range(5):
+        store = start_store(genesis)
+        store.opened.perform([StoreCommitmentCertificate(certificate) for certificate in certificates])
+        store.opened.maintain()  # The index now covers frames that are not synced.
+        store.crash(random.Random(seed), Survival.TORN)
+        store.start()
+        store.opened.perform([PersistBatch(make_batch(0, 1))])
+        store.close()
+        store.disk.delete(f"{INDEX_FILE}*")
+        assert store.start().batches == (make_batch(0, 1),)
+
+
+def test_D2_vote_survives_a_power_loss_after_the_process_died_while_it_replaced_the_log(genesis: Genesis) -> None:
+    store = start_store(genesis)
+    store.disk.should_fail = iter((False, True)).__next__  # The new file is synced, but its name is not.
+    with pytest.raises(StoreError):
+        store.opened.perform([PersistEpoch(1)])
+    store.disk.should_fail = None
+    store.disk.has_failed = False
+    assert store.start().vote_log_epoch == 1
+    store.opened.perform([make_vote(1, epoch=1)])
+    store.crash(random.Random(0), Survival.NOTHING)
+    assert store.start().votes == (make_vote(1, epoch=1).record,)
 
 
 def test_disk_leaves_no_file_or_descriptor_behind(genesis: Genesis) -> None:
