@@ -473,6 +473,8 @@ def _list_message_cases() -> list[Case]:
         "A request for the batch at position 0": send(messages.GetBatches(1, BATCH.digest, 0, 1)),
         "A request for descending positions": send(messages.GetBatches(1, BATCH.digest, 2, 1)),
         "A request for descending views": send(messages.GetCertificates(2, 1)),
+        "A head proof with a notarization": prove_head(replace(finalization, kind=VoteKind.NOTARIZE)),
+        "A head proof with another block's finalization": prove_head(replace(finalization, digest=fill(1))),
         "A block with shares of validator 128": sync(ValidatorShares(128, bytes(97))),
         "A block with the shares of 129 validators": sync(*[ValidatorShares(0, b"")] * 129),
         "A link report whose bitmap ends with a zero byte": send(messages.LinkReport(0, 1, b"\5\0", True, 9, 2, ())),

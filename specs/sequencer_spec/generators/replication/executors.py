@@ -11,7 +11,7 @@ from sequencer_spec.generators.execution.scenario import DIFFER, fail, leg, op, 
 from sequencer_spec.generators.replication.rollups import ALPHA, NEW, OPTIMISTIC, OTHER, OWN, STEP_MS, RollupScenario
 from sequencer_spec.generators.replication.scenario import Rows, strip_batches
 from sequencer_spec.generators.samples import ALICE, BOB, CAROL, fill
-from sequencer_spec.peer_messages import Batches, EpochChanges
+from sequencer_spec.peer_messages import Batches, EpochChanges, SyncResponse
 from sequencer_spec.types.attestation import HeartbeatAttestation, Verdict, VerdictAttestation, compute_assumption
 from sequencer_spec.types.batch import decode_payload
 from sequencer_spec.types.block import FinalizedBlock
