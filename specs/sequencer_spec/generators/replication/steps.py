@@ -89,7 +89,8 @@ DESCRIPTION = """
     commitment_certificate HEIGHT; l1_vote EPOCH SIGNATURE; decryption_shares HEIGHT BYTES, which is their length;
     range_vote EPOCH END_INDEX SIGNATURE; get_state_nodes NAMESPACE COUNT; batches POSITION...; evidence ID;
     signed_digest SIGNER NUMBER. If `observe` has `details`, hello continues with FINALIZED_HEIGHT FINALIZED_VIEW and
-    the number of its finalizations, and sync_response with the numbers of its batches and of its epoch changes.
+    the number of its finalizations, and sync_response with the numbers of its batches and of its epoch changes,
+    and the height of its head proof if it has one.
     The following fields appear only if `observe` names them. HASH is the first 8 bytes of SHA-256, in hex.
     - `lane`: "KIND HASH" for each item in the node's batches that it has sent for the first time, sorted. A certificate
     has the first votes that reached its threshold, and an accusation the first evidence. A node that batches
