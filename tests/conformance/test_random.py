@@ -148,7 +148,7 @@ BUGS = {
 @pytest.mark.parametrize("bug", BUGS)
 def test_draw_finds_a_bug_that_hand_written_cases_missed(bug: str, run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     draw, function, old, new = BUGS[bug]
-    monkeypatch.setattr(shrinking, "MAX_ATTEMPTS", 5)
+    monkeypatch.setattr(shrinking, "MAX_ATTEMPTS", 12)
     with monkeypatch.context() as patch:
         plant_bug(patch, function, old, new)
         code, result = run("--random", 40, "--seed", 1, "--case", draw)

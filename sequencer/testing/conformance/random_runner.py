@@ -68,34 +68,31 @@ class RandomRunner:
         """Run cases of the draws to which the checks belong. An unsupported draw has one skipped result."""
         selected = [self._draws[check] for check in checks]
         self.report_progress(f"drawing {self.case_count} cases with --seed {self.seed}")
-        skipped: dict[Draw, Result] = {}
-        if self.engine_error is not None:
-            for draw in selected:
-                if draw.needs_engine:
-                    reason = f'the draw "{draw.name}" needs the Rust extension'
-                    skipped[draw] = Result(draw.handler, draw.name, draw.rules, "skipped", 0, reason)
+        skipped = [draw for draw in selected if draw.needs_engine and self.engine_error is not None]
         if skipped:
             self.report_progress(f"leaving out all inputs with EVM or validity rollups: {self.engine_error}")
-        results: list[Result] = []
+        for draw in skipped:
+            reason = f'the draw "{draw.name}" needs the Rust extension'
+            on_result(Result(draw.handler, draw.name, draw.rules, "skipped", 0, reason))
+        passed = 0
         reported_at = time.monotonic()
         for draw, number in _take_turns(selected):
-            if len(results) == self.case_count or len(skipped) == len(selected):
-                break
+            if passed == self.case_count or len(skipped) == len(selected):
+                return
             if draw in skipped:
                 continue
             trial = self._try(draw, number, frozenset())
             if trial.result.status == "failed":
-                results.append(self._shrink_and_save(draw, number, trial))
-                break
+                on_result(self._shrink_and_save(draw, number, trial))
+                return
+            on_result(trial.result)
             if trial.result.status == "skipped":
-                skipped[draw] = trial.result
+                skipped.append(draw)
             else:
-                results.append(trial.result)
+                passed += 1
             if time.monotonic() - reported_at >= PROGRESS_SECONDS:
                 reported_at = time.monotonic()
-                self.report_progress(f"{len(results)} of {self.case_count} cases passed")
-        for result in (*results, *skipped.values()):
-            on_result(result)
+                self.report_progress(f"{passed} of {self.case_count} cases passed")
 
     def _run_first(self, draw: Draw) -> None:
         case, _ = self._make_case(draw, 0, frozenset())
@@ -124,7 +121,7 @@ class RandomRunner:
         def attempt(omitted: frozenset[PartId]) -> list[PartId] | None:
             nonlocal smallest
             trial = self._try(draw, number, omitted)
-            if not _fails_alike(trial.result, failure.result) or trial.size >= smallest.size:
+            if not _still_fails(trial.result, smallest.result) or trial.size >= smallest.size:
                 return None
             smallest = trial
             return trial.parts
@@ -155,8 +152,12 @@ def _take_turns(draws: Sequence[Draw]) -> Iterator[tuple[Draw, int]]:
             yield from ((draw, cycle * draw.weight + turn) for draw in draws if turn < draw.weight)
 
 
-def _fails_alike(result: Result, original: Result) -> bool:
-    """Return whether both are wrong outputs or the same error, so that a dead adapter does not confirm every input."""
+def _still_fails(result: Result, previous: Result) -> bool:
+    """Return whether the result is a wrong output or the previous error.
+
+    A wrong output may replace an error, which is often only its later consequence. Another error does not count,
+    because a dead adapter fails on every input.
+    """
     if result.difference is not None:
-        return original.difference is not None
-    return result.status == "failed" and result.message.partition("\n")[0] == original.message.partition("\n")[0]
+        return True
+    return result.status == "failed" and result.message.partition("\n")[0] == previous.message.partition("\n")[0]

@@ -36,7 +36,8 @@ def run(directory: Path, script: str) -> None:
 
 
 def test_installed_tool_runs_an_example_and_the_vectors(tmp_path: Path) -> None:
-    run(tmp_path, AS_TOOL + "bin/sequencer conformance --rule L1")
+    run(tmp_path, AS_TOOL + "bin/sequencer conformance --rule L9")
+    run(tmp_path, "bin/sequencer conformance --random 2 --seed 1")
     assert LOAD_ERROR or list(tmp_path.glob("tools/*/lib/*/site-packages/_sequencer_evm.abi3.so"))
     assert list(tmp_path.glob("tools/*/lib/*/site-packages/sequencer/node/prover/crate/src/main.rs"))
     with Devnet(validators=1) as devnet:
