@@ -142,7 +142,7 @@ def test_checker_follows_the_bridge_and_a_key_rotation_and_notices_lost_ether(mo
                 result["entries"] = {key: value for key, value in dict(result["entries"]).items() if key != lost}
             return result
 
-        monkeypatch.setattr("sequencer.testing.chaos.checker.call", hide_account)
+        monkeypatch.setattr("sequencer.testing.devnet.comparison.call", hide_account)
         call(l1["rpc"], "anvil_setBalance", l1["contract"], "0x0")
         checker = Checker(devnet)
         with pytest.raises(ViolationError, match=r"the supply of wei on evm-a is \d+, but \d+ were deposited"), checker:

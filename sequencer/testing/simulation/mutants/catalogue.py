@@ -73,7 +73,7 @@ _AGREEMENT = (
         seed=3,
     ),
     Mutant(
-        "parent_digest_unchecked", "V3", Edit("$_.digest != $_", "False"), options=_byzantine("field_mutator"), seed=1
+        "parent_digest_unchecked", "V3", Edit("$_.digest != $_", "False"), options=_byzantine("field_mutator"), seed=0
     ),
     Mutant("unknown_flags", "V9", NEVER, options=_byzantine("field_mutator"), seed=0),
     Mutant("height_skipped", "V4", (NEVER, Edit("$HEIGHT + 1", "$HEIGHT + 2"))),
