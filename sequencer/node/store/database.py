@@ -27,9 +27,6 @@ Record: TypeAlias = tuple[bytes, bytes | None]
 class Database(Protocol):
     """Any thread may call these methods, which raise `StoreError`. A crash preserves a prefix of the writes."""
 
-    def open(self) -> None:
-        """Prepare the database ahead of its first use."""
-
     def read(self, key: bytes) -> bytes | None:
         """Return the value, or None if the key is absent."""
 

@@ -193,8 +193,10 @@ class NodeStore:
             if self._options.is_archive:
                 self.archive = opened.enter_context(closing(Archive(home, disk.durability)))
             self._snapshots = SnapshotStore(home / SNAPSHOT_DIRECTORY, disk)
-            self._database = database or opened.enter_context(closing(RocksDatabase(home / STATE_DIRECTORY, disk)))
-            self.states = StateStore(self._database, self._options.state_cache_bytes, self._options.max_inline_bytes)
+            self._database = opened.enter_context(closing(RocksDatabase(home / STATE_DIRECTORY, disk)))
+            self.states = StateStore(
+                database or self._database, self._options.state_cache_bytes, self._options.max_inline_bytes
+            )
             self._evidence = opened.enter_context(closing(EvidenceLog(home / EVIDENCE_FILE, disk)))
             self._epoch_changes = EpochChangeStore(home / EPOCH_DIRECTORY, disk)
             self._claims = ClaimStore(home, disk, self.states)

@@ -19,9 +19,6 @@ class SimulatedDatabase:
         self.unsynced: list[list[Record]] = []
         """The previous values of each write since the last sync."""
 
-    def open(self) -> None:
-        """A dictionary needs no preparation."""
-
     def read(self, key: bytes) -> bytes | None:
         value = self.records.get(key)
         return value[:-1] + bytes([value[-1] ^ 1]) if value and self.shows_damage and key in self.damaged else value

@@ -109,7 +109,8 @@ class DurableIndex:
     def apply(self, change: DurableChange) -> DurableWrite:
         """Update the record with a change of the disk, and return what it has added."""
         write = DurableWrite(change.data or b"", [], [])
-        if change.data is None and self._files.pop(change.path, None):
+        if change.data is None and change.path in self._files:
+            del self._files[change.path]
             self._index_files()
         for frame in encoding.scan_frames(write.data):
             if frame.kind in VOTE_FRAME_KINDS:
