@@ -91,8 +91,8 @@ def test_run_fails_if_the_adapter_supports_no_selected_draw(run: Run) -> None:
 
 def test_draws_that_need_a_missing_extension_are_skipped(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(native, "LOAD_ERROR", "no compiler")
-    code, result = run("--random", 3, "--seed", 1, "--handler", "execution_devnet", "--handler", "thresholds")
-    assert (code, result["passed"], result["handlers"]["execution_devnet"]["skipped"]) == (0, 3, 1)
+    code, result = run("--random", 3, "--seed", 1, "--handler", "execution_wrappers", "--handler", "thresholds")
+    assert (code, result["passed"], result["handlers"]["execution_wrappers"]["skipped"]) == (0, 3, 1)
 
 
 @pytest.mark.parametrize("arguments", ["--seed 1", "--random 1 --vectors .", "--random 1 --handler vote_steps"])
