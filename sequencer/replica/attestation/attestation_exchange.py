@@ -129,7 +129,7 @@ class AttestationExchange:
             self._follow_directory()
 
     def poll(
-        self, lag: int, now: Instant, *, is_lag_known: bool = True
+        self, lag: int, now: Instant, *, is_lag_known: bool
     ) -> list[PublishExecutorVotes | PublishItems | CallExecutionClient]:
         """Put due certificates in this validator's lane and return the votes to gossip and any call to geth.
 

@@ -467,10 +467,8 @@ def store_behind_the_log(harness: ScenarioHarness) -> bool:
         harness.submit(sequence % 3, make_item(harness, sequence))
         harness.advance(4)
     harness.crash(3)
-    blocks = harness.nodes[3].store.durable.blocks
-    height = max(blocks)
-    for lost in range(max(1, height - 3), height + 1):
-        del blocks[lost]
+    height = harness.get_height(3)
+    harness.nodes[3].store.lose_blocks_from(height - 3)
     harness.restart(3)
     harness.advance(15)
     return height >= 4 and harness.get_height(3) >= max(height, harness.get_height(0) - 1)

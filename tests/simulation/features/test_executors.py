@@ -113,7 +113,9 @@ def test_A13_executor_that_signs_no_roots_is_reported(monkeypatch: pytest.Monkey
 
 def test_A13_executor_that_attests_while_it_lags_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     poll = AttestationExchange.poll
-    monkeypatch.setattr(AttestationExchange, "poll", lambda exchange, lag, now: poll(exchange, 0, now))
+    monkeypatch.setattr(
+        AttestationExchange, "poll", lambda exchange, lag, now, **known: poll(exchange, 0, now, **known)
+    )
     options = SimulationOptions(plan=(CRASH,), parameters=replace(PARAMETERS, max_delivery_lag=8))
     assert "lagged" in run_seed(HONEST_SEED, options).violations[0].detail
 

@@ -266,7 +266,7 @@ _LIVENESS = (
     Mutant("resend_too_soon", "T4", Edit("$_ * $TIMEOUT", "$TIMEOUT")),
     Mutant("store_forgets_votes", "R1", Edit("$_", "()"), killed_by=("F5", "D3")),
     Mutant("store_forgets_certificates", "R1", Edit("$_", "()"), killed_by=("F5",)),
-    Mutant("store_forgets_batches", "R1", Edit("$_", "()"), killed_by=("D1",)),
+    Mutant("store_forgets_batches", "R1", Edit("$_", "()"), killed_by=("D1",), seed=2),
     Mutant("sync_before_write", "D1", (Edit("$FILE.write($_)", "($FILE.sync(), $MATCH)"), DROP)),
     Mutant(
         "vote_sent_before_sync",

@@ -14,7 +14,7 @@ from sequencer.execution.engine.commitments import matches_commitment
 from sequencer.node.store.block_store import BLOCK_DIRECTORY, INDEX_FILE
 from sequencer.node.store.claims import CLAIMS_DIRECTORY
 from sequencer.node.store.disk import AppendFile
-from sequencer.node.store.encoding import Frame, FrameKind, encode_vote_record, scan_frames
+from sequencer.node.store.encoding import Frame, FrameKind, decode_stored_block, encode_vote_record, scan_frames
 from sequencer.node.store.node_store import (
     ALARM_FILE,
     EPOCH_DIRECTORY,
@@ -29,6 +29,7 @@ from sequencer.node.store.states import ROOTS_KEY
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.errors import StoreError
 from sequencer.protocol.host.recovery import RecoveredState, VoteRecord
+from sequencer.protocol.primitives import Height
 from sequencer.protocol.state.storage import MAX_INLINE_STATE_BYTES
 from sequencer.testing.simulation.runtime.crash_points import Survival
 from sequencer.testing.simulation.runtime.database import SimulatedDatabase
@@ -211,6 +212,15 @@ class StoreHarness:
     def lose_vote_log(self) -> None:
         """Delete the vote log, so that the node restarts as an observer (D1)."""
         self._delete(f"{VOTE_LOG_DIRECTORY}/*")
+
+    def lose_blocks_from(self, height: Height) -> None:
+        """Cut each block file off at its first block of this height or above."""
+        for path in self.disk.list_durable(self.disk.root / BLOCK_DIRECTORY):
+            for frame in scan_frames(self.disk.read_durable(path)):
+                if frame.kind == FrameKind.BLOCK and decode_stored_block(frame.body).header.height >= height:
+                    self.disk.truncate(path, frame.offset)
+                    self.is_corrupted = True
+                    break
 
     def lose_chain(self) -> None:
         """Delete the blocks, batches, states, proofs and evidence."""
