@@ -60,5 +60,5 @@ def test_I25_output_with_a_plaintext_that_no_block_has_admitted_is_reported(acti
         elif action == "sent":
             checker.on_sent(node, 1, batch)
         else:
-            checker.on_stored(node, batch)
+            checker.on_synced(node, payload)
         assert {violation.rule for violation in simulation.history.violations} == rules
