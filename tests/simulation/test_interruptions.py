@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import os
 import signal
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
@@ -69,7 +68,7 @@ def test_failure_ahead_of_its_turn_survives_the_death_of_a_worker(
 
     def run_seed(seed: int, *_: object) -> SeedResult:
         if seed == 0:
-            time.sleep(60)  # The campaign ends this worker.
+            signal.pause()  # The campaign ends this worker.
         if seed == 2:
             os._exit(1)
         return replace(failure, seed=seed)

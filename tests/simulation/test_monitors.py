@@ -52,7 +52,7 @@ def make_harness(monitor_votes: bool = False) -> CheckerHarness:
 def observe_vote(harness: CheckerHarness, peer: int, kind: VoteKind, view: int, digest: Digest = ZERO_DIGEST) -> None:
     """Have validator 0 receive a vote from `peer` without reacting, or cast the vote itself if `peer` is 0."""
     vote = Vote(kind, 0, view, digest, bytes(64))
-    event, effects = (None, (Broadcast(vote),)) if peer == 0 else (MessageReceived(peer, vote), ())
+    event, effects = (TimerFired(), (Broadcast(vote),)) if peer == 0 else (MessageReceived(peer, vote), ())
     harness.observers.on_handled(harness.nodes[0], event, effects)
 
 

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import time
-
 import pytest
 
 from sequencer.protocol.host.peer_messages import MAX_SYNC_BLOCKS
 from sequencer.protocol.parameters import Parameters
 from sequencer.testing.devnet import Devnet
+from sequencer.testing.devnet.api import wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -24,9 +23,10 @@ def test_A14_restarted_executor_publishes_no_vote_until_it_has_caught_up() -> No
         devnet.wait_for_height(["val0"], devnet.get_height("val0") + MISSED_BLOCKS, 120)
         head = devnet.get_height("val0")
         devnet.restart(executor)
-        deadline = time.monotonic() + 60
-        while not (devnet.is_responding(executor) and devnet.get_metrics(executor).get(VOTES)):
-            assert time.monotonic() < deadline, "the executor never voted"
-            time.sleep(0.02)
+
+        def has_voted() -> bool:
+            return devnet.is_responding(executor) and bool(devnet.get_metrics(executor).get(VOTES))
+
+        wait_until(has_voted, 60, "the executor's first vote")
         # The reported height trails the engine's by up to one response of blocks, which are still being stored.
         assert head - devnet.get_height(executor) <= Parameters().max_delivery_lag + MAX_SYNC_BLOCKS

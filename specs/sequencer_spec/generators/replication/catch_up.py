@@ -51,7 +51,7 @@ def _catch_up() -> Rows:
     yield (
         "Once a peer is 8 blocks ahead, a validator asks those that are ahead in turn",
         "R2",
-        s.expect(height=10).wait(1_000).expect(),
+        s.expect(height=10).step(connect=0).hello(0).wait(3_000).expect(),
     )
     s = start_member(n, "sync_request").receive(1, n.certify_height(8)).expect("sync_request 1 to 0")
     s.respond(0).expect("sync_request 1 to 1").step(disconnect=1).expect("sync_request 1 to 2").respond(

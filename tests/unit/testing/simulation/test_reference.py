@@ -12,7 +12,8 @@ from sequencer.testing.simulation.workload import Workload
 from tests.support.core.execution import ACCOUNTS, GENESIS, sign_token
 from tests.support.repository import ROOT
 
-ALLOWED = ("sequencer_spec", "sequencer.protocol", "sequencer.protocol.codec", "sequencer.protocol.errors")
+ALLOWED = ("sequencer_spec", "sequencer.protocol", "sequencer.testing.divergence")
+"""The last one only compares two finished results."""
 SOURCES = [ROOT / "sequencer/testing/simulation/reference.py", ROOT / "sequencer/testing/simulation/workload.py"]
 
 
