@@ -30,6 +30,8 @@ class ChainHead:
 
         The follower must have received the proof's epoch changes.
         """
+        if proof.header.is_suffix:
+            return  # A suffix block is discarded when its epoch ends, so the chain may not have reached its height.
         if proof.header.epoch == self._follower.epoch and proof.header.height > self._finalized_height:
             proof.finalization.verify(self._genesis_hash, self._follower.committee, self._verifier)
             self._finalized_height = proof.header.height

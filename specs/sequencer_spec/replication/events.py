@@ -143,7 +143,8 @@ def on_sync_response(node: Node, peer: int, response: messages.SyncResponse) -> 
 def on_head_proof(node: Node, peer: int, proof: messages.HeadProof) -> None:
     """Learn how far the chain has come. A block of an unknown epoch only shows whom to ask for epoch changes (R2)."""
     epochs.store_changes(node, proof.changes)
-    if proof.header.epoch == len(node.changes) and proof.header.height > node.proven_height:
+    is_higher = proof.header.height > node.proven_height and not proof.header.is_suffix
+    if proof.header.epoch == len(node.changes) and is_higher:
         proof.finalization.verify(node.genesis.hash, node.committees[-1])
         node.proven_height = proof.header.height
     node.claims[peer] = max(node.claims.get(peer, 0), proof.header.epoch)

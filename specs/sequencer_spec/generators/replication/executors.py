@@ -11,10 +11,10 @@ from sequencer_spec.generators.execution.scenario import DIFFER, fail, leg, op, 
 from sequencer_spec.generators.replication.rollups import ALPHA, NEW, OPTIMISTIC, OTHER, OWN, STEP_MS, RollupScenario
 from sequencer_spec.generators.replication.scenario import Rows, strip_batches
 from sequencer_spec.generators.samples import ALICE, BOB, CAROL, fill
-from sequencer_spec.peer_messages import Batches, EpochChanges, SyncResponse
+from sequencer_spec.peer_messages import Batches, EpochChanges, HeadProof, SyncResponse
 from sequencer_spec.types.attestation import HeartbeatAttestation, Verdict, VerdictAttestation, compute_assumption
 from sequencer_spec.types.batch import decode_payload
-from sequencer_spec.types.block import FinalizedBlock
+from sequencer_spec.types.block import FLAG_SUFFIX, FinalizedBlock
 from sequencer_spec.types.bundle import Argument, Leg
 from sequencer_spec.types.directory import RollupRequest
 
@@ -43,6 +43,11 @@ def _list_head_proof_cases() -> Rows:
     s, blocks = _start_behind(3_000)
     s.deliver(blocks[0], head=replace(s.prove_head(), changes=()))
     yield "A head of an unknown epoch does not silence an executor", "A14.3", s.expect_published("verdict")
+
+    s, blocks = _start_behind()
+    suffix = replace(blocks[-1].header, flags=FLAG_SUFFIX)
+    s.deliver(blocks[0], head=HeadProof(suffix, s.network.finalize(suffix), ()))
+    yield "A finalized suffix block does not silence an executor", "A14.3", s.expect_published("verdict")
 
     s, blocks = _start_behind()
     proof = s.prove_head()
