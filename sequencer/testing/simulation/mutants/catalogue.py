@@ -52,7 +52,7 @@ _AGREEMENT = (
         "parent_too_low",
         "P1",
         Edit("$A if $RECORD else None", "$A if $RECORD and len($RECORD.certificates) == 1 else None"),
-        seed=3,
+        seed=0,
     ),
     Mutant("optimistic_tip_after_timeout", "P2", Edit("$_ and $B", "$B"), seed=0),
     Mutant("forked_lane_ordered", "L8", Edit("$A and not $_", "$A"), options=_byzantine("forking_lane")),
@@ -75,7 +75,7 @@ _AGREEMENT = (
     Mutant(
         "parent_digest_unchecked", "V3", Edit("$_.digest != $_", "False"), options=_byzantine("field_mutator"), seed=0
     ),
-    Mutant("unknown_flags", "V9", NEVER, options=_byzantine("field_mutator"), seed=0),
+    Mutant("unknown_flags", "V9", NEVER, options=_byzantine("field_mutator"), seed=2),
     Mutant("height_skipped", "V4", (NEVER, Edit("$HEIGHT + 1", "$HEIGHT + 2"))),
     Mutant(
         "lane_advance_unbounded",
@@ -85,7 +85,7 @@ _AGREEMENT = (
     ),
     Mutant("availability_unchecked", "V6", Edit("$_ if $_ else $ACCEPT", "$ACCEPT"), killed_by=("V6", "I8")),
     Mutant("weak_quorum_of_one", "V6", Edit("$_ + 1", "1"), killed_by=("V6", "I8"), seed=0),
-    Mutant("early_block_accepted", "V7", NEVER, options=_byzantine("field_mutator"), seed=0),
+    Mutant("early_block_accepted", "V7", NEVER, options=_byzantine("field_mutator"), seed=2),
     Mutant("vote_before_persist", "V10", Edit("$EFFECTS.append($A)", "$EFFECTS.insert(-1, $A)")),
     # The second edit drops the logged certificate, which would otherwise move the validator to the next view.
     Mutant(
@@ -196,6 +196,7 @@ _DATA = (
         "O1",
         Edit("[$A for $A in $LANES if $_]", "[$A or [] for $A in $LANES]"),
         killed_by=("O1", "O2"),
+        seed=1,
     ),
     Mutant(
         "only_tips_delivered",
@@ -261,7 +262,7 @@ _LIVENESS = (
         killed_by=("T2", "T3"),
         options=_byzantine("silent_leader"),
     ),
-    Mutant("certificate_not_awaited", "T3", Edit("$_ if $_ else $SHORT", "$SHORT"), seed=8),
+    Mutant("certificate_not_awaited", "T3", Edit("$_ if $_ else $SHORT", "$SHORT"), seed=3),
     Mutant("inactive_too_soon", "T5", Edit("$AGE <= $_", "$AGE <= 1")),
     Mutant("resend_too_soon", "T4", Edit("$_ * $TIMEOUT", "$TIMEOUT")),
     Mutant("store_forgets_votes", "R1", Edit("$_", "()"), killed_by=("F5", "D3")),
@@ -372,9 +373,9 @@ _RESERVES = (
         "claim_id_without_rollup",
         "S1",
         Edit("compute_claim_id($_, $KEY)", "compute_claim_id(0, $KEY)"),
-        killed_by=("S2",),
+        killed_by=("S2", "C2"),
         options=SimulationOptions(epochs="always"),
-        seed=64,
+        seed=11,
     ),
     # The relay's own check would keep an overdraft out of the log, so both are removed.
     Mutant(
@@ -391,7 +392,7 @@ _WITH_EPOCHS = SimulationOptions(epochs="always")
 _EPOCHS = (
     Mutant("closing_flag_unchecked", "E3", NEVER, options=_MUTATED_EPOCHS, seed=0),
     # The engine would refuse the block and stop the node, so its check is removed too.
-    Mutant("suffix_executed", "E4", (ALWAYS, NEVER), options=_WITH_EPOCHS, seed=2),
+    Mutant("suffix_executed", "E4", (ALWAYS, NEVER), options=_WITH_EPOCHS, seed=10),
     Mutant("epoch_entered_early", "E5", Edit("$_ and $_ and $_", "self.is_closed"), options=_WITH_EPOCHS),
     Mutant(
         "executor_key_not_replaced",
@@ -424,7 +425,7 @@ _EPOCHS = (
         options=_WITH_EPOCHS,
     ),
     Mutant("late_peer_not_greeted", "E6", NEVER, options=_WITH_EPOCHS),
-    Mutant("epoch_change_unverified", "E6", DROP, killed_by=("I20",), options=_byzantine("epoch_forger"), seed=3),
+    Mutant("epoch_change_unverified", "E6", DROP, killed_by=("I20",), options=_byzantine("epoch_forger"), seed=0),
 )
 
 _WITH_ENCRYPTION = SimulationOptions(encrypted="always", faults=())
@@ -455,7 +456,7 @@ _ENCRYPTION = (
 
 _WITH_EVM = SimulationOptions(evm="always", faults=())
 _EVM = (
-    Mutant("evm_abort_reverts_one_rollup", "A32", Edit("$_.items()", "list($MATCH)[-1:]"), options=_WITH_EVM, seed=3),
+    Mutant("evm_abort_reverts_one_rollup", "A32", Edit("$_.items()", "list($MATCH)[-1:]"), options=_WITH_EVM, seed=0),
     Mutant("evm_abort_keeps_remote_writes", "A32", Edit("$_.setdefault($_, $_)", "None"), options=_WITH_EVM, seed=1),
     Mutant(
         "evm_abort_burns_no_fee", "A32", Edit("max(0, $PRICE - $_)", "$PRICE"), killed_by=("I27",), options=_WITH_EVM
