@@ -75,7 +75,10 @@ class SyncScheduler:
         if services.follower.is_before_trust or self._is_trust_expired:
             return False
         is_closed = epoch.pipeline.delivered.is_closing and not epoch.pipeline.lacks_shares
-        return not (is_closed or services.state_sync.is_busy(self._snapshot_need))
+        # A validator that is cut off does not know which peers have blocks, so one claim of pruning proves little (F9).
+        is_probing = epoch.index is not None and services.links.is_cut_off
+        need = SnapshotNeed.NONE if is_probing else self._snapshot_need
+        return not (is_closed or services.state_sync.is_busy(need))
 
     @property
     def _is_trust_expired(self) -> bool:
