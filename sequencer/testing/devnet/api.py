@@ -440,14 +440,15 @@ class Devnet:
 
         It first follows the genesis validators or, if `seeds` is not empty, the nodes with those names.
         """
+        from sequencer.testing.devnet.candidates import assign_p2p_port, describe_seed
+
         home = self.get_home(self.validators[0]).parent / name
         command = [sys.executable, "-m", "sequencer", "init", "--full-node", "--genesis", str(self.ready["genesis"])]
         command += ["--home", str(home), "--name", name, "--rpc", f"127.0.0.1:{port}"]
         if seeds:
-            from sequencer.testing.devnet.candidates import describe_seed
-
             command += ["--seeds", ",".join(describe_seed(self.get_home(seed)) for seed in seeds)]
         subprocess.run(command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, check=True)
+        assign_p2p_port(home)
         self._add_node(home)
 
     def _add_node(self, home: Path) -> None:

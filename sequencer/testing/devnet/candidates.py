@@ -19,7 +19,15 @@ from sequencer.node.genesis.files import ACCOUNTS_DIRECTORY
 from sequencer.node.genesis.network import make_validator_keys
 from sequencer.node.home.config import DevnetFaultsConfig, ValidatorConfig
 from sequencer.node.home.config_file import override
-from sequencer.node.home.home import VALIDATOR_HOSTS, Home, compute_peer_ids, get_p2p_addresses, read_home, write_home
+from sequencer.node.home.home import (
+    VALIDATOR_HOSTS,
+    Home,
+    compute_peer_ids,
+    get_p2p_addresses,
+    read_home,
+    write_config,
+    write_home,
+)
 from sequencer.node.home.registration import make_home_registration, rotate_keys
 from sequencer.protocol.errors import SequencerError
 from sequencer.protocol.items.outcome import Status
@@ -56,6 +64,12 @@ def create_candidate(directory: Path, name: str, others: Sequence[Path]) -> Home
     write_home(directory / name, override(config, settings), keys, template.genesis, template.accounts)
     write_key(_get_account_path(directory / name), secrets.token_bytes(32))
     return read_home(directory / name)
+
+
+def assign_p2p_port(path: Path) -> None:
+    """Give the full node with this home a fixed port, so that other nodes can list it as a seed."""
+    (address,) = find_free_addresses(1)
+    write_config(path, override(read_home(path).config, {"p2p.listen": address}))
 
 
 def describe_seed(path: Path) -> str:

@@ -188,6 +188,14 @@ def test_pytest_plugin_loads_nothing_else() -> None:
 
 
 @pytest.mark.slow
+def test_added_full_node_serves_as_the_seed_of_another() -> None:
+    with Devnet(validators=1, rollups="alpha") as devnet:
+        devnet.add_full_node("first", find_free_addresses(1)[0].port)
+        devnet.add_full_node("second", find_free_addresses(1)[0].port, seeds=["first"])
+        devnet.wait_until_synced("second", ["val0"], 90)
+
+
+@pytest.mark.slow
 def test_added_nodes_are_supervised_and_take_every_fault() -> None:
     with Devnet(validators=1, rollups="alpha") as devnet:
         devnet.add_full_node("late", find_free_addresses(1)[0].port)
