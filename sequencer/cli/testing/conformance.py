@@ -32,6 +32,8 @@ def _keep_failures(outcomes: list[Result]) -> Iterator[None]:
             yield
     except (Exception, KeyboardInterrupt, BaseExceptionGroup) as error:
         if all(outcome.status != "failed" for outcome in outcomes):
+            if outcomes:
+                print_diagnostic(f"None of the first {len(outcomes)} cases failed.")
             raise
         print_diagnostic(f"After {len(outcomes)} cases, the run was ended by {describe_error(error)}.")
 
@@ -161,7 +163,8 @@ def conformance(
                 _require_binding_cases(checks, exact, handler or [], rule or [], case or "")
         known = dict.fromkeys(check.handler for check in checks)
         if unknown := [name for name in handler or () if name not in known]:
-            raise CommandError(f"--handler: unknown name {unknown[0]!r}; choose from {', '.join(known)}")
+            problem = "unknown name" if random is None else "--random draws no cases for"
+            raise CommandError(f"--handler: {problem} {unknown[0]!r}; choose from {', '.join(known)}")
         if unknown := [name for name in rule or () if not results.select_checks(checks, [], [name], "")]:
             raise CommandError(f"--rule: no case has the rule {unknown[0]!r}; a run without --rule reports all ids")
         selected = results.select_checks(checks, handler or [], rule or [], case or "")

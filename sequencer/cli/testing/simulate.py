@@ -268,8 +268,12 @@ def _run_with_progress(campaign: Campaign, total: int, on_failure: Callable[[See
             elapsed = printed - started
             print_diagnostic(f"{text}, {elapsed:.0f} s elapsed, about {elapsed * (total - done) / done:.0f} s left")
 
-    with progress if is_terminal else nullcontext():
-        return runner.simulate(campaign, on_seed)
+    try:
+        with progress if is_terminal else nullcontext():
+            return runner.simulate(campaign, on_seed)
+    except KeyboardInterrupt:
+        print_diagnostic(f"{done}/{total} seeds had finished, and none had failed.")
+        raise
 
 
 def _run_replay(path: Path, shrink_seconds: int, as_json: bool) -> bool:

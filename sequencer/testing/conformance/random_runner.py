@@ -132,10 +132,11 @@ class RandomRunner:
             with suppress(KeyboardInterrupt, Exception):  # Nothing may hide the failure.
                 shrink(failure.parts, attempt)
             self._save(draw, smallest.case, directory)
-            note = f"saved as a vector; replay it with --vectors {shlex.quote(str(directory))}"
+            note = f"was saved as a vector; replay it with --vectors {shlex.quote(str(directory))}"
         except OSError as error:
             note = f"could not be saved ({error}); choose another directory with --save"
-        summary = f"the input was shrunk from {len(failure.parts)} to {len(smallest.parts)} parts and {note}"
+        shrunk = f"was shrunk from {len(failure.parts)} to {len(smallest.parts)} parts"
+        summary = f"the input {'could not be shrunk' if smallest is failure else shrunk}, and {note}"
         return replace(smallest.result, message=f"{summary}\n{smallest.result.message}")
 
     def _save(self, draw: Draw, case: VectorCase, directory: Path) -> None:
