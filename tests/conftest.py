@@ -125,8 +125,10 @@ def _cheap_key_encryption() -> None:
 
 
 @pytest.fixture(scope="session", autouse=True)
-def _default_hangup() -> None:
-    signal.signal(signal.SIGHUP, signal.SIG_DFL)  # Under nohup, nodes would ignore the signal that some tests send.
+def _default_signals() -> None:
+    """Undo the effect of nohup or of a shell's background job, which would ignore signals that some tests send."""
+    signal.signal(signal.SIGHUP, signal.SIG_DFL)
+    signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
 @pytest.fixture(autouse=True)

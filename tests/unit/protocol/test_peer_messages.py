@@ -7,6 +7,7 @@ import pytest
 from sequencer.protocol.chain.block import FinalizedBlock
 from sequencer.protocol.chain.epoch_change import EpochChange, L1Certificate
 from sequencer.protocol.chain.l1 import BridgeState, L1Vote
+from sequencer.protocol.chain.link_report import LinkReport
 from sequencer.protocol.chain.vote import VoteKind
 from sequencer.protocol.codec import encode
 from sequencer.protocol.errors import DecodeError
@@ -17,6 +18,7 @@ from sequencer.protocol.host.peer_messages import (
     BlockHeaders,
     DecryptionShares,
     EpochChanges,
+    ForwardedProposal,
     GetBatches,
     GetBlockHeaders,
     GetCertificates,
@@ -26,6 +28,7 @@ from sequencer.protocol.host.peer_messages import (
     GetStateNodes,
     Have,
     HaveEntry,
+    HeadProof,
     Hello,
     PeerMessage,
     SnapshotChunk,
@@ -81,7 +84,9 @@ MESSAGES: list[PeerMessage] = [
     Batches(1, (CHAIN[1], CHAIN[0])),
     SyncRequest(1, 32),
     SyncResponse(
-        (FinalizedBlock(HEADER, FINAL, tuple(CHAIN)),), VALIDATORS.commitment_certificate(1, name_digest("c"))
+        (FinalizedBlock(HEADER, FINAL, tuple(CHAIN)),),
+        VALIDATORS.commitment_certificate(1, name_digest("c")),
+        head=HeadProof(HEADER, FINAL, (CHANGE,)),
     ),
     GetSnapshot(7),
     SnapshotOffer(3, 9, make_manifest(VALIDATORS, bytes(300_000))),
@@ -95,6 +100,8 @@ MESSAGES: list[PeerMessage] = [
     L1Vote(0, bytes(65)),
     RangeVote(0, 3, name_digest("inbox"), bytes(64)),
     DecryptionShares(0, 3, bytes(MAX_BLOCK_SHARE_BYTES)),
+    LinkReport(0, 1, b"\x04", True, 5, 2, (0, 2, 0, 0), bytes(64)),
+    ForwardedProposal(HEADER, VALIDATORS.propose(HEADER).signature),
 ]
 
 
