@@ -319,7 +319,7 @@ async def _run_services(
             serve = partial(serve_rpc, backend, rpc, evm=evm, executor=executor, registry=registry)
             rpc_port = await nursery.start(serve)
         for task in (
-            partial(router.route_fallbacks, lambda: replica.is_cut_off),
+            partial(router.route_fallbacks, lambda: replica.is_cut_off, lambda: replica.sync_progress),
             partial(watch_key_sets, home, driver.event_queue.put_nowait, log),
             gossip.run,
             verdicts.run,

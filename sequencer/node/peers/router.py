@@ -207,11 +207,11 @@ class MessageRouter:
         self._event_queue = event_queue
         await self._network.run(self, task_status=task_status)
 
-    async def route_fallbacks(self, is_cut_off: Callable[[], bool]) -> None:
+    async def route_fallbacks(self, is_cut_off: Callable[[], bool], get_progress: Callable[[], int]) -> None:
         """Give the peers outside the mesh routes whenever the node is cut off, until cancelled (F9)."""
         while True:
             await trio.sleep(CHECK_SECONDS)
-            self._fallback.update(is_cut_off(), trio.current_time())
+            self._fallback.update(is_cut_off(), get_progress(), trio.current_time())
             self._follow_follower(self._fallback.current)
             if is_cut_off():
                 for name, state in self._peers.items():

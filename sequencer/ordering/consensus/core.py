@@ -251,7 +251,9 @@ class Consensus:
         self._leader.store_proposal(proposal, now)
         self._advance(now)
 
-    def on_forwarded_proposal(self, peer: ValidatorIndex, forwarded: ForwardedProposal, now: Instant) -> None:
+    def on_forwarded_proposal(
+        self, peer: ValidatorIndex, forwarded: ForwardedProposal, unreachable: frozenset[ValidatorIndex], now: Instant
+    ) -> None:
         """Verify a proposal that another peer than its leader has sent, and vote if possible (F8).
 
         Raises:
@@ -270,7 +272,8 @@ class Consensus:
             rules.verify_proposal(proposal, state.genesis_hash, state.committee, state.verifier)
             state.activity.record_verified((leader,))
             self._leader.store_proposal(proposal, now)
-        record.forwarders[peer] = None
+        if leader in unreachable:  # Otherwise faulty forwarders could delay the requests to a correct leader.
+            record.forwarders[peer] = None
         self._advance(now)
 
     def on_vote(self, peer: ValidatorIndex, vote: Vote, now: Instant) -> bool:

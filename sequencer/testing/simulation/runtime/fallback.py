@@ -35,7 +35,8 @@ class SimulatedFallbacks:
                 rotation.on_connected(str(other.index))
             else:
                 rotation.on_disconnected(str(other.index))
-        rotation.update(is_cut_off, self._scheduler.now_us / SECOND)
+        progress = 0 if node.replica is None else node.replica.sync_progress
+        rotation.update(is_cut_off, progress, self._scheduler.now_us / SECOND)
         node.directory.is_following |= is_cut_off
         node.directory.fallback = None if rotation.current is None else int(rotation.current)
         self._network.update_routes(node.index)

@@ -80,7 +80,8 @@ def on_forwarded_proposal(state: ValidatorState, peer: int, forwarded: Forwarded
     require(len(header.cut) == state.committee.size, "a cut has one tip per validator")
     require(state.host.verify(leader, PROPOSAL, header.view, header.digest, forwarded.signature), "the leader signs")
     state.last_active[leader] = state.views_entered
-    state.forwarders.setdefault(header.view, []).append(peer)
+    if leader not in state.lanes.receivers:
+        state.forwarders.setdefault(header.view, []).append(peer)
     store_proposal(state, Proposal(header, (), forwarded.signature))
 
 

@@ -123,6 +123,10 @@ def add_forwarded_proposals(suite: Suite) -> None:
     s.receive(s.b, forwarded).expect("notarize forwarded_proposal")
     s.receive(s.c, forwarded).expect()
 
+    s = suite.negative("A forwarder is not asked for batches while the leader is reachable", "L6", observe="fetches")
+    s.receive(s.b, make_forwarded(s, s.block(1, None, s.batch(s.c)), s.a))
+    s.expect_after(150, "fetch").expect_sent("to", s.a, s.c)
+
     s = suite.case("A forwarded proposal waits for its certificates", "F8.6")
     s.receive(s.c, make_forwarded(s, s.block(2), s.b)).expect()
     s.certify(NULLIFY, 1).expect("notarize")
