@@ -82,6 +82,8 @@ class BlockSync:
         self._oldest: dict[ValidatorId, Height] = {}
         """The lowest stored height of each peer whose latest response said that it has pruned the next block (L7)."""
         self.backward_sync = BackwardSync()
+        self.proven_height: Height = 0
+        """The highest block that backward sync has shown to be final, long before it is passed on (A13)."""
         self.requests_sent = 0
 
     def rebind(self, committee: Committee) -> None:
@@ -271,6 +273,8 @@ class BlockSync:
             self._verify_finalization(proven[-1], change)
         elif proven[-1].finalization is not None:  # Verify it anyway, because this node will store and serve it.
             self._verify_finalization(proven[-1], change)
+        if not proven[-1].header.is_suffix:
+            self.proven_height = max(self.proven_height, proven[-1].header.height)
         lowest = proven[0].header
         if lowest.height == head.height + 1:
             return proven
