@@ -105,6 +105,8 @@ def walk_backwards(node: Node, blocks: list[FinalizedBlock], change: EpochChange
         run = blocks[-1:] if has_gap else blocks
     if not is_anchored or run[-1].finalization:
         verify_finality(node, run[-1], change)
+    if not run[-1].header.is_suffix:
+        node.proven_height = max(node.proven_height, run[-1].header.height)
     if (below := run[0].header.height - 1) == node.head.height:
         return run
     for parent, child in pairwise(run):

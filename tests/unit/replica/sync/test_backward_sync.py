@@ -78,6 +78,12 @@ def test_R2_long_range_is_synced_in_about_two_requests_per_range(rotation: PeerR
     assert run_sync(make_sync(rotation), 2 * RUN_BLOCKS // MAX_SYNC_BLOCKS + 3) == RUN
 
 
+def test_A13_end_of_a_long_range_is_known_before_its_first_block() -> None:
+    sync = make_sync()
+    assert run_sync(sync, 1) == []
+    assert sync.proven_height == RUN_BLOCKS
+
+
 def test_R2_forged_finalization_on_an_already_proven_block_is_rejected() -> None:
     """The node would otherwise store the certificate, serve it and be banned for it."""
     sync = make_sync()
