@@ -345,7 +345,10 @@ def _list_absences() -> tuple[Rows, Rows]:
     def gap(before: int | None, after: int | None) -> AbsenceProof:
         return AbsenceProof(CHAIN, *(None if each is None else _prove_entry(each) for each in (before, after)))
 
+    later = {namespace: leaves for namespace, leaves in LEAVES.items() if namespace >= 3}
+    later_chain = _certify([_make_commitment(batch_root=compute_batch_root(later))])
     return [
+        ("A gap before the first entry", "17 19", AbsenceProof(later_chain, None, _prove_entry(3, later))),
         ("A gap between consecutive entries", "17 18 22", gap(3, 5)),
         ("A gap after the last entry", "17 20", gap(6, None)),
         (
@@ -361,6 +364,7 @@ def _list_absences() -> tuple[Rows, Rows]:
         ),
         ("A gap that hides an entry", "18", gap(2, 5)),
         ("A gap before an entry that is not the first", "19", gap(None, 2)),
+        ("A gap that hides only the first entry", "19", AbsenceProof(later_chain, None, _prove_entry(5, later))),
         ("A gap after an entry that is not the last", "20", gap(5, None)),
         ("A claim that a block with items is empty", "21", gap(None, None)),
         ("A gap that contains no rollup", "22", gap(1, 2)),
