@@ -78,8 +78,9 @@ def test_package_pins_the_versions_that_are_tested() -> None:
 
 
 def test_adapter_passes_every_case_of_its_handlers_and_skips_the_others(package: Path) -> None:
+    adapter = "node dist/test/adapter.js"
     result = subprocess.run(
-        [sys.executable, "-m", "sequencer", "conformance", "--json", "--command", "node dist/test/adapter.js"],
+        [sys.executable, "-m", "sequencer", "conformance", "--json", "--regression", "--command", adapter],
         cwd=package,
         capture_output=True,
         text=True,

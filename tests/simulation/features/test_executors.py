@@ -142,7 +142,9 @@ def test_A9_executor_that_signs_two_verdicts_under_one_assumption_is_reported(mo
 
 def test_A14_certificate_that_waits_behind_transactions_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Lanes, "add_certificate", Lanes.add_item)
-    assert "behind a transaction" in run_seed(HONEST_SEED, CALM).violations[0].detail
+    # Only some schedules put a certificate and a transaction into one batch.
+    violation = next(violation for seed in range(8) for violation in run_seed(seed, CALM).violations)
+    assert "behind a transaction" in violation.detail
 
 
 def test_I16_executor_that_misses_committed_writes_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
