@@ -348,8 +348,8 @@ def _list_absences() -> tuple[Rows, Rows]:
     later = {namespace: leaves for namespace, leaves in LEAVES.items() if namespace >= 3}
     later_chain = _certify([_make_commitment(batch_root=compute_batch_root(later))])
     return [
-        ("A gap before the first entry", "17 19", AbsenceProof(later_chain, None, _prove_entry(3, later))),
         ("A gap between consecutive entries", "17 18 22", gap(3, 5)),
+        ("A gap before the first entry", "17 19", AbsenceProof(later_chain, None, _prove_entry(3, later))),
         ("A gap after the last entry", "17 20", gap(6, None)),
         (
             "The absence of all namespaces from an empty block",
