@@ -256,6 +256,8 @@ class Consensus:
     ) -> None:
         """Verify a proposal that another peer than its leader has sent, and vote if possible (F8).
 
+        `unreachable` holds the members to which this validator has no link.
+
         Raises:
             PeerError: The proposal is malformed or lacks the leader's signature.
         """

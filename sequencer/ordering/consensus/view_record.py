@@ -36,7 +36,7 @@ class ViewRecord:
     """The leader's first valid proposal (V2)."""
     proposal_received_ms: int = 0
     forwarders: dict[ValidatorIndex, None] = field(default_factory=dict)
-    """The peers that have forwarded a proposal. They stand in for the leader when its data is fetched (F8)."""
+    """The peers that have forwarded an unreachable leader's proposal. They are asked first for its data (F8)."""
     seen_ms: int | None = None
     """When the proposal or its notarization first arrived (T6)."""
     signed: dict[RecordKind, Digest] = field(default_factory=dict)

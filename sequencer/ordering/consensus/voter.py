@@ -58,11 +58,8 @@ class Voter:
         result = rules.check_parent_certified(header, state.finality.view, state.finality.digest, state.records.get)
         if not isinstance(result, rules.Accept):
             return result
-        sources = (
-            *state.record.forwarders,
-            state.leader,
-            *range(state.committee.size),
-        )  # The leader must hold the parent.
+        # The leader must hold the parent. If it is unreachable, the peers that forwarded its proposal come first (F8).
+        sources = (*state.record.forwarders, state.leader, *range(state.committee.size))
         parent = state.get_or_fetch_header(header.parent_digest, sources, now.mono_ms)
         if parent is None:
             return rules.Wait("header of the parent")

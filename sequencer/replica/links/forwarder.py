@@ -1,7 +1,7 @@
 """Pass proposals, certificates and link reports on to the peers that cannot get them directly (F8).
 
 Only signed objects are forwarded, and only after this node has verified them, so a receiver need not trust it. Votes
-are not: a certificate replaces them. Neither are batches, which a voter fetches from whoever forwarded the proposal.
+are not forwarded, because a certificate replaces them. A voter fetches batches from whoever forwarded the proposal.
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ class Forwarder:
         self._subscriptions: dict[ValidatorIndex, _Subscription] = {}
         self._next_response_ms: dict[ValidatorIndex, int] = {}
         self._commitment_certificate = certifier.certificate
-        """The newest one that `poll` has handled."""
+        """The newest commitment certificate that `poll` has handled."""
         self.effects: OutputQueue[Effect] = OutputQueue()
         self.messages_forwarded = 0
 
