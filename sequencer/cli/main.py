@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import atexit
+import gc
 import sys
 from collections.abc import Sequence
 from functools import cache
@@ -10,6 +12,7 @@ from typing import Annotated, Any
 import typer
 from typer.core import TyperGroup
 
+from p2p.lazy_imports import defer_imports
 from sequencer import __version__
 from sequencer.cli.commands import account, bridge, bundle, init, new, node, proof, prove, query, rollup, stake
 from sequencer.cli.common import ExitCode, SectionedCommand, run_guarded
@@ -21,6 +24,8 @@ SECTIONS = {
     "Use": ("account", "bundle", "proof", "status", "query", "bridge", "stake", "rollup", "example"),
     "Test": ("simulate", "conformance", "fault", "chaos", "load", "bench"),
 }
+GC_THRESHOLDS = (100_000, 1, 1)
+"""A short command mostly imports modules, which creates many objects and little garbage."""
 
 
 # typer shows sections only in its boxed layout, which truncates long option values. This class adds them to the
@@ -89,6 +94,9 @@ def main(argv: Sequence[str] | None = None) -> int:
     prepare_standard_streams()
     # Override PYTHONDONTWRITEBYTECODE, because recompiling libp2p would dominate every startup.
     sys.dont_write_bytecode = False
+    if argv is None:  # The process exists only for this command.
+        gc.set_threshold(*GC_THRESHOLDS)
+        atexit.register(gc.freeze)  # The interpreter would otherwise scan all objects several times as it exits.
 
     def invoke() -> None:
         # Calling `app()` would apply typer's own exit codes and error format.
@@ -96,4 +104,5 @@ def main(argv: Sequence[str] | None = None) -> int:
         with command.make_context("sequencer", list(arguments)) as context:
             command.invoke(context)
 
-    return run_guarded(invoke, as_json="--json" in arguments)
+    with defer_imports("httpx._main"):  # httpx imports its own command line, and with it rich and pygments.
+        return run_guarded(invoke, as_json="--json" in arguments)

@@ -35,6 +35,7 @@ GIL_SWITCH_SECONDS = 0.000_5
 def preload() -> None:
     """Import libp2p ahead of `run_process`, for example so that forked node processes share its memory."""
     import_module("p2p.libp2p_network")
+    import_module("anyio._backends._trio")  # The first WebSocket would otherwise stall the event loop to import it.
 
 
 def run_process(

@@ -222,7 +222,7 @@ def devnet(
     controls = {method: value for method, value in arguments.items() if value is not None}
     started_at = time.monotonic()
     with defer_signals() as stop, nullcontext(home.absolute()) if home else temporary_directory() as directory:
-        with permanent_allocations(), defer_imports("httpx._main", "rich.console", "rich.traceback"):
+        with permanent_allocations(), defer_imports("rich.console", "rich.traceback"):
             from sequencer.node.process import preload
 
             preload()  # Import the node and libp2p before forking, so that the children share the cost.

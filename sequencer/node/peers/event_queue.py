@@ -1,19 +1,23 @@
 """The queue of events that wait for the replica. The network and the RPC server fill it, and the driver drains it.
 
-Consensus messages overtake batches, which overtake new transactions. Events of one priority keep their order.
+Consensus messages overtake batches, which overtake new transactions. Events of one priority keep their order. The
+replica handles an event without a pause, so a large request or gossip message is queued as several events.
 """
 
 from __future__ import annotations
 
 import enum
 from collections import deque
+from collections.abc import Sequence
+from dataclasses import replace
 from itertools import count
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar
 
 import trio
 
 from sequencer.protocol.host.events import (
     Event,
+    ExecutorVotesReceived,
     ItemsGossiped,
     ItemsSubmitted,
     PeerConnected,
@@ -27,6 +31,10 @@ MAX_QUEUED_EVENT_BYTES = 16 << 20
 """The same for the size of their payloads."""
 OLDEST_FIRST_INTERVAL = 8
 """One in this many events is taken in arrival order, so that a flood of votes cannot starve the other events."""
+MAX_ENTRIES_PER_EVENT = 100
+"""The replica takes about 10 ms to admit this many transactions or executor votes."""
+
+_T = TypeVar("_T")
 
 
 class _Priority(enum.IntEnum):
@@ -47,6 +55,25 @@ def _classify(event: Event) -> tuple[_Priority, int]:
     if isinstance(event, ItemsSubmitted | ItemsGossiped):
         return _Priority.ADMISSION, size
     return _Priority.DATA if size else _Priority.CONTROL, size
+
+
+def divide_entries(entries: Sequence[_T]) -> list[tuple[_T, ...]]:
+    """Divide transactions or votes into consecutive parts, each of which is small enough for one event."""
+    starts = range(0, len(entries), MAX_ENTRIES_PER_EVENT)
+    return [tuple(entries[start : start + MAX_ENTRIES_PER_EVENT]) for start in starts]
+
+
+def _divide_gossip(event: Event) -> Sequence[Event]:
+    """Return the parts of a large gossip message, or else the event itself."""
+    match event:
+        case ItemsGossiped(items, checked) if len(items) > MAX_ENTRIES_PER_EVENT:
+            return [
+                ItemsGossiped(part, {item: checked[item] for item in part if item in checked})
+                for part in divide_entries(items)
+            ]
+        case ExecutorVotesReceived(votes) if len(votes) > MAX_ENTRIES_PER_EVENT:
+            return [replace(event, votes=part) for part in divide_entries(votes)]
+    return (event,)
 
 
 class EventQueue:
@@ -74,11 +101,12 @@ class EventQueue:
 
     def put_nowait(self, event: Event) -> None:
         """Queue an event even if the queue is full, except that excess gossip is dropped."""
-        priority, size = _classify(event)
-        if isinstance(event, ItemsGossiped) and self._is_full(priority):
+        if isinstance(event, ItemsGossiped) and self._is_full(_Priority.ADMISSION):
             return
-        self._queues[priority].append(_Queued(next(self._arrivals), size, event))
-        self._bytes[priority] += size
+        for part in _divide_gossip(event):
+            priority, size = _classify(part)
+            self._queues[priority].append(_Queued(next(self._arrivals), size, part))
+            self._bytes[priority] += size
         self._consumer.unpark()
 
     async def wait_for_capacity(self, *, is_bulk: bool) -> None:

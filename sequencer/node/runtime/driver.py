@@ -19,7 +19,7 @@ from typing import Protocol, TypeVar
 import trio
 from prometheus_client import CollectorRegistry, Histogram
 
-from sequencer.node.peers.event_queue import EventQueue
+from sequencer.node.peers.event_queue import EventQueue, divide_entries
 from sequencer.node.runtime.group_commit import DURATION_BUCKETS, GroupCommit
 from sequencer.node.runtime.item_checker import ItemChecker
 from sequencer.node.store.interface import Store
@@ -161,6 +161,7 @@ class Driver:
         self._pending: dict[int, trio.Event] = {}
         self._results: dict[int, tuple[SubmissionResult, ...]] = {}
         self._last_request = 0
+        self._pending_submissions = 0
         self._pending_bytes = 0
         self._is_executing = False
         self._timer_scope = trio.CancelScope()
@@ -337,23 +338,37 @@ class Driver:
 
     async def submit(self, items: Sequence[bytes]) -> tuple[SubmissionResult, ...]:
         """Submit a client's items and return one result per item. Raises `TooManyRequests` under overload."""
-        if len(self._pending) >= MAX_PENDING_SUBMISSIONS or self._pending_bytes >= MAX_PENDING_SUBMISSION_BYTES:
+        if self._pending_submissions >= MAX_PENDING_SUBMISSIONS or self._pending_bytes >= MAX_PENDING_SUBMISSION_BYTES:
             self.counters["submissions_rejected"] += 1
             raise TooManyRequests
-        self._last_request += 1
-        request, done = self._last_request, trio.Event()
         size = sum(map(len, items))
-        self._pending[request] = done
+        self._pending_submissions += 1
         self._pending_bytes += size
         self._checker.start_metering(items)
+        requests = self._queue_parts(items)
+        results: list[SubmissionResult] = []
         try:
-            self.event_queue.put_nowait(ItemsSubmitted(request, tuple(items)))
-            await done.wait()
-            return self._results[request]
+            for request in requests:
+                await self._pending[request].wait()
+                results += self._results[request]
+            return tuple(results)
         finally:
-            del self._pending[request]
+            for request in requests:
+                del self._pending[request]
+                self._results.pop(request, None)
+            self._pending_submissions -= 1
             self._pending_bytes -= size
-            self._checker.charge_unpaid(items, self._results.pop(request, ()))
+            self._checker.charge_unpaid(items, results)
+
+    def _queue_parts(self, items: Sequence[bytes]) -> list[int]:
+        """Queue a submission as consecutive events, and return their request ids."""
+        requests: list[int] = []
+        for part in divide_entries(items):
+            self._last_request += 1
+            self._pending[self._last_request] = trio.Event()
+            self.event_queue.put_nowait(ItemsSubmitted(self._last_request, part, is_continuation=bool(requests)))
+            requests.append(self._last_request)
+        return requests
 
     def _respond(self, request: int, submissions: tuple[SubmissionResult, ...]) -> None:
         if request not in self._pending:

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from Crypto.Hash.keccak import Keccak_Hash
-
 from sequencer.protocol import native
 
 
 def compute_portable_keccak(data: bytes) -> bytes:
     """Return the same result as `keccak` without the native extension, but more slowly."""
+    from Crypto.Hash.keccak import Keccak_Hash  # The import is slow, and most installations never need it.
+
     return Keccak_Hash(data, 32, False).digest()
 
 

@@ -62,6 +62,8 @@ class ItemsSubmitted:
     request: int
     """A positive id that is unique among the outstanding submissions."""
     items: tuple[bytes, ...]
+    is_continuation: bool = False
+    """Whether these items follow those of the previous `ItemsSubmitted` in one request that the driver has divided."""
 
 
 @dataclass(frozen=True, slots=True)

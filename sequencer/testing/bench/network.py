@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import operator
 import os
 import secrets
@@ -54,6 +55,7 @@ ACCEPT_SECONDS = 2.0
 SAMPLE_SECONDS = 0.25
 VERIFICATIONS_PER_SAMPLE = 12
 BARE_TRANSACTIONS_PER_SAMPLE = 6
+YOUNG_GC_THRESHOLDS = (700, 10, 10**9)
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,7 +145,8 @@ class BenchNetwork:
     def run(self, *phases: Phase, on_second: ProgressCallback = None) -> BenchReport:
         """Sign the transactions, send them and wait for their outcomes."""
         self.generator.presign(phases)
-        return trio.run(self._measure, phases, on_second)
+        with _without_full_collections():
+            return trio.run(self._measure, phases, on_second)
 
     def read_cpu_seconds(self) -> float:
         """Return the mean CPU time that the validators have used since they started."""
@@ -206,6 +209,18 @@ class BenchNetwork:
                 break
             await trio.sleep(SAMPLE_SECONDS)
         return round(count / (trio.current_time() - reports[0].started_at), 1)
+
+
+@contextmanager
+def _without_full_collections() -> Iterator[None]:
+    """Collect only young garbage. A scan of all signed transactions would count as the network's latency."""
+    thresholds = gc.get_threshold()
+    gc.collect()
+    gc.set_threshold(*YOUNG_GC_THRESHOLDS)
+    try:
+        yield
+    finally:
+        gc.set_threshold(*thresholds)
 
 
 @contextmanager

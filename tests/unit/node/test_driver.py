@@ -11,6 +11,7 @@ import trio
 import trio.testing
 
 from sequencer.node.http.cpu_budget import CURRENT_METER
+from sequencer.node.peers.event_queue import MAX_ENTRIES_PER_EVENT
 from sequencer.node.runtime.driver import MAX_PENDING_SUBMISSIONS, TooManyRequests
 from sequencer.node.store.interface import StoreEffect
 from sequencer.protocol.errors import StoreError
@@ -241,6 +242,23 @@ async def test_O8_client_is_charged_for_a_check_only_if_the_item_may_not_pay(
     with patch("sequencer.node.http.cpu_budget.Stopwatch.read", return_value=2):
         await driver.submit([b"item"])
     meter.charge.assert_called_once_with(3 * 2 if rejection or is_unpaid else 0)  # A chunk has three steps.
+
+
+async def test_large_submission_reaches_the_replica_in_parts_and_gets_one_result(nursery: trio.Nursery) -> None:
+    items = [number.to_bytes(32) for number in range(2 * MAX_ENTRIES_PER_EVENT + 1)]
+    parts: list[ItemsSubmitted] = []
+
+    def script(event: Event) -> list[Effect]:
+        assert isinstance(event, ItemsSubmitted)
+        parts.append(event)
+        results = tuple(SubmissionResult(SubmissionStatus.ACCEPTED, item) for item in event.items)
+        return [RespondToSubmission(event.request, results)]
+
+    driver = make_driver(ScriptedCore(script), GatedStore(), RecordingSink())
+    nursery.start_soon(driver.run)
+
+    assert [result.item_id for result in await driver.submit(items)] == items
+    assert [part.is_continuation for part in parts] == [False, True, True]
 
 
 async def test_submission_above_the_pending_limit_is_rejected(nursery: trio.Nursery) -> None:

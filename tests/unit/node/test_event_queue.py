@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from sequencer.node.peers.event_queue import (
+    MAX_ENTRIES_PER_EVENT,
     MAX_QUEUED_EVENT_BYTES,
     MAX_QUEUED_EVENTS,
     OLDEST_FIRST_INTERVAL,
@@ -11,6 +12,7 @@ from sequencer.node.peers.event_queue import (
 from sequencer.protocol.chain.batch import Batch, BatchHeader
 from sequencer.protocol.host.events import Event, ItemsGossiped, ItemsSubmitted, MessageReceived, PeerDisconnected
 from sequencer.protocol.host.peer_messages import Have
+from sequencer.protocol.items.outcome import Reason, Rejection
 
 SIZE = 1 << 18
 CONTROL = MessageReceived(1, Have((), (0,), ()))
@@ -27,6 +29,13 @@ def fill(*events: Event) -> EventQueue:
 
 def test_control_messages_precede_batches_which_precede_submissions() -> None:
     assert list(iter(fill(SUBMISSION, BATCH, CONTROL).pop, None)) == [CONTROL, BATCH, SUBMISSION]
+
+
+def test_large_gossip_message_is_queued_in_parts_that_keep_their_checks() -> None:
+    items = tuple(number.to_bytes(2) for number in range(MAX_ENTRIES_PER_EVENT + 1))
+    checked = {items[-1]: Rejection(Reason.MALFORMED, "item")}
+    event_queue = fill(ItemsGossiped(items, checked))
+    assert list(iter(event_queue.pop, None)) == [ItemsGossiped(items[:-1]), ItemsGossiped(items[-1:], checked)]
 
 
 def test_disconnection_does_not_overtake_a_batch() -> None:
