@@ -99,7 +99,7 @@ class BenchmarkExecutors:
                 [decision.item_id for decision in executed.decisions], (each.id for each in self.engine.pending)
             )
             for attester in self.attesters:
-                attester.on_executed(executed, [checked for _, checked in items])
+                attester.on_executed(executed)
 
     def sign_votes(self) -> list[ExecutorVote]:
         """Sign and return the votes that are due."""

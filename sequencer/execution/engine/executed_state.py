@@ -258,6 +258,14 @@ class ExecutedState:
         """Return the height of an external rollup's latest certified roots, or 0 if there are none."""
         return self._system.get_amount(system_state.make_certified_key(rollup))
 
+    def get_changed_height(self, rollup: RollupId) -> Height:
+        """Return the height of an external rollup's last change, or 0 if it has had none (A49)."""
+        return self._system.get_amount(system_state.make_changed_key(rollup))
+
+    def get_parent_header(self) -> BlockHeader:
+        """Return the header before the latest one. The engine must have executed a block since it was created."""
+        return self._history.get(self.height - 1).header
+
     def get_committed_entry(self, rollup: RollupId) -> ExecutionEntry:
         """Return the rollup's entry under `exec_root`. For an external rollup, it has the last certified roots."""
         return read_dormant_entry(self.get_system_value, rollup) or self._latest.get_committed_entry(rollup)

@@ -118,13 +118,13 @@ class AttestationExchange:
         if self._attester is not None:
             self._attester.on_connected()
 
-    def on_executed(self, executed: ExecutedBlock, items: Iterable[CheckedItem]) -> None:
-        """Update the pool and the attester after a block containing `items` was executed."""
+    def on_executed(self, executed: ExecutedBlock) -> None:
+        """Update the pool and the attester after a block was executed."""
         self._state_changed = True
         waiting = (each.item_id for each in executed.results if each.status is Status.PENDING)
         self._pool.on_executed((decision.item_id for decision in executed.decisions), waiting)
         if self._attester is not None:
-            self._attester.on_executed(executed, items)
+            self._attester.on_executed(executed)
         if self._engine.genesis is not self._genesis:
             self._follow_directory()
 

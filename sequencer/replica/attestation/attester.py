@@ -3,7 +3,7 @@
 `AttestationExchange` drives the attester, which signs four kinds of attestation:
 
 * A verdict (YES or NO) on each undecided bundle, as predicted by `Speculation`.
-* The rollup's roots at signed heights, which make its state provable.
+* The rollup's roots, which make its state provable, at the heights that `find_due_roots` chooses.
 * A heartbeat while the rollup is suspended for missing a deadline, which lifts the suspension.
 * An assertion on each segment of an optimistic rollup, as chosen by the `Watcher`.
 
@@ -30,14 +30,12 @@ from sequencer.protocol.host.events import ExecutionClientResponded
 from sequencer.protocol.items.attestation import (
     Attestation,
     AttestationKind,
-    ExecutorCertificate,
     ExecutorVote,
     HeartbeatAttestation,
     RootAttestation,
     VerdictAttestation,
     compute_attestation_signing_bytes,
 )
-from sequencer.protocol.items.item import CheckedItem
 from sequencer.protocol.primitives import Digest, Height, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.replica.attestation.attestation_pool import (
@@ -46,6 +44,7 @@ from sequencer.replica.attestation.attestation_pool import (
     find_report_height,
 )
 from sequencer.replica.attestation.execution_session import ExecutionSession
+from sequencer.replica.attestation.root_schedule import find_due_roots
 from sequencer.replica.attestation.speculation import CertifiedVerdicts, Speculation
 from sequencer.replica.attestation.watcher import Watcher
 
@@ -53,8 +52,8 @@ REPUBLISH_HEIGHTS = 4
 """A verdict that has not reached the log is republished after this many blocks."""
 HEARTBEAT_HEIGHTS = 2
 """Heartbeats are signed at multiples of this height, so that all executors sign the same ones."""
-MAX_ROOTS_AGE_HEIGHTS = 64
-"""Unchanged roots are certified again after this many blocks, because proofs can refer back only 256 blocks."""
+MAX_AWAITED_ROOTS = 64
+"""The limit on the roots that wait for geth to build a block. The oldest are dropped."""
 MAX_PUBLICATION_BYTES = 48 << 10
 """The limit on the encoded votes in one gossip message."""
 MAX_PASSES_PER_BLOCK = 32
@@ -118,7 +117,7 @@ class Attester:
         self.geth = ExecutionSession(engine, identity.rollup) if supports.engine_api else None
         """Set if an execution client runs the rollup."""
         self.watcher = Watcher(identity.rollup, identity.signer) if supports.fraud_proofs else None
-        self._awaited_roots: deque[tuple[int, RootAttestation]] = deque(maxlen=MAX_ROOTS_AGE_HEIGHTS)
+        self._awaited_roots: deque[tuple[int, RootAttestation]] = deque(maxlen=MAX_AWAITED_ROOTS)
         """Roots that lack the hash of geth's block with this number (A38)."""
         self._signed: dict[Digest, _LatestVote] = {}
         self._due: dict[AttestationKind, Attestation] = {}
@@ -126,8 +125,6 @@ class Attester:
         self._reported: dict[AttestationKind, Height | None] = {}
         """The height whose allowance the last of each has used."""
         self._state_changed = True
-        self._activity_height = engine.height
-        """The latest height that decided an item or ordered anything other than roots."""
         self._votes_published = 0
         """The number of votes published since the last block."""
         self._passes = 0
@@ -188,36 +185,21 @@ class Attester:
         self.geth.on_response(response)
         self._state_changed = True
 
-    def on_executed(self, executed: ExecutedBlock, items: Iterable[CheckedItem]) -> None:
-        """Prune the votes on decided bundles and schedule roots or a heartbeat if they are due (A11, A13).
-
-        A block that contains only certified roots does not count as activity. Otherwise each certificate would trigger
-        another one.
-        """
+    def on_executed(self, executed: ExecutedBlock) -> None:
+        """Prune the votes on decided bundles and schedule roots or a heartbeat if they are due (A11, A13)."""
         for decision in executed.decisions:
             self._signed.pop(decision.item_id, None)
         if self.geth is not None:
-            sealed = self.geth.sealed_number
             self.geth.on_executed()
-            if self.geth.sealed_number > sealed:
-                self._activity_height = executed.header.height
         self._state_changed, self._votes_published, self._passes, self._visits = True, 0, 0, 0
         rollup, height = self._identity.rollup, executed.header.height
-        roots = self._engine.get_local_entry(rollup)
-        if executed.decisions or not all(map(_is_root, items)):
-            self._activity_height = height
         if not self._can_attest():
             return
-        certified = self._engine.get_certified_height(rollup)
-        are_roots_due = certified < self._activity_height or certified + MAX_ROOTS_AGE_HEIGHTS <= height
-        if executed.is_signed_height and roots is not None and are_roots_due:
-            self._due[AttestationKind.ROOT] = RootAttestation(
-                rollup, height, roots.resolved_height, roots.state_root, roots.receipt_root
-            )
-            if self.geth is not None:
-                due = self._due.pop(AttestationKind.ROOT)
-                assert isinstance(due, RootAttestation)
-                self._awaited_roots.append((self.geth.sealed_number, due))
+        if (roots := find_due_roots(self._engine, rollup)) is not None:
+            if self.geth is None:
+                self._due[AttestationKind.ROOT] = roots
+            else:
+                self._awaited_roots.append((self.geth.sealed_number, roots))
         if self._engine.is_suspended(rollup) and height % HEARTBEAT_HEIGHTS == 0:
             self._due[AttestationKind.HEARTBEAT] = HeartbeatAttestation(rollup, height)
         if self.watcher is not None and (assertion := self.watcher.on_executed(self._engine)) is not None:
@@ -292,10 +274,6 @@ class Attester:
     def _sign(self, attestation: Attestation) -> ExecutorVote:
         message = compute_attestation_signing_bytes(self._genesis.hash, attestation)
         return ExecutorVote(attestation, self._identity.index, self._identity.signer.sign(message))
-
-
-def _is_root(item: CheckedItem) -> bool:
-    return isinstance(item, ExecutorCertificate) and isinstance(item.attestation, RootAttestation)
 
 
 def pack_votes(votes: Iterable[ExecutorVote]) -> list[PublishExecutorVotes]:

@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import replace
 
 from sequencer.execution.atomicity.audit import AuditRecord
-from sequencer.execution.atomicity.system.system_state import make_changed_key
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.engine.genesis_state import make_initial_state
 from sequencer.execution.engine.snapshot import EngineSnapshot, ExternalSnapshot
@@ -42,8 +41,7 @@ class RollupRecovery:
         self, config: ReplicaConfig, restored: ExecutionEngine, state: StateTree, own_height: int
     ) -> StateRequirement | None:
         genesis, rollup = restored.genesis, restored.genesis.get_rollup(self._rollup)
-        changed = restored.get_system_value(make_changed_key(rollup.id))
-        first_height = changed if isinstance(changed, int) else 0
+        first_height = restored.get_changed_height(rollup.id)
         if rollup.supports.engine_api:
             if own_height < first_height or not is_at_rest(state):
                 first_height = restored.height

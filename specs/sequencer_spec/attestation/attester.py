@@ -10,13 +10,14 @@ from sequencer_spec.attestation.client import Client
 from sequencer_spec.attestation.pool import Pool, would_take_effect
 from sequencer_spec.attestation.prediction import Walk
 from sequencer_spec.attestation.watcher import Watcher, find_next_assertion
+from sequencer_spec.execution.commitment import get_certified_entry
 from sequencer_spec.execution.executor import make_root_attestation
 from sequencer_spec.execution.state import ChainState
+from sequencer_spec.merkle import compute_root
 from sequencer_spec.signatures import get_public_key, sign
 from sequencer_spec.types.attestation import (
     Assertion,
     Attestation,
-    ExecutorCertificate,
     ExecutorVote,
     HeartbeatAttestation,
     RootAttestation,
@@ -27,7 +28,7 @@ from sequencer_spec.types.primitives import Digest, Height, RollupId
 
 RESEND_HEIGHTS = 4
 ASSERTION_HEIGHTS = 4
-MAX_ROOTS_AGE = 64
+REFRESH_SECONDS = 32
 
 
 class Seat(NamedTuple):
@@ -42,6 +43,22 @@ class Seat(NamedTuple):
         return ExecutorVote(attestation, self.position, sign(self.secret_key, message))
 
 
+def are_roots_due(state: ChainState, rollup: RollupId, parent_ms: int) -> bool:
+    """Return whether the latest block makes a rollup's roots due for a reason other than sealing a geth block (A13)."""
+    own = make_root_attestation(state, rollup)
+    last_change = state.changed.get(rollup, 0)
+    has_decided = last_change == state.height or own.receipt_root != compute_root([])
+    if has_decided and not state.list_geth_rollups([rollup]):
+        return True
+    second = state.block.time_ms // 1_000
+    parent_second = parent_ms // 1_000
+    _, resolved_height, state_root, _ = get_certified_entry(state, state.genesis.get_rollup(rollup))
+    is_outdated = state_root != own.state_root or resolved_height < last_change
+    if second > parent_second and is_outdated:
+        return True
+    return (second + rollup) // REFRESH_SECONDS > (parent_second + rollup) // REFRESH_SECONDS
+
+
 class Attester:
     """What an executor remembers until it restarts."""
 
@@ -53,22 +70,15 @@ class Attester:
         """The latest unsigned attestation of each other kind."""
         self._roots: list[tuple[RootAttestation, int]] = []
         """The unsigned roots, each with the number of blocks that were sealed by its height (A38)."""
-        self._active_height = 0
         self._first_assertion: Assertion | None = None
 
-    def on_executed(self, state: ChainState, is_signed_height: bool) -> None:
+    def on_executed(self, state: ChainState, parent_ms: int) -> None:
         """Note the roots, heartbeat, assertion and upload that the latest block calls for."""
         rollup, height = self.seat.rollup, state.height
-        is_idle = all(
-            isinstance(each, ExecutorCertificate) and isinstance(each.attestation, RootAttestation)
-            for _, each in state.items
-        )
-        if self.client.on_executed(state) or state.decisions or not is_idle:
-            self._active_height = height
+        has_sealed = self.client.on_executed(state)
         if rollup not in state.base:
             return
-        certified = state.roots[rollup].height if rollup in state.roots else 0
-        if is_signed_height and (certified < self._active_height or height - certified >= MAX_ROOTS_AGE):
+        if has_sealed or are_roots_due(state, rollup, parent_ms):
             self._roots.append((make_root_attestation(state, rollup), len(self.client.sealed)))
         if rollup in state.suspended and height % 2 == 0:
             self._due[HeartbeatAttestation.KIND] = HeartbeatAttestation(rollup, height)

@@ -122,7 +122,7 @@ def classify(handler: str, case: Case, expected: Json) -> dict[str, Json]:
     ignored = _list_ignored(transcript, set(rules))
     at_least = {"certificate", "commitment_certificate"}  # Any peer may send a certificate (G4).
     if "A13.8" in rules:
-        at_least.add("roots")  # Nothing forbids roots while the chain is idle.
+        at_least.add("roots")  # Nothing forbids roots that are not due.
     at_least &= transcript.possible_outputs.difference(ignored)
     binding = {"rules": rules, "ignored": ignored, "at_least": sorted(at_least)}
     return {"binding": {name: value for name, value in binding.items() if value}}

@@ -247,11 +247,11 @@ def execute_next_block(node: Node) -> bool:
     node.submitted = [item for item in node.submitted if item not in dict(state.items)]
     inbox.drop_executed(node)
     commitments.compare_results(node)
-    if is_signed := is_signed_height(node.head, parent, bool(state.decisions), state.parameters.commitment_interval_ms):
+    if is_signed_height(node.head, parent, bool(state.decisions), state.parameters.commitment_interval_ms):
         node.signed_commitments.append(node.commitment)
         commitments.sign_commitment(node, node.commitment)
     if node.attester is not None:
-        node.attester.on_executed(state, is_signed)
+        node.attester.on_executed(state, parent.time_ms)
     return True
 
 

@@ -291,9 +291,11 @@ async def pay_on_geth(cluster: NodeCluster, nonce: int, *executors: str) -> None
                 path = cluster.get_home(name) / PAYLOADS_FILE
                 while signed.raw not in b"".join(read_page(path, 1, nonce + 1)):
                     await cluster.get_height(name)  # This fails if the executor has stopped.
-            height = await cluster.get_height("val0")
-            while int(await read(cluster, "val0", "system", f"certified/{rollup.id}") or 0) < height:
-                await trio.lowlevel.checkpoint()
+            changed = 0
+            certified = 0
+            while certified <= changed:  # The block is sealed at a later height than its transaction.
+                changed = int(await read(cluster, "val0", "system", f"changed/{rollup.id}") or 0)
+                certified = int(await read(cluster, "val0", "system", f"certified/{rollup.id}") or 0)
 
 
 @needs_geth

@@ -13,7 +13,7 @@ from sequencer.node.store.node_store import NodeStore
 from sequencer.ordering.lanes.lanes import Lanes
 from sequencer.protocol.items.attestation import Verdict, VerdictAttestation
 from sequencer.protocol.state.state_tree import StateTree
-from sequencer.replica.attestation import attester
+from sequencer.replica.attestation import attester, root_schedule
 from sequencer.replica.attestation.attestation_exchange import AttestationExchange
 from sequencer.replica.attestation.speculation import CertifiedVerdicts, Speculation
 from sequencer.testing.simulation.allocation import EXTERNAL_ROLLUP
@@ -106,8 +106,9 @@ def test_A13_I19_executors_without_heartbeats_are_reported(monkeypatch: pytest.M
     assert run_seed(HONEST_SEED, OUTAGE).violations[0].rule == "I19"
 
 
-def test_A13_executor_that_signs_no_roots_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(ExecutionEngine, "get_certified_height", lambda engine, rollup: engine.height)
+@pytest.mark.parametrize("condition", ["_has_new_results", "_is_certificate_outdated"])
+def test_A13_executor_that_signs_no_roots_is_reported(monkeypatch: pytest.MonkeyPatch, condition: str) -> None:
+    monkeypatch.setattr(root_schedule, condition, lambda *_: False)
     assert "no roots" in run_seed(HONEST_SEED, CALM).violations[0].detail
 
 

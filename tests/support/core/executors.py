@@ -21,7 +21,7 @@ from sequencer.protocol.items.attestation import (
     make_executor_certificate,
 )
 from sequencer.protocol.items.bundle import AccessMode, Bundle, Condition, Leg, Operation
-from sequencer.protocol.items.item import CheckedItem, SignedBundle, check_item
+from sequencer.protocol.items.item import SignedBundle, check_item
 from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.simulation.runtime.signatures import SimulatedSigner
@@ -102,8 +102,6 @@ class LogHarness:
         self.genesis = genesis
         self.nodes = nodes
         self._sequence = 0
-        self.items: list[CheckedItem] = []
-        """The items of the latest block."""
 
     def sign(self, *legs: Leg, decide_within: int = 8, deps: tuple[Digest, ...] = ()) -> SignedBundle:
         """Return the payer's next bundle."""
@@ -116,7 +114,6 @@ class LogHarness:
     def add(self, *items: bytes, step_ms: int = 40) -> ExecutedBlock:
         """Execute one block on every engine and return the first engine's result."""
         checked = [(item, check_item(item, self.genesis.item_rules, VERIFY)) for item in items]
-        self.items = [item for _, item in checked]
         header = make_child(self.nodes[0].header, step_ms)
         blocks = []
         for node in self.nodes:

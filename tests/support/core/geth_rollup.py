@@ -111,7 +111,7 @@ class Network(LogHarness):
         block = super().add(*items, step_ms=step_ms)
         for member in self.members:
             assert member.engine.commitment == block.commitment
-            member.attester.on_executed(block, self.items)
+            member.attester.on_executed(block)
         self.reasons |= {each.item_id: each.reason for each in block.decisions}
         return block
 

@@ -20,7 +20,7 @@ from sequencer.protocol.items.bundle import AtLeast
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.leaves import ExecutionEntry
 from sequencer.protocol.items.outcome import Status
-from sequencer.protocol.primitives import Height, RollupId
+from sequencer.protocol.primitives import Height
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.recovery import execute_block
 from tests.support.core.committee import VERIFY, at
@@ -62,9 +62,8 @@ def test_A9_bundles_commit_with_at_most_one_executor_missing(cluster: ExecutorCl
     assert get_commitments(e for e in engines if e.height == engines[0].height) == {engines[0].commitment.digest}
 
 
-@pytest.mark.parametrize("rollup", [ALPHA, GAMMA])
 def test_A9_executor_signs_each_heights_own_roots_when_one_slice_finishes_several_blocks(
-    cluster: ExecutorCluster, rollup: RollupId
+    cluster: ExecutorCluster,
 ) -> None:
     post = cluster._post
 
@@ -74,8 +73,9 @@ def test_A9_executor_signs_each_heights_own_roots_when_one_slice_finishes_severa
 
     cluster._post = post_late  # type: ignore[method-assign]  # delays the executors' item checks
     cluster.start_executor(0)
+    cluster.start_executor(1)
     for number in range(40):
-        cluster.submit(0, cluster.chain.sign(put(rollup, f"k{number}"), decide_within=64), request=number + 1)
+        cluster.submit(0, cluster.chain.sign(put(GAMMA, f"k{number}"), decide_within=64), request=number + 1)
         cluster.run(cluster.now_ms + 50)
     votes = [vote for published in cluster.find(EXECUTOR, out.PublishExecutorVotes) for vote in published.votes]
     entries = {vote.attestation for vote in votes if isinstance(vote.attestation, RootAttestation)}

@@ -8,9 +8,10 @@ from sequencer.protocol.host.effects import Effect, PublishExecutorVotes, StoreE
 from sequencer.protocol.host.events import Event
 from sequencer.protocol.host.peer_messages import PeerMessage, SyncResponse
 from sequencer.protocol.items.attestation import Attestation, HeartbeatAttestation, RootAttestation, VerdictAttestation
-from sequencer.protocol.primitives import Digest, Height
+from sequencer.protocol.primitives import Digest, Height, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.replica.attestation.attestation_pool import IDLE_HEIGHTS
+from sequencer.replica.attestation.root_schedule import REFRESH_SECONDS
 from sequencer.replica.replica import Replica
 from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.executors.behaviours import Executor
@@ -87,8 +88,24 @@ class AttestationChecker(Observer):
         kinds = {type(each) for each in signed if each.number == height}
         if replica.engine.is_suspended(rollup) and height % 2 == 0 and HeartbeatAttestation not in kinds:
             self._history.report("A13", height, node.index, "signed no heartbeat for a suspended rollup")
-        if block.is_signed_height and block.decisions and RootAttestation not in kinds:
-            self._history.report("A13", height, node.index, "signed no roots at a signed height")
+        if RootAttestation not in kinds and (cause := self._find_cause_for_roots(replica, rollup, block)):
+            self._history.report("A13", height, node.index, f"signed no roots {cause}")
+
+    def _find_cause_for_roots(self, replica: Replica, rollup: RollupId, block: ExecutedBlock) -> str | None:
+        """Return why the newest block makes the rollup's roots due, if it does."""
+        changed = replica.engine.get_changed_height(rollup)
+        decided = {verdict.rollup for decision in block.decisions for verdict in decision.verdicts}
+        if changed == block.header.height or rollup in decided:
+            return "after a decision on its rollup"
+        parent = self._history.log.get(block.header.height - 1)
+        if parent is None:
+            return None
+        new_seconds = range(parent.header.time_ms // 1_000 + 1, block.header.time_ms // 1_000 + 1)
+        if new_seconds and replica.engine.get_certified_height(rollup) < changed:
+            return "although the certified ones are outdated"
+        if any((second + rollup) % REFRESH_SECONDS == 0 for second in new_seconds):
+            return "at its turn to refresh them"
+        return None
 
 
 def _find_obstacle(node: Executor, replica: Replica, chain_height: Height) -> tuple[str, str] | None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from typing import Any
 
 from sequencer_spec.encoding import encode
 from sequencer_spec.execution.executor import make_root_attestation
@@ -63,7 +64,7 @@ def _list_head_proof_cases() -> Rows:
 
 def list_rows() -> Rows:
     """Yield the cases."""
-    for group in (_predict, _pass_values, _publish, _recover):
+    for group in (_predict, _pass_values, _publish, _sign_roots, _recover):
         yield from group()
 
 
@@ -235,13 +236,13 @@ def _publish() -> Rows:
     yield "A verdict is sent again every 4 heights unless the log has it", "A14.6", s
 
     s = RollupScenario("verdict roots", max_delivery_lag=2)
-    s.add(put(OWN))
+    _deliver_to(s).add(put(OWN))
     blocks = [s.extend() for _ in range(4)]
     s.deliver(blocks[0], certified=4).expect_published().deliver(blocks[1]).expect_published("roots 2", "verdict")
     yield "An executor does not attest while a certificate is more than max_delivery_lag ahead", "A13.6 A14.7", s
     yield from _list_head_proof_cases()
 
-    s = RollupScenario("roots", max_delivery_lag=2)
+    s = _deliver_to(RollupScenario("roots", max_delivery_lag=2))
     s.deliver(*strip_batches([s.extend(b"item") for _ in range(4)]))
     for block in s.network.blocks[:2]:
         s.expect_published().receive(0, Batches(0, block.batches))
@@ -250,24 +251,6 @@ def _publish() -> Rows:
         "A13.6",
         s.expect_published("roots 2"),
     )
-
-    s = RollupScenario("roots").block().expect_published().block(b"item").expect_published("roots 2")
-    roots = make_root_attestation(s.block().expect_published("roots 3").state, OWN)
-    s.block(roots).expect_published().block(HeartbeatAttestation(OTHER, 1)).expect_published("roots 5")
-    s.add(put(OTHER), within=6)
-    s.block().block(make_root_attestation(s.state, OWN)).idle(4).expect_published().block().expect_published("roots 12")
-    s.block(make_root_attestation(s.state, OWN)).gossip(HeartbeatAttestation(OTHER, 9))
-    s.skip(31).skip(30).block().expect_published().block().expect_published("roots 76").block().expect_published(
-        "roots 77"
-    )
-    yield (
-        "Roots are signed after any item but roots, after a decision, and when they are 64 heights old",
-        "A13.7 A13.8",
-        s,
-    )
-
-    s = RollupScenario("roots", commitment_interval_ms=3_000).block(b"item").block().expect_published()
-    yield "Roots are signed only at signed heights", "A13.8", s.block().expect_published("roots 3")
 
     s = RollupScenario("heartbeat")
     s.add(put(OWN), within=6)
@@ -300,10 +283,10 @@ def _publish() -> Rows:
     first = (s := _register()).idle(2).add(put(NEW))
     yield "The executor of a registered rollup votes once that has started", "A14.3", s.block().expect_verdicts(first)
 
-    s = _register().idle(2)
+    s = _deliver_to(_register().idle(2), NEW)
     for height in (3, 4):
         s.deliver(s.extend(), observe=["roots"]).expect_published(f"roots {height}")
-    yield "The roots of a registered rollup are signed at each height after its start", "A13.8", s
+    yield "The roots of a registered rollup are signed after a change, and again while they are outdated", "A13.8", s
 
     s = _register()
     bundle, block = s.add(put(NEW)), s.extend()
@@ -311,11 +294,52 @@ def _publish() -> Rows:
     yield "An item that is ordered again is checked with the directory of its new epoch", "A50.1", s
 
     s = RollupScenario("verdict roots", max_delivery_lag=2, snapshot_interval_heights=1)
-    bundle, block = s.add(fail(OWN)), s.extend()
+    bundle, block = _deliver_to(s).add(fail(OWN)), s.extend()
     false = s.extend(replace(s.predict(bundle), verdict=Verdict.YES, reason=""))
     s.network.grow(2)
     s.deliver(block, certified=4).deliver(false).expect_published().restart().is_negative = True
     yield "An executor that freezes while it catches up does not sign the roots that were due", "A12.2", s
+
+
+def _deliver_to(s: RollupScenario, rollup: int = OWN) -> RollupScenario:
+    """Add a transfer whose delivery changes the rollup in the next block."""
+    s.add(leg(ALPHA, op("send", rollup, "usd", BOB, 1)), within=0)
+    return s
+
+
+def _start_with_fast_blocks(**parameters: Any) -> RollupScenario:
+    """Return an executor whose chain starts a new second at every fourth height."""
+    s = RollupScenario("roots", **parameters)
+    s.network.block_interval_ms = 250
+    return s
+
+
+def _sign_roots() -> Rows:
+    for outcome, own_leg in (("commits", put(OWN)), ("aborts", fail(OWN))):
+        s = _start_with_fast_blocks()
+        bundle = s.add(own_leg)
+        s.block().expect_published().block(s.predict(bundle)).expect_published("roots 2")
+        s.block(make_root_attestation(s.state, OWN)).expect_published().block().expect_published()
+        yield f"Roots are signed when a bundle on the rollup {outcome}", "A13.7 A13.8", s
+
+    s = _deliver_to(_start_with_fast_blocks(snapshot_interval_heights=1)).block().expect_published("roots 1")
+    s.idle(2).expect_published().block().expect_published("roots 4")
+    s.block().step(restart=True, observe=[]).skip(1).block().expect_published().block().expect_published("roots 8")
+    yield "Outdated roots are signed at the start of each second, also after a restart", "A13.8", s
+
+    s = _start_with_fast_blocks().block()
+    s.block(replace(make_root_attestation(s.state, OWN), state_root=fill(9))).idle(2).expect_published("roots 4")
+    yield "Certified roots with another state root are outdated", "A13.8", s
+
+    s = _start_with_fast_blocks()
+    s.add(put(OWN))
+    _deliver_to(s).block().block(make_root_attestation(s.state, OWN)).idle(2).expect_published("roots 4")
+    yield "Certified roots whose resolved height is below the last change are outdated", "A13.8", s
+
+    s = _deliver_to(RollupScenario("roots"), OTHER).block().expect_published()
+    s.skip(27).block().expect_published().block().expect_published("roots 30").block().expect_published()
+    s.skip(30).block().expect_published("roots 62")
+    yield "An idle rollup signs its roots every 32 seconds, whatever other rollups do", "A13.8", s
 
 
 def _register() -> RollupScenario:
@@ -355,7 +379,7 @@ def _recover() -> Rows:
     for _ in range(3):
         s.extend()
     s.receive(0, EpochChanges((s.network.end_epoch(0),))).install_snapshot().expect(height=3)
-    s.add(put(NEW))
+    _deliver_to(s, NEW).add(put(NEW))
     yield (
         "An executor whose rollup has started in the skipped blocks uses its initial state",
         "A49",

@@ -99,11 +99,23 @@ def _seal() -> Rows:
     s = _add_plain(_add_plain(_start("roots"), 0, b"a"), 1, b"a")
     first, second = _wrap(s, 2, b"a"), _wrap(s, 2)
     s.block().block(s.predict(first), s.predict(second)).expect_published("roots 2")
-    _add_plain(s, 3).block().block(_get_roots(s)).expect_published("roots 4").block(_get_roots(s)).expect_published()
+    _add_plain(s, 3).block().block(_get_roots(s)).expect_published("roots 4").block(_get_roots(s))
     _add_plain(s, 4).block().step(client="slow")
     _add_plain(s, 5).block().expect_published().step(restart=True).block().expect_published()
     s.step(client="ready").expect_published("roots 8")
     yield "Roots carry the hash of the last sealed block, and wait until the client has built it", "A38.5 A13.8", s
+
+    s = _start("roots")
+    s.network.block_interval_ms = 250
+    bundle = _wrap(s, 0)
+    s.block().block(s.predict(bundle)).expect_published().idle(2).expect_published("roots 4")
+    yield "A decision makes no roots due until its block is sealed", "A13.8", s
+
+    s = _start("roots")
+    s.network.block_interval_ms = 250
+    bundle = _wrap(s, 0)
+    s.skip(8).block(s.predict(bundle)).expect_published("roots 9")
+    yield "Sealing a block makes roots due in the middle of a second", "A13.8", s
 
     s = _add_plain(_start("roots"), 0).block().step(client="slow").block().expect_published()
     yield (

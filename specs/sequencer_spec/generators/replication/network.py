@@ -50,6 +50,8 @@ def get_l1_key(validator: int) -> bytes:
 class Network:
     """Validators with two stake units each. Alice owns v0 and Bob v1. Batches are in lane 0 by default."""
 
+    block_interval_ms = BLOCK_INTERVAL_MS
+
     def __init__(
         self,
         has_l1: bool = False,
@@ -110,8 +112,8 @@ class Network:
         return Batch(header, sign(get_seed(owner), header.compute_signing_bytes(self.genesis.hash)), payload)
 
     def make_block(self, parent: BlockHeader, *batches: Batch, **changes: Any) -> FinalizedBlock:
-        """Return a finalized child, which is one second younger."""
-        committee, time_ms = self.ledger.get_committee(parent.epoch), parent.time_ms + BLOCK_INTERVAL_MS
+        """Return a finalized child, which is `block_interval_ms` younger."""
+        committee, time_ms = self.ledger.get_committee(parent.epoch), parent.time_ms + self.block_interval_ms
         view = next(
             view
             for view in range(parent.view + 1, parent.view + 9)

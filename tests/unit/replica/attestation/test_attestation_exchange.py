@@ -22,6 +22,6 @@ def test_A14_executor_votes_up_to_the_lag_at_which_leaders_stop_ordering(lag: in
     identity = ExecutorIdentity(GAMMA, 0, make_executor_signer(GAMMA, 0))
     exchange = AttestationExchange(VERIFY, False, identity, engine, RankedInclusion(None, 1, None))
     chain = LogHarness(engine)
-    exchange.on_executed(chain.order(chain.sign(put(GAMMA, "k"))), ())
+    exchange.on_executed(chain.order(chain.sign(put(GAMMA, "k"))))
     effects = exchange.poll(lag, at(10**6), is_lag_known=True)
     assert sum(len(each.votes) for each in effects if isinstance(each, PublishExecutorVotes)) == votes

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 import pytest
 
 from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.history import PROOF_HEIGHTS
 from sequencer.protocol.items.attestation import (
     ExecutorVote,
     HeartbeatAttestation,
@@ -21,12 +22,12 @@ from sequencer.replica.attestation import attester
 from sequencer.replica.attestation.attestation_pool import MAX_VOTES_PER_BUNDLE, AttestationPool
 from sequencer.replica.attestation.attester import (
     HEARTBEAT_HEIGHTS,
-    MAX_ROOTS_AGE_HEIGHTS,
     REPUBLISH_HEIGHTS,
     Attester,
     ExecutorIdentity,
     pack_votes,
 )
+from sequencer.replica.attestation.root_schedule import REFRESH_SECONDS
 from sequencer.replica.attestation.speculation import CertifiedVerdicts, Speculation
 from tests.support.core.committee import VERIFY
 from tests.support.core.executors import (
@@ -56,7 +57,7 @@ class AttesterHarness:
     def on_block(self, block: ExecutedBlock) -> list[ExecutorVote]:
         """Report an executed block and return the resulting votes."""
         self.pool.on_executed([decision.item_id for decision in block.decisions])
-        self.attester.on_executed(block, self.chain.items)
+        self.attester.on_executed(block)
         return self.poll()
 
     def poll(self) -> list[ExecutorVote]:
@@ -72,10 +73,10 @@ def gamma() -> AttesterHarness:
     return AttesterHarness()
 
 
-def order_at_signed_height(gamma: AttesterHarness) -> list[ExecutorVote]:
-    """Order an alpha bundle at a signed height and return the resulting votes."""
-    bundle = gamma.chain.sign(put(ALPHA, "x"))
-    return gamma.on_block(gamma.chain.add(bundle.item_bytes, step_ms=60_000))
+def decide_bundle(gamma: AttesterHarness, *conditions: AtLeast) -> list[ExecutorVote]:
+    """Order a gamma bundle, certify its verdict and return the votes that follow the decision."""
+    (vote,) = gamma.on_block(gamma.chain.order(gamma.chain.sign(put(GAMMA, "x", *conditions))))
+    return gamma.on_block(gamma.chain.certify(vote.attestation))
 
 
 def get_roots(votes: Sequence[ExecutorVote]) -> list[RootAttestation]:
@@ -150,25 +151,53 @@ def test_A14_changing_predictions_produce_a_limited_number_of_votes_per_block(ga
     assert signer._vote(verdicts[-1]) is not None
 
 
-def test_A11_local_roots_are_signed_at_a_signed_height(gamma: AttesterHarness) -> None:
-    (root,) = get_roots(order_at_signed_height(gamma))
-    entry = gamma.engine.get_local_entry(GAMMA)
-    assert entry is not None
-    assert (root.height, root.state_root) == (1, entry.state_root)
+@pytest.mark.parametrize("conditions", [(), (NEVER,)], ids=["commit", "abort"])
+def test_A13_roots_are_signed_once_after_a_decision(gamma: AttesterHarness, conditions: tuple[AtLeast, ...]) -> None:
+    (roots,) = get_roots(decide_bundle(gamma, *conditions))
+    assert (roots.height, roots.state_root) == (2, gamma.engine.get_state(GAMMA).root)
+    assert not any(gamma.run_empty(20))
 
 
-def test_A11_idle_rollup_stops_signing_roots_once_they_are_certified(gamma: AttesterHarness) -> None:
-    order_at_signed_height(gamma)
-    lost, root = (get_roots(votes)[0] for votes in gamma.run_empty(2, step_ms=60_000))
-    assert (lost.height, root.height) == (2, 3)
-    assert get_roots(gamma.on_block(gamma.chain.certify(root))) == []
-    assert [get_roots(votes) for votes in gamma.run_empty(3, step_ms=60_000)] == [[], [], []]
-    assert len(get_roots(order_at_signed_height(gamma))) == 1
+def test_A13_activity_of_another_rollup_makes_no_roots_due(gamma: AttesterHarness) -> None:
+    for _ in range(100):
+        assert gamma.on_block(gamma.chain.add(gamma.chain.sign(put(ALPHA, "x")).item_bytes, step_ms=25)) == []
 
 
-def test_A11_idle_rollup_signs_its_roots_again_before_they_expire(gamma: AttesterHarness) -> None:
-    published = gamma.run_empty(MAX_ROOTS_AGE_HEIGHTS + 1, step_ms=60_000)
-    assert [len(get_roots(votes)) for votes in published] == [0] * (MAX_ROOTS_AGE_HEIGHTS - 1) + [1, 1]
+def test_A13_lost_roots_are_signed_every_second_until_they_are_certified(gamma: AttesterHarness) -> None:
+    decide_bundle(gamma)
+    retries = [roots for votes in gamma.run_empty(8, step_ms=250) for roots in get_roots(votes)]
+    assert len(retries) == 2
+    gamma.on_block(gamma.chain.certify(retries[-1]))
+    assert not any(gamma.run_empty(8, step_ms=250))
+
+
+def test_A13_executor_that_restarts_from_a_snapshot_signs_the_same_heights(gamma: AttesterHarness) -> None:
+    decide_bundle(gamma)
+    engine = gamma.engine.copy()
+    restarted = Attester(ExecutorIdentity(GAMMA, 0, make_executor_signer(GAMMA, 0)), GENESIS, engine)
+    signed = []
+    for _ in range(8):
+        block = gamma.chain.add(step_ms=250)
+        engine.begin(block.header, [])
+        restarted.on_executed(engine.complete())
+        roots = get_roots(restarted.sign_due_votes(gamma.pool, verdicts_changed=False))
+        assert roots == get_roots(gamma.on_block(block))
+        signed += roots
+    assert signed
+
+
+def test_A13_idle_rollup_refreshes_its_roots_once_per_period(gamma: AttesterHarness) -> None:
+    published = gamma.run_empty(2 * REFRESH_SECONDS, step_ms=1_000)
+    first, second = (roots for votes in published for roots in get_roots(votes))
+    assert second.resolved_height == first.resolved_height + REFRESH_SECONDS
+
+
+def test_A11_idle_state_stays_provable_after_its_certified_height_is_forgotten(gamma: AttesterHarness) -> None:
+    (roots,) = get_roots(decide_bundle(gamma))
+    gamma.on_block(gamma.chain.certify(roots))
+    gamma.run_empty(PROOF_HEIGHTS + 1, step_ms=1_000)
+    assert gamma.engine.find_state(GAMMA, roots.height) is None
+    assert gamma.engine.prove_state(gamma.engine.height, GAMMA, "kv/x")
 
 
 def suspend(harness: AttesterHarness, rollup: RollupId) -> None:

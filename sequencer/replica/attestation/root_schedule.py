@@ -1,0 +1,61 @@
+"""Choose the heights at which an executor signs its rollup's roots (A13).
+
+Every node checks and stores each root certificate, so a rollup signs roots for its own changes and not for those of
+other rollups. A certificate needs several votes for the same height. The schedule therefore depends only on the log,
+and an executor that has restarted or lagged chooses the same heights as the others.
+"""
+
+from __future__ import annotations
+
+from sequencer.execution.engine.commitments import EMPTY_ROOT
+from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.protocol.items.attestation import RootAttestation
+from sequencer.protocol.items.leaves import ExecutionEntry
+from sequencer.protocol.primitives import RollupId
+from sequencer.vm.geth.blocks import read_block, read_cursor
+
+REFRESH_SECONDS = 32
+"""An idle rollup signs its roots once in this much block time, which advances its provable resolved height."""
+
+
+def find_due_roots(engine: ExecutionEngine, rollup: RollupId) -> RootAttestation | None:
+    """Return the roots to sign for the block that `engine` has just executed, or None if none are due.
+
+    The roots of a geth rollup still lack the hash of its last sealed block (A38).
+    """
+    local = engine.get_local_entry(rollup)
+    if local is None or not _are_due(engine, local):
+        return None
+    return RootAttestation(rollup, engine.height, local.resolved_height, local.state_root, local.receipt_root)
+
+
+def _are_due(engine: ExecutionEngine, local: ExecutionEntry) -> bool:
+    if _has_new_results(engine, local):
+        return True
+    second = engine.header.time_ms // 1_000
+    parent_second = engine.get_parent_header().time_ms // 1_000
+    if second == parent_second:
+        return False
+    # Adding the rollup's id spreads the refreshes of many rollups over the period.
+    period = (second + local.namespace) // REFRESH_SECONDS
+    parent_period = (parent_second + local.namespace) // REFRESH_SECONDS
+    return period > parent_period or _is_certificate_outdated(engine, local)
+
+
+def _has_new_results(engine: ExecutionEngine, local: ExecutionEntry) -> bool:
+    """Return whether the latest block has decided one of the rollup's items or, on geth, has sealed a block."""
+    rollup = local.namespace
+    if engine.genesis.get_rollup(rollup).supports.engine_api:
+        state = engine.get_state(rollup)
+        sealed = read_block(state, read_cursor(state).sealed)
+        return sealed is not None and sealed.sealed_height == engine.height
+    # A delivery has no receipt, and an abort is not a change.
+    return engine.get_changed_height(rollup) == engine.height or local.receipt_root != EMPTY_ROOT
+
+
+def _is_certificate_outdated(engine: ExecutionEngine, local: ExecutionEntry) -> bool:
+    """Return whether the certified roots miss a change, because votes were lost or the VM wrote without an item."""
+    certified = engine.get_committed_entry(local.namespace)
+    if certified.state_root != local.state_root:
+        return True
+    return certified.resolved_height < engine.get_changed_height(local.namespace)
