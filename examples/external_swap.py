@@ -2,9 +2,10 @@
 
 Alice sells gold to an AMM pool. The same bundle burns the silver that she receives and mints that amount on an external
 rollup, which is run by its own executors instead of the validators. A second bundle demands more silver than the pool
-can pay, and aborts on both rollups.
+can pay, and aborts on both rollups. She sends both bundles to an executor, which passes them to the validators by
+gossip.
 
-Start `sequencer devnet --rollups alpha,beta,delta:transfer:executors=3`, then run `sequencer example external_swap`.
+Start `sequencer devnet`, then run `sequencer example external_swap`.
 """
 
 from __future__ import annotations
@@ -45,6 +46,8 @@ async def run(session: ExampleSession) -> dict[str, object]:
     route = Route(session.find_rollup("swap"), session.find_rollup("mint", RollupKind.EXTERNAL))
     before = await get_holdings(session, route)
     session.log(f"Alice sells {GOLD} gold on {route.pool} and receives silver on the external rollup {route.payout}.\n")
+    if route.payout in session.executors:
+        session.log(f"She sends the bundle to its executor at {session.executors[route.payout]}, which gossips it.")
     swapped = await swap(session, route, SILVER_MINIMUM)
     session.report(swapped)
     between = await get_holdings(session, route)
@@ -57,7 +60,17 @@ async def run(session: ExampleSession) -> dict[str, object]:
     passed = swapped.receipt.status is Status.COMMIT and is_swapped(before, between)
     passed &= aborted.receipt.status is Status.ABORT and after == between
     session.log(f"\nAtomicity check: {'passed' if passed else 'FAILED'}.")
-    return {"passed": passed, "rollup": route.payout, "swapped": swapped.outcome, "aborted": aborted.outcome}
+    ids = [f"0x{sent.receipt.bundle_id.hex()}" for sent in (swapped, aborted)]
+    session.log("See the path of each bundle with:")
+    for bundle_id in ids:
+        session.log(f"  sequencer bundle trace {bundle_id}")
+    return {
+        "passed": passed,
+        "ids": ids,
+        "rollup": route.payout,
+        "swapped": swapped.outcome,
+        "aborted": aborted.outcome,
+    }
 
 
 async def swap(session: ExampleSession, route: Route, minimum: int) -> BundleResult:
@@ -67,7 +80,7 @@ async def swap(session: ExampleSession, route: Route, minimum: int) -> BundleRes
     builder.add_leg(route.pool, alice, [operation("swap", "gold", "silver", GOLD, minimum)])
     builder.add_leg(route.pool, alice, [operation("burn", "silver", out)])
     builder.add_leg(route.payout, alice, [operation("mint", "silver", alice.address, out)])
-    return await session.send(builder)
+    return await session.send(builder, url=session.executors.get(route.payout))
 
 
 async def get_holdings(session: ExampleSession, route: Route) -> SwapBalances:

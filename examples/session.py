@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import sys
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from contextlib import nullcontext
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
@@ -140,12 +141,20 @@ class ExampleSession:
     async def get_balance(self, rollup: str, asset: str, account: Account) -> int:
         return await self.get_amount(rollup, make_balance_key(asset, account.address))
 
-    async def send(self, builder: BundleBuilder, signers: Sequence[Account] = ()) -> BundleResult:
-        """Build the bundle with Alice as payer, sign it for her and `signers`, and wait until it is final."""
+    async def send(
+        self, builder: BundleBuilder, signers: Sequence[Account] = (), url: str | None = None
+    ) -> BundleResult:
+        """Build the bundle with Alice as payer, sign it for her and `signers`, and wait until it is final.
+
+        The bundle goes to the node at `url`, or by default to the session's node.
+        """
         account = await self.client.get_account(self.alice.address)
         bundle = builder.build(self.alice, account.sequences[0], account.height)
-        receipt = await self.client.send_and_wait(sign_bundle(bundle, [self.alice, *signers]))
-        details = await self.client.get_receipt(receipt.bundle_id)
+        async with nullcontext(self.client) if url is None else Client(url) as client:
+            if url is not None:
+                await client.fetch_genesis(self.client.genesis.hash)
+            receipt = await client.send_and_wait(sign_bundle(bundle, [self.alice, *signers]))
+            details = await client.get_receipt(receipt.bundle_id)
         failures = [f"{leg.rollup}: expected {leg.expected}, actual {leg.actual}" for leg in details.failures]
         self.height = receipt.decided_height
         return BundleResult(receipt, tuple(failures))

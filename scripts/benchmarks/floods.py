@@ -25,6 +25,7 @@ import trio
 from scripts.benchmarks.flood_attacker import FLOODS, Attacker
 from sequencer.api.keys import read_key
 from sequencer.cli.output import print_result
+from sequencer.node.genesis.rollups import DEFAULT_ROLLUPS
 from sequencer.node.home.home import read_home
 from sequencer.node.home.identity import make_network_config
 from sequencer.protocol.chain.genesis import Genesis
@@ -67,7 +68,7 @@ def main() -> int:
     options = parser.parse_args()
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # The devnet has its own session and would stay behind.
     passed = []
-    with Devnet(full_nodes=1) as cluster:
+    with Devnet(rollups=DEFAULT_ROLLUPS, full_nodes=1) as cluster:
         wallet = Wallet(cluster)
         trio.run(measure, cluster, wallet, 1)  # Lets the gossip mesh form.
         baseline, _ = trio.run(measure, cluster, wallet, options.seconds)

@@ -22,6 +22,15 @@ class LogPosition(Struct, frozen=True, omit_defaults=True):
     index: int | None = None
 
 
+class GossipObservation(Struct, frozen=True):
+    """One node's report that it has published a bundle by gossip, or has received it that way."""
+
+    node: str
+    action: Literal["published", "received"]
+    time_ms: int
+    """Unix time by that node's clock."""
+
+
 class RootsInfo(Struct, frozen=True):
     """A rollup's resolved height and Merkle roots in one commitment."""
 
@@ -112,3 +121,7 @@ class BundleReceiptResponse(Struct, frozen=True):
     """None until there is a proof. The outcome is then `certified` by a quorum, and later `anchored` on the L1."""
     steps: dict[str, StepStatus | None] = field(default_factory=dict)
     """After a commit, the status on each secured rollup. It is None once the node no longer knows it (W7)."""
+    gossip: tuple[GossipObservation, ...] = ()
+    """What this node has observed of the bundle's gossip. It is unproven."""
+    batched_by: str | None = None
+    """The validator in whose batch the bundle was ordered."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -23,6 +24,7 @@ from sequencer.cli.common import (
     RpcUrl,
     SectionedCommand,
     call_node,
+    find_devnet,
     read_file,
     reject_options,
     require_known,
@@ -32,6 +34,7 @@ from sequencer.cli.light import Trust, TrustedGenesis, make_client
 from sequencer.cli.output import print_json, print_line, print_result
 from sequencer.cli.sending import evm
 from sequencer.cli.tracing.bundle_trace import explain, format_failure, format_steps, list_ethereum_legs, print_outcome
+from sequencer.protocol.errors import SequencerError
 
 if TYPE_CHECKING:
     from sequencer.cli.sending.wallet import Wallet
@@ -209,12 +212,13 @@ def trace(
     url: RpcUrl = None,
     as_json: JsonFlag = False,
 ) -> None:
-    """Show how a bundle was ordered and decided.
+    """Show how a bundle was gossiped, ordered and decided.
 
     For Ethereum transactions, also show the calls, events, messages and errors on all chains as one tree.
     """
     receipt = call_node(url, "seq_getBundleReceipt", {"id": bundle_id})
     require_known(url, bundle_id, receipt["status"])
+    receipt["gossip"] = _fetch_devnet_gossip(url, receipt["id"]) or receipt["gossip"]
     tree, failures = _trace_calls(url, receipt, abi or ()) if list_ethereum_legs(receipt) else ([], receipt["failures"])
     steps = format_steps({**receipt, "failures": failures})
     if as_json:
@@ -228,6 +232,16 @@ def trace(
         print_line(f"  {step}")
     if tree:
         print_line("\n".join(("", *tree)))
+
+
+def _fetch_devnet_gossip(url: str | None, bundle_id: str) -> list[Mapping[str, Any]]:
+    """Return what all nodes have observed of a bundle's gossip, or nothing unless the user's devnet has this node."""
+    devnet = find_devnet()
+    urls = [node["rpc"] for role in ("validators", "executors", "full_nodes") for node in devnet.get(role, ())]
+    if resolve_url(url) in urls:
+        with suppress(SequencerError):
+            return list(call_node(devnet["control"], "cluster_gossip", {"id": bundle_id}))
+    return []
 
 
 def _trace_calls(

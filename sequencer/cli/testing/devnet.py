@@ -232,7 +232,7 @@ def devnet(
         from sequencer.node.executor.geth_runner import check_geth
         from sequencer.node.genesis.files import prepare_directory
         from sequencer.node.genesis.network import NetworkSpec
-        from sequencer.node.genesis.rollups import DEFAULT_ROLLUPS, ROLLUPS_WITHOUT_ENGINE, parse_rollups
+        from sequencer.node.genesis.rollups import parse_rollups
         from sequencer.node.genesis.settlement import check_settlement
         from sequencer.protocol.native import LOAD_ERROR
         from sequencer.testing.devnet.accounts import FundedAccounts
@@ -240,13 +240,13 @@ def devnet(
         from sequencer.testing.devnet.forks import parse_fork_options, pin_forks
         from sequencer.testing.devnet.l1.anvil import DEFAULT_PORT
         from sequencer.testing.devnet.l1.bridge import STATE_FILE, L1Access, open_l1, settle_devnet
-        from sequencer.testing.devnet.network import DevnetConfig, generate_network
+        from sequencer.testing.devnet.network import DevnetConfig, choose_default_rollups, generate_network
         from sequencer.testing.devnet.process import fork_node
         from sequencer.testing.devnet.supervision.supervisor import Supervisor
         from sequencer.testing.devnet.user_node import assign_seats, parse_commands
         from sequencer.vm.discovery import load_node_vms
 
-        default_rollups = DEFAULT_ROLLUPS if LOAD_ERROR is None else ROLLUPS_WITHOUT_ENGINE
+        default_rollups = choose_default_rollups(is_gossip_enabled=gossip is not False)
         mnemonic = mnemonic and " ".join(mnemonic.split())
         funding: dict[str, Any] = {"mnemonic": mnemonic, "count": accounts, "ether": balance}
         config = DevnetConfig(

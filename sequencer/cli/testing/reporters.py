@@ -133,14 +133,18 @@ def _make_banner_sections(ready: Mapping[str, Any]) -> Iterator[tuple[str, Mappi
     if l1:
         details = {"JSON-RPC": l1["rpc"], "Chain id": str(l1["chain_id"]), "Contract": l1["contract"]}
         yield "L1" if l1["pid"] is None else f"L1 (anvil, pid {l1['pid']})", details
-    others = {each["name"]: f"{each['vm']} VM, {each['kind']}" for each in ready["rollups"] if "eth_rpc" not in each}
+    others = {
+        rollup["name"]: _describe_rollup(rollup, ready["executors"])
+        for rollup in ready["rollups"]
+        if "eth_rpc" not in rollup
+    }
     yield "Other rollups" if chains else "Rollups", others
     count = len(ready["validators"])
     validators = _describe_nodes(ready["validators"][:MAX_VALIDATORS_SHOWN])
     if count > MAX_VALIDATORS_SHOWN:
         validators["..."] = f"{count - MAX_VALIDATORS_SHOWN} more (see `sequencer query validators`)"
     yield f"Validators (tolerates {(count - 1) // 3} faulty)", validators
-    yield "Executors", _describe_nodes(ready["executors"])
+    yield "Executors (a bundle sent to one reaches the validators by gossip)", _describe_nodes(ready["executors"])
     yield "Full nodes", _describe_nodes(ready["full_nodes"])
     users = {account["name"]: account["address"] for account in ready["accounts"] if account["name"] in USER_ACCOUNTS}
     yield f"Accounts ({USER_BALANCE:,} of each asset; never use these keys for real funds)", users
@@ -152,6 +156,11 @@ def _describe_chain(rollup: Mapping[str, Any]) -> str:
     if pin := rollup.get("pin"):
         client = f", fork of chain {pin['chain_id']} at block {pin['number']} ({pin['hash'][:10]})"
     return f"chain id {rollup['chain_id']}, {rollup['eth_rpc']}{client}"
+
+
+def _describe_rollup(rollup: Mapping[str, Any], executors: Sequence[Mapping[str, Any]]) -> str:
+    names = ", ".join(node["name"] for node in executors if node["rollup"] == rollup["name"])
+    return f"{rollup['vm']} VM, {rollup['kind']}" + (f", executed by {names}" if names else "")
 
 
 def _describe_nodes(nodes: Sequence[Mapping[str, Any]]) -> dict[str, str]:
@@ -173,9 +182,9 @@ def suggest_commands(ready: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
     if embedded.get("alpha") in VMS_WITH_BALANCES and embedded.get("beta") in VMS_WITH_BALANCES:
         yield f"{program} example swap", "Swap assets atomically across two rollups"
     if embedded.get("beta") == "amm" and any(vm in VMS_WITH_BALANCES for vm in external_vms):
-        yield f"{program} example external_swap", "Swap with a payout on an external rollup"
+        yield f"{program} example external_swap", "Send a swap through an executor, with a payout on its rollup"
     if external_vms:
-        yield f"{program} bundle trace ID", "Show how a bundle was decided"
+        yield f"{program} bundle trace ID", "Show a bundle's gossip, order, verdicts and decision"
     if "l1" in ready:
         yield f"{program} bridge status", "Show the settlement contract; `bridge --help` lists more"
     yield f"{program} status", "Show the height, peers and rollups"

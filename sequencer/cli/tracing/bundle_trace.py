@@ -6,7 +6,7 @@ external rollups arrive in certificates signed by their executors. The bundle co
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from typer import Exit
@@ -23,12 +23,13 @@ def list_ethereum_legs(receipt: Mapping[str, Any]) -> list[Mapping[str, Any]]:
 
 
 def format_steps(receipt: Mapping[str, Any]) -> list[str]:
-    """Return one line for each step: ordering, dependencies, verdicts and the decision."""
+    """Return one line for each step: gossip, ordering, dependencies, verdicts and the decision."""
     from sequencer.api.errors import describe_code
 
-    steps = []
+    steps = _format_gossip(receipt["gossip"])
     if (position := receipt["ordered_at"]) is not None:
-        steps.append(f"height {position['height']}: ordered at index {position['index']}")
+        batch = f", in a batch of {receipt['batched_by']}" if receipt["batched_by"] else ""
+        steps.append(f"height {position['height']}: ordered at index {position['index']}{batch}")
     if receipt["is_decrypted"]:
         steps.append("decrypted after its block was finalized")
     if receipt["plaintext_id"]:
@@ -51,6 +52,15 @@ def format_steps(receipt: Mapping[str, Any]) -> list[str]:
     if receipt["is_final"]:
         steps.append(f"Save the proof with `sequencer proof receipt {receipt['id']} --out FILE`.")
     return steps
+
+
+def _format_gossip(observations: Sequence[Mapping[str, Any]]) -> list[str]:
+    """Return a line for each observation, with its delay after the first one."""
+    lines: list[str] = []
+    for observation in observations:
+        delay = f" after {observation['time_ms'] - observations[0]['time_ms']} ms" if lines else ""
+        lines.append(f"gossip: {observation['action']} by {escape(observation['node'])}{delay}")
+    return lines
 
 
 def format_failure(failure: Mapping[str, Any]) -> str:

@@ -26,9 +26,12 @@ from sequencer.protocol.parameters import MAX_STATE_QUOTA
 from sequencer.protocol.primitives import NAME_PATTERN
 
 MAX_ROLLUPS = 64
-ROLLUPS_WITHOUT_ENGINE = "alpha,beta,gamma"
-"""The default of a devnet whose installation lacks the EVM engine."""
-DEFAULT_ROLLUPS = f"{ROLLUPS_WITHOUT_ENGINE},evm-a:evm,evm-b:evm"
+BUILTIN_ROLLUPS = "alpha,beta,gamma"
+BUILTIN_ROLLUPS_WITH_EXECUTOR = "alpha,beta,gamma:transfer:executors=1"
+"""A devnet starts with these, so that it shows gossip and external execution."""
+EVM_ROLLUPS = "evm-a:evm,evm-b:evm"
+DEFAULT_ROLLUPS = f"{BUILTIN_ROLLUPS},{EVM_ROLLUPS}"
+"""The default of `sequencer init`, which needs no nodes but the validators."""
 DEFAULT_VM_BY_ROLLUP = {"alpha": "transfer", "beta": "amm", "gamma": "key_value"}
 DEFAULT_VM = "transfer"
 MAX_LOCAL_EXECUTORS = 32
@@ -65,7 +68,8 @@ _OPTIONS = {
 }
 SYNTAX = f"NAME[:VM][:security={'|'.join(Security)}]" + "".join(f"[:{name}=N]" for name in _OPTIONS)
 HELP = (
-    f"Comma-separated entries NAME[:VM][:OPTION=VALUE]... (default {DEFAULT_ROLLUPS}). "
+    f"Comma-separated entries NAME[:VM][:OPTION=VALUE]... (default {DEFAULT_ROLLUPS}; "
+    "a devnet has gamma:transfer:executors=1 instead of gamma). "
     f"VM is {', '.join(VM_NAMES)} or an installed plug-in. "
     + "".join(f"{name}=N is {option.meaning}. " for name, option in _OPTIONS.items())
     + f"security={'|'.join(Security)} chooses what keeps executors honest: their majority, fraud proofs or validity "

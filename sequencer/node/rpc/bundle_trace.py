@@ -1,8 +1,8 @@
 """The lifecycle of one bundle, as collected by a node for `seq_getBundleReceipt`.
 
 A bundle is first ordered in a block. It is decided (committed or aborted) in that block or, if it has to wait for the
-verdicts of external rollups, in a later one. The fields `dropped`, `waits` and `failures` come from bounded in-memory
-tables and may be missing. The other fields of an ordered bundle survive a restart.
+verdicts of external rollups, in a later one. The fields `gossip`, `dropped`, `waits` and `failures` come from bounded
+in-memory tables and may be missing. The other fields of an ordered bundle survive a restart.
 """
 
 from __future__ import annotations
@@ -10,8 +10,10 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from sequencer.api.results.submissions import BundleStatus
+from sequencer.api.results.traces import GossipObservation
 from sequencer.execution.engine.explanations import AncestorWait
 from sequencer.ordering.mempool.tables import DroppedTx, DropReason
+from sequencer.protocol.chain.batch import BatchHeader
 from sequencer.protocol.ethereum.block import IncludedTransaction
 from sequencer.protocol.items.attestation import ExecutorCertificate
 from sequencer.protocol.items.bundle import Bundle
@@ -66,6 +68,9 @@ class BundleTrace:
     plaintext_id: Digest | None = None
     """Set for an encrypted bundle whose plaintext passed the stateless checks (H8)."""
     is_decrypted: bool = False
+    gossip: tuple[GossipObservation, ...] = ()
+    batch: BatchHeader | None = None
+    """The header of the batch in which the bundle was ordered. Plaintexts and forced transactions are in none."""
 
     @property
     def status(self) -> BundleStatus:

@@ -10,9 +10,12 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Iterator
 
+from sequencer.api.results.traces import GossipObservation
 from sequencer.execution.atomicity.evm_bundles import recover_failure
 from sequencer.node.rpc.bundle_trace import BundleTrace, OrderedCertificate
 from sequencer.node.store.block_reader import BlockReader, TransactionRow
+from sequencer.protocol.chain.batch import BatchHeader, decode_payload
+from sequencer.protocol.chain.block import FinalizedBlock
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import decode
 from sequencer.protocol.errors import DecodeError
@@ -49,7 +52,8 @@ def read_bundle_trace(reader: BlockReader, genesis: Genesis, bundle_id: Digest) 
     if row is None:
         return None
     bundle_id, block = row.result.item_id, reader.get_block(row.height)
-    item = None if block is None else _check_item(reader.list_items(block)[row.result.index], genesis)
+    encoded = None if block is None else reader.list_items(block)[row.result.index]
+    item = None if encoded is None else _check_item(encoded, genesis)
     bundle = item.bundle if isinstance(item, SignedBundle) else None
     evm_bundle = item if isinstance(item, EvmBundle) else None
     decided = None if row.decided_height is None else reader.get_executed(row.decided_height)
@@ -68,6 +72,7 @@ def read_bundle_trace(reader: BlockReader, genesis: Genesis, bundle_id: Digest) 
         evm_bundle=evm_bundle,
         plaintext_id=_find_plaintext(ordered, bundle) if ordered and bundle and is_admitted(row) else None,
         is_decrypted=ordered is not None and row.result.index < len(ordered.plaintexts),
+        batch=_find_batch(block, encoded) if block and encoded else None,
     )
     if evm_bundle is None or decided is None or trace.decision is None:
         return trace
@@ -82,14 +87,17 @@ def read_bundle_trace(reader: BlockReader, genesis: Genesis, bundle_id: Digest) 
     return dataclasses.replace(trace, evm_receipts=receipts, failures=() if failure is None else (failure,))
 
 
-def add_in_memory_details(trace: BundleTrace, replica: Replica) -> BundleTrace:
+def add_in_memory_details(trace: BundleTrace, replica: Replica, node_name: str) -> BundleTrace:
     """Add the mempool status and the engine's diagnostics. This reads the replica, so call it on the trio thread."""
     if not is_admitted(trace) and replica.is_pending(trace.bundle_id):
         trace = BundleTrace(trace.bundle_id)  # The mempool is retrying a copy that was ordered too early.
     held = replica.get_held(trace.bundle_id) if trace.result is None else None
+    bundle_id = trace.bundle_id if held is None else held.id
+    record = replica.get_gossip_record(bundle_id)
     return dataclasses.replace(
         trace,
-        bundle_id=trace.bundle_id if held is None else held.id,
+        bundle_id=bundle_id,
+        gossip=() if record is None else (GossipObservation(node_name, record.action, record.time_ms),),
         evm_bundle=held if isinstance(held, EvmBundle) else trace.evm_bundle,
         bundle=held.bundle if isinstance(held, SignedBundle) else trace.bundle,
         dropped=replica.get_dropped(trace.bundle_id) if held is None else None,
@@ -102,6 +110,11 @@ def add_in_memory_details(trace: BundleTrace, replica: Replica) -> BundleTrace:
 def is_admitted(stored: BundleTrace | TransactionRow | None) -> bool:
     """Return whether the store has a copy of the item that consumed its sequence number."""
     return stored is not None and stored.result is not None and stored.result.status is not Status.INADMISSIBLE
+
+
+def _find_batch(block: FinalizedBlock, item: bytes) -> BatchHeader | None:
+    """Return the header of the block's first batch that has this item, if there is one."""
+    return next((batch.header for batch in block.batches if item in decode_payload(batch.payload)), None)
 
 
 def _find_decision(decided: ExecutedBlock, bundle_id: Digest) -> Decision | None:

@@ -32,11 +32,14 @@ from sequencer.ordering.mempool.responses import MAX_PENDING_REQUESTS, PendingRe
 from sequencer.ordering.mempool.screening import ScreenedItems
 from sequencer.ordering.mempool.tables import (
     MAX_DROPPED_TXS,
+    MAX_GOSSIP_RECORDS,
     DroppedTx,
     DroppedTxs,
     DropReason,
     EntryStage,
     FeeReservations,
+    GossipLog,
+    GossipRecord,
     MempoolEntry,
     TimerQueue,
 )
@@ -127,6 +130,7 @@ class Mempool:
         self._decryption_pacer = DecryptionPacer(committee_size)
         self._responses = PendingResponses()
         self.dropped = DroppedTxs()
+        self.gossip_log = GossipLog()
         self.evm_index = EvmIndex()
         self.output = MempoolOutput(self._responses.ready, OutputQueue())
         self.counters = MempoolCounters()
@@ -163,6 +167,7 @@ class Mempool:
             "gossip_checked": (self.gossip_window.checking, self.gossip_window.max_checking),
             "requests_waiting": (self._responses.size, MAX_PENDING_REQUESTS),
             "dropped_transactions": (self.dropped.size, MAX_DROPPED_TXS),
+            "gossip_records": (len(self.gossip_log.records), MAX_GOSSIP_RECORDS),
         }
 
     def check_header(self, header: BundleHeader, size: int) -> Rejection | None:
@@ -679,6 +684,7 @@ class Mempool:
                 continue
             if not (entry.is_gossiped or entry.is_gapped):  # Peers would charge this node for a gapped one (O8).
                 items.append(entry.signed.item_bytes)
+                self.gossip_log.add(entry.id, GossipRecord("published", now.wall_ms))
             entry.gossip_ms = now.mono_ms + max(now.mono_ms - entry.admitted_ms, self._parameters.gossip_delay_ms)
             if self._add_to_lane is None:
                 self._add_timer(self._by_time, entry.gossip_ms, entry)

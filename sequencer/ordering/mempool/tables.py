@@ -1,4 +1,4 @@
-"""The data structures of `Mempool`: its entries, timers, fee reservations and recently dropped transactions.
+"""The data structures of `Mempool`: its entries, timers, fee reservations and records of recent transactions.
 
 It uses one sequence number (nonce) in one of its payer's independent nonce keys. A bundle of Ethereum transactions uses
 one per leg, and each sender counts as a payer with a single nonce key.
@@ -11,14 +11,14 @@ from __future__ import annotations
 import enum
 import heapq
 from collections import OrderedDict
-from collections.abc import Container
+from collections.abc import Container, Iterable
 from dataclasses import dataclass, field
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 
 from sequencer.ordering.mempool.decryption_pacing import DecryptionPacer
 from sequencer.ordering.mempool.gas_pacing import GasPacer
 from sequencer.ordering.mempool.window import AdmissionWindow, compute_weight
-from sequencer.protocol.items.item import ClientItem
+from sequencer.protocol.items.item import CheckedItem, ClientItem
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import Address, Digest, Height, Nonce, QueueKey
 
@@ -26,6 +26,8 @@ _MIN_SWEEP_SIZE = 1_024
 """A timer queue smaller than this is not worth sweeping."""
 MAX_DROPPED_TXS = 20_000
 """Limit on records of dropped transactions. The oldest is evicted first."""
+MAX_GOSSIP_RECORDS = 4_096
+"""The same for records of gossiped transactions."""
 
 
 class EntryStage(enum.Enum):
@@ -243,3 +245,31 @@ class DroppedTxs:
     def size(self) -> int:
         """The number of records."""
         return len(self._dropped)
+
+
+class GossipRecord(NamedTuple):
+    """When this node first published a transaction by gossip, or received it that way."""
+
+    action: Literal["published", "received"]
+    time_ms: int
+    """Unix time by this node's clock."""
+
+
+class GossipLog:
+    """The records of recently gossiped transactions by bundle id, for traces. They are not persisted."""
+
+    def __init__(self) -> None:
+        self.records: OrderedDict[Digest, GossipRecord] = OrderedDict()
+
+    def add_received(self, items: Iterable[CheckedItem], time_ms: int) -> None:
+        """Record the valid transactions of a gossip message."""
+        record = GossipRecord("received", time_ms)
+        for item in items:
+            if isinstance(item, ClientItem):
+                self.add(item.id, record)
+
+    def add(self, bundle_id: Digest, record: GossipRecord) -> None:
+        """Keep a record unless the transaction already has one."""
+        self.records.setdefault(bundle_id, record)
+        if len(self.records) > MAX_GOSSIP_RECORDS:
+            self.records.popitem(last=False)

@@ -18,7 +18,14 @@ from sequencer.node.genesis.network import (
     NetworkSpec,
     create_network,
 )
-from sequencer.node.genesis.rollups import DEFAULT_CALL_GROUP, RollupConfig, parse_rollups
+from sequencer.node.genesis.rollups import (
+    BUILTIN_ROLLUPS,
+    BUILTIN_ROLLUPS_WITH_EXECUTOR,
+    DEFAULT_CALL_GROUP,
+    EVM_ROLLUPS,
+    RollupConfig,
+    parse_rollups,
+)
 from sequencer.protocol import native
 from sequencer.protocol.chain.genesis import DEVELOPMENT_TIME_MS, RegistrationRules
 from sequencer.protocol.codec import U64_MAX, encode
@@ -83,6 +90,12 @@ class DevnetConfig:
     """The `--base-fee` option, in wei."""
     code_size_limit: int | None = None
     """The `--code-size-limit` option, in bytes."""
+
+
+def choose_default_rollups(*, is_gossip_enabled: bool) -> str:
+    """Return the default of `--rollups`. An executor passes bundles on by gossip, and EVM chains need the engine."""
+    builtin = BUILTIN_ROLLUPS_WITH_EXECUTOR if is_gossip_enabled else BUILTIN_ROLLUPS
+    return builtin if native.LOAD_ERROR else f"{builtin},{EVM_ROLLUPS}"
 
 
 def generate_network(

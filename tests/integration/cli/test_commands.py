@@ -11,7 +11,7 @@ import trio
 
 from sequencer.api.keys import write_key
 from sequencer.cli.commands.bundle import EXAMPLE_DRAFT
-from sequencer.node.genesis.rollups import DEFAULT_ROLLUPS, ROLLUPS_WITHOUT_ENGINE
+from sequencer.node.genesis.rollups import BUILTIN_ROLLUPS, DEFAULT_ROLLUPS
 from sequencer.node.http.config import RpcConfig
 from sequencer.node.rpc.server import serve_rpc
 from sequencer.protocol.codec import decode
@@ -391,7 +391,7 @@ async def test_example_external_swap_names_the_rollup_that_it_requires(shell: Sh
     assert "delta:transfer:executors=3" in command.err
 
 
-@pytest.mark.parametrize("rollups", [ROLLUPS_WITHOUT_ENGINE])
+@pytest.mark.parametrize("rollups", [BUILTIN_ROLLUPS])
 async def test_load_finalizes_every_transaction_with_the_expected_outcome(shell: Shell) -> None:
     command = await shell.run_json("load", "--rate", "100", "--seconds", "2", "--bundles", "0.2")
     result = command.result
@@ -401,7 +401,7 @@ async def test_load_finalizes_every_transaction_with_the_expected_outcome(shell:
     assert result["duplicates_pct"] == 0
 
 
-@pytest.mark.parametrize("rollups", [ROLLUPS_WITHOUT_ENGINE])
+@pytest.mark.parametrize("rollups", [BUILTIN_ROLLUPS])
 async def test_load_exits_1_when_accepted_transactions_are_never_ordered(
     shell: Shell, monkeypatch: pytest.MonkeyPatch
 ) -> None:

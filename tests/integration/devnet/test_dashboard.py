@@ -160,8 +160,10 @@ def test_sample_bundles_commit_and_abort_across_built_in_and_evm_rollups(network
     page.goto(network.ready["dashboard"])
     latest = page.locator("#transactions tbody tr").first
     for button, rollups, status, reason in (
+        ("That commits", "alpha, gamma", "committed", ""),
         ("That commits", "alpha, beta", "committed", ""),
         ("That commits", "evm-a, evm-b", "committed", ""),
+        ("That aborts", "alpha, gamma", "aborted", "gamma refused operation 0 of leg 1: the balance is too low."),
         ("That aborts", "alpha, beta", "aborted", "beta refused operation 0 of leg 1: the balance is too low."),
         ("That aborts", "evm-a, evm-b", "aborted", "evm-b refused leg 1: the transaction reverted."),
     ):
@@ -173,6 +175,9 @@ def test_sample_bundles_commit_and_abort_across_built_in_and_evm_rollups(network
     expect(page.locator("#aborts")).to_contain_text("1 × beta refused the bundle: the balance is too low.")
     page.locator("#blocks .bundle circle").last.click()
     expect(page.locator("#details")).to_contain_text("execution reverted")
+    page.locator("#transactions tbody tr", has_text="gamma refused").get_by_role("link", name="0x").click()
+    steps = ["published by gamma-0, received by val", "in a batch of val", "yes on alpha", "no on gamma", "aborted"]
+    expect(page.locator("#details .trace li")).to_contain_text(steps)
 
 
 def test_legs_show_their_calls_and_logs_and_link_to_addresses_and_blocks(network: DevnetProcess, page: Page) -> None:

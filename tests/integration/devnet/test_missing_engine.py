@@ -48,6 +48,8 @@ def test_default_devnet_runs_the_other_rollups_and_commands_explain_what_is_miss
         assert [rollup["name"] for rollup in devnet.ready["rollups"]] == ["alpha", "beta", "gamma"]
         assert EXPLANATION in devnet.read_errors()
         assert devnet.run("example", "swap").returncode == 0
+        committed, _ = devnet.run_json("example", "external_swap")["ids"]
+        assert "published by gamma-0" in devnet.run("bundle", "trace", committed).stdout
         leg = ("--private-key", "0x" + "11" * 32, "--leg", "evm-a", "0x" + "22" * 20)
         for command in (("example", "arbitrage"), ("bundle", "send", *leg)):
             assert EXPLANATION in devnet.run(*command).stderr

@@ -1,8 +1,9 @@
-"""End-to-end tests on a devnet of four validator processes and one full node."""
+"""End-to-end tests on a devnet of four validator processes, one executor and one full node."""
 
 from __future__ import annotations
 
 import json
+import re
 import secrets
 import signal
 import urllib.request
@@ -54,7 +55,7 @@ def test_ready_file_has_stable_fields(devnet: DevnetProcess) -> None:
     assert [(rollup["name"], rollup["vm"]) for rollup in ready["rollups"]] == [
         ("alpha", "transfer"),
         ("beta", "amm"),
-        ("gamma", "key_value"),
+        ("gamma", "transfer"),
         ("evm-a", "evm"),
         ("evm-b", "evm"),
     ]
@@ -62,14 +63,14 @@ def test_ready_file_has_stable_fields(devnet: DevnetProcess) -> None:
 
 
 def test_each_node_process_listens_on_exactly_its_advertised_ports(devnet: DevnetProcess) -> None:
-    entries = (*devnet.ready["validators"], *devnet.ready["full_nodes"])
+    entries = (*devnet.ready["validators"], *devnet.ready["executors"], *devnet.ready["full_nodes"])
     for node, entry in zip(devnet.nodes, entries, strict=True):
         listening = {c.laddr.port for c in node.net_connections("tcp") if c.status == psutil.CONN_LISTEN}
         advertised = {int(address.rpartition("/")[2]) for address in entry["p2p"].values()}
         advertised.add(int(entry["rpc"].rpartition(":")[2]))
         assert listening == advertised
         assert max(listening) < 32_768
-    assert len({node.pid for node in devnet.nodes}) == 5
+    assert len({node.pid for node in devnet.nodes}) == 6
 
 
 def test_example_swap_passes_and_appears_in_the_block_output(devnet: DevnetProcess) -> None:
@@ -77,6 +78,16 @@ def test_example_swap_passes_and_appears_in_the_block_output(devnet: DevnetProce
     while not (bundles := devnet.wait_for_event("block")["bundles"]):
         pass
     assert "alpha+beta" in bundles[0]
+
+
+def test_trace_of_a_bundle_sent_to_the_executor_shows_its_whole_path(devnet: DevnetProcess) -> None:
+    committed, _ = devnet.run_json("example", "external_swap")["ids"]
+    trace = devnet.run_json("bundle", "trace", committed)
+    observations = [(seen["node"], seen["action"]) for seen in trace["gossip"]]
+    assert observations[0] == ("gamma-0", "published")
+    assert (trace["batched_by"], "received") in observations
+    path = "published by gamma-0.*received by.*ordered.*beta verdict yes.*gamma verdict yes.*gamma-0.*committed"
+    assert re.search(path, " ".join(trace["steps"]))
 
 
 def test_example_message_passes(devnet: DevnetProcess) -> None:

@@ -17,7 +17,7 @@ from sequencer.protocol.host.effects import (
     StoreExecution,
     SubmissionStatus,
 )
-from sequencer.protocol.host.events import ItemsGossiped
+from sequencer.protocol.host.events import ItemsGossiped, ItemsSubmitted
 from sequencer.protocol.items.evm_bundle import EvmCondition, EvmConditionKind, check_evm_item, encode_evm_item
 from sequencer.protocol.items.outcome import Reason
 from tests.support.core.committee import make_genesis
@@ -52,6 +52,19 @@ def test_O6_excess_is_rejected_unchecked_and_a_retry_orders_and_checks_everythin
     cluster.run(2_000)
     assert list_ordered(cluster) == [bundle.id for bundle in bundles]
     assert [count_checked(cluster, index) for index in range(4)] == [len(bundles)] * 4
+
+
+def test_O6_rest_of_a_divided_request_is_rejected_although_the_window_has_room_again() -> None:
+    cluster = ReplicaCluster()
+    *first_part, last = (make_bundle(cluster.genesis, sequence) for sequence in range(INITIAL_LIMIT + 2))
+    cluster.submit(0, *first_part)
+    cluster.run(2_000)
+    cluster.handle(0, ItemsSubmitted(2, (last.item_bytes,), is_continuation=True))
+    cluster.handle(0, ItemsSubmitted(3, (first_part[-1].item_bytes,)))
+    cluster.handle(0, ItemsSubmitted(4, (last.item_bytes,), is_continuation=True))
+    cluster.run(1_000)
+    statuses = [response.submissions[-1].status for response in cluster.find(0, RespondToSubmission)]
+    assert statuses == [SubmissionStatus.REJECTED] * 2 + [SubmissionStatus.ACCEPTED] * 2
 
 
 def test_O6_gossip_flood_is_cut_off_and_does_not_shut_out_clients() -> None:

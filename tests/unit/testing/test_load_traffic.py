@@ -7,7 +7,7 @@ from collections import Counter
 import pytest
 
 from sequencer.node.genesis.network import NetworkSpec
-from sequencer.node.genesis.rollups import ROLLUPS_WITHOUT_ENGINE
+from sequencer.node.genesis.rollups import BUILTIN_ROLLUPS
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.items.bundle import Bundle
@@ -24,7 +24,7 @@ FIRST_SEQUENCE = 3
 
 @pytest.fixture(scope="module")
 def network() -> NetworkSpec:
-    return generate_network(DevnetConfig(1, ROLLUPS_WITHOUT_ENGINE, 1))
+    return generate_network(DevnetConfig(1, BUILTIN_ROLLUPS, 1))
 
 
 def make_traffic(network: NetworkSpec, share: float = SHARE) -> MixedTraffic:
@@ -64,7 +64,7 @@ def test_kind_determines_the_rollups_conditions_and_signers(network: NetworkSpec
         assert (hot in bundle.signers) == (kind is TxKind.HOT)
 
 
-@pytest.mark.parametrize("rollups", [ROLLUPS_WITHOUT_ENGINE, "solo", "a:key_value,b:key_value", "one:amm"])
+@pytest.mark.parametrize("rollups", [BUILTIN_ROLLUPS, "solo", "a:key_value,b:key_value", "one:amm"])
 def test_every_leg_of_a_bundle_has_its_own_marker(rollups: str) -> None:
     network = generate_network(DevnetConfig(1, rollups, 1))
     traffic = make_traffic(network)

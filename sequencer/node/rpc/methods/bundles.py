@@ -28,6 +28,7 @@ from sequencer.node.rpc.methods.bridge import get_finality
 from sequencer.node.rpc.methods.security import describe_steps
 from sequencer.node.rpc.methods.transactions import make_failure_infos
 from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.errors import UnknownEpochError
 from sequencer.protocol.items.attestation import VerdictAttestation
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Digest, RollupId
@@ -45,7 +46,22 @@ async def get_bundle_receipt(call: CallContext, params: IdParams) -> BundleRecei
     trace = await call.backend.get_bundle_trace(params.id)
     proof = None if trace.decided_height is None else await call.backend.get_receipt(params.id)
     receipt = make_bundle_receipt(trace, proof, call.backend.genesis)
-    return replace(receipt, finality=await get_finality(call, proof), steps=await describe_steps(call.backend, proof))
+    return replace(
+        receipt,
+        finality=await get_finality(call, proof),
+        steps=await describe_steps(call.backend, proof),
+        batched_by=await _name_batch_author(call, trace),
+    )
+
+
+async def _name_batch_author(call: CallContext, trace: BundleTrace) -> str | None:
+    if trace.batch is None:
+        return None
+    try:
+        committee = await call.backend.get_committee(trace.batch.epoch)
+    except UnknownEpochError:
+        return None
+    return committee.validators[trace.batch.lane].name
 
 
 def make_bundle_receipt(trace: BundleTrace, proof: bytes | None, genesis: Genesis) -> BundleReceiptResponse:
@@ -74,6 +90,7 @@ def make_bundle_receipt(trace: BundleTrace, proof: bytes | None, genesis: Genesi
         is_decrypted=trace.is_decrypted,
         is_final=proof is not None,
         proof=proof,
+        gossip=trace.gossip,
     )
 
 

@@ -16,10 +16,11 @@ from starlette.routing import BaseRoute, Route
 from sequencer.api import methods
 from sequencer.api.encoding import StrictStruct, from_json
 from sequencer.api.errors import ErrorCode, RpcError
+from sequencer.api.results.traces import GossipObservation
+from sequencer.node.home.home import Home
 from sequencer.node.http.guard import EVM_PATH_PREFIX
 from sequencer.node.http.jsonrpc import Invoke, Params
 from sequencer.node.rpc.dashboard import DASHBOARD_PATH, StaticFile, load_static_files
-from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.errors import DecodeError, SequencerError
 from sequencer.sdk.errors import ResponseError, UnreachableError
 from sequencer.sdk.transport import RESPONSE_TIMEOUT_SECONDS, Endpoint
@@ -66,12 +67,16 @@ class Dashboard:
     """Answers the requests of the dashboard page, apart from its fault commands."""
 
     def __init__(
-        self, genesis: Genesis, children: Sequence[NodeProcess], list_faults: Callable[[], dict[str, Any]]
+        self, homes: Sequence[Home], children: Sequence[NodeProcess], list_faults: Callable[[], dict[str, Any]]
     ) -> None:
         """`children` must always hold the latest process of each node."""
+        genesis = homes[0].genesis
         self._children, self._list_faults = children, list_faults
         self._evm_paths = [EVM_PATH_PREFIX + each.name for each in genesis.rollups if each.supports.evm_bundles]
         self._samples = SampleSender(genesis)
+        self._gossiping_executors = {
+            home.config.name for home in homes if home.config.executor.rollup and home.config.p2p.gossip
+        }
         self._preferred = 0
         """The index of the node that serves the page's reads. It changes only if that node fails or falls behind."""
         self._previous_height = 0
@@ -91,13 +96,15 @@ class Dashboard:
         return {path: partial(self._invoke, path) for path in ("/", *self._evm_paths)}
 
     async def _invoke(self, path: str, method: str, params: Params) -> object:
-        """Run `cluster_status`, `sample_send` or one of the page's reads, or raise `RpcError`."""
+        """Run `cluster_status`, `cluster_gossip`, `sample_send` or one of the page's reads, or raise `RpcError`."""
         try:
             if method == "cluster_status":
                 return await self._describe_cluster()
+            if method == "cluster_gossip":
+                return await self._collect_gossip(from_json(params, methods.IdParams, "params"))
             if method == "sample_send":
                 should_commit = from_json(params, _SampleParams, "params").outcome == "commit"
-                return await self._samples.send([child.rpc for child in self._list_running()], should_commit)
+                return await self._samples.send(await self._choose_sample_urls(), should_commit)
             if any(method == read.name for read in _READS):
                 return await self._forward(method, params, path, NODE_TIMEOUT_SECONDS)
             if method in _EVM_READS:  # These can replay many blocks.
@@ -134,6 +141,28 @@ class Dashboard:
         self._previous_height = highest
         return cluster | {"faults": [fault | {"text": describe_fault(fault)} for fault in cluster["faults"]]}
 
+    async def _collect_gossip(self, params: methods.IdParams) -> list[GossipObservation]:
+        """Return what the nodes that answer have observed of a bundle's gossip, starting with its publication."""
+        observations: list[GossipObservation] = []
+
+        async def ask(child: NodeProcess) -> None:
+            with suppress(SequencerError), trio.move_on_after(NODE_TIMEOUT_SECONDS):
+                async with Endpoint(child.rpc) as endpoint:
+                    observations.extend((await endpoint.request(methods.GET_BUNDLE_RECEIPT, params)).gossip)
+
+        async with trio.open_nursery() as nursery:
+            for child in self._list_running():
+                nursery.start_soon(ask, child)
+        return sorted(observations, key=lambda seen: (seen.action != "published", seen.time_ms, seen.node))
+
+    async def _choose_sample_urls(self) -> list[str]:
+        """Return the URL of an executor, from which a bundle travels by gossip, or else those of all running nodes."""
+        running = self._list_running()
+        for child in running:
+            if child.name in self._gossiping_executors and await _is_connected(child):
+                return [child.rpc]
+        return [child.rpc for child in running]
+
     def _list_running(self) -> list[NodeProcess]:
         """Return the running nodes with the preferred one first, or raise `RpcError` if there is none."""
         rotated = [*self._children[self._preferred :], *self._children[: self._preferred]]
@@ -155,6 +184,14 @@ class Dashboard:
             async with httpx.AsyncClient(trust_env=False, verify=False, timeout=NODE_TIMEOUT_SECONDS) as http:
                 return PlainTextResponse((await http.get(f"{self._list_running()[0].rpc}/metrics")).text)
         return PlainTextResponse("")
+
+
+async def _is_connected(child: NodeProcess) -> bool:
+    """Return whether a node responds and has a connection to a validator."""
+    with suppress(SequencerError), trio.move_on_after(NODE_TIMEOUT_SECONDS):
+        async with Endpoint(child.rpc) as endpoint:
+            return (await endpoint.request(methods.STATUS, methods.NoParams())).peers > 0
+    return False
 
 
 async def _serve_file(file: StaticFile, request: Request) -> Response:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 
-from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.primitives import Digest
 from sequencer.sdk.builder import Account
@@ -19,8 +19,12 @@ _NONCE_KEY = 1
 """No other tool pays from this nonce key of the hot account, so a sample does not disturb a run."""
 
 
+def _is_embedded(group: Sequence[Rollup]) -> bool:
+    return not any(rollup.supports.attestations for rollup in group)
+
+
 class SampleSender:
-    """Sends two-leg bundles. Each button takes the groups of rollups in turn."""
+    """Sends two-leg bundles. Each button takes the groups of rollups in turn, starting with the external ones."""
 
     def __init__(self, genesis: Genesis) -> None:
         self._genesis = genesis
@@ -36,7 +40,7 @@ class SampleSender:
         legs, sender = Legs(self._genesis), EthereumSender(SAMPLE_KEY)
         turn, index = divmod(self._counts[should_commit], len(legs.groups))
         self._counts[should_commit] += 1
-        group = legs.groups[index]
+        group = sorted(legs.groups, key=_is_embedded)[index]
         first, second = group[turn % len(group)], group[(turn + 1) % len(group)]
         rollups = [first] if first is second and takes_one_payment(first) else [first, second]
         async with Client(urls) as client:

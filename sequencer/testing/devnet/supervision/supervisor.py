@@ -145,7 +145,7 @@ class Supervisor:
             async with trio.open_nursery() as nursery:
                 start_node, add_node = partial(self._start_node, nursery), partial(self._add_node, nursery)
                 faults = FaultController(self.homes, self.children, start_node, add_node, self._on_fault, provider)
-                dashboard = Dashboard(genesis, self.children, faults.describe)
+                dashboard = Dashboard(self.homes, self.children, faults.describe)
                 endpoints: dict[str, Invoke] = {"/control": partial(invoke, faults), **dashboard.make_endpoints()}
                 endpoints["/timeline"], self._timeline.list_faults = self._timeline.serve, lambda: faults.faults
                 server = JsonRpcServer(CONTROL_CONFIG, endpoints, dashboard.make_routes())

@@ -1,11 +1,12 @@
 // Shows the address, block or transaction that the URL's fragment names, so that every result has a link.
 
 import { readTransactions } from "./chain.js";
-import { code, formatNumber, hashLink, heightLink, html, listFields, note, render, statusLabel, table } from "./dom.js";
+import { code, formatNumber, hashLink, html, listFields, note, render, statusLabel, table } from "./dom.js";
 import { blockLink, describeAccount, describeEvmBlock, describeEvmTransaction, listChains } from "./evm.js";
 import { listTransactions } from "./overview.js";
 import { describeFailure, explainReason } from "./reasons.js";
 import { call } from "./rpc.js";
+import { describeTrace } from "./trace.js";
 
 /** A search that takes longer than this says that it is running. */
 const PATIENCE_MS = 400;
@@ -107,22 +108,21 @@ async function describeTransaction(chains, receipt, report) {
     Status: [statusLabel(receipt.status), receipt.is_final && !Object.values(receipt.steps).includes("provisional") && " and final"],
     Steps: Object.entries(receipt.steps).map(([name, status]) => `${status ?? "no longer known"} on ${name}`).join(", "),
     Reason: receipt.reason && html("span", { title: receipt.reason }, explainReason(receipt.status, receipt.reason)),
-    "Ordered at": receipt.ordered_at && ["height ", heightLink(receipt.ordered_at.height)],
-    "Decided at": receipt.decided_at && ["height ", heightLink(receipt.decided_at.height)],
     Deadline: receipt.deadline,
     Fee: !report && receipt.fee, // Ethereum transactions pay for gas instead.
     Plaintext: receipt.plaintext_id && hashLink(receipt.plaintext_id),
     Origin: receipt.is_decrypted && "decrypted after its block was finalized",
   });
-  if (receipt.is_encrypted) return ["Encrypted bundle", fields];
+  const trace = await describeTrace(receipt);
+  if (receipt.is_encrypted) return ["Encrypted bundle", fields, trace];
   const title = receipt.legs?.length > 1 ? "Bundle" : "Transaction";
-  if (report) return [title, fields, await Promise.all(report.legs.map((leg, index) => describeEvmLeg(chains, receipt, leg, index)))];
+  if (report) return [title, fields, trace, await Promise.all(report.legs.map((leg, index) => describeEvmLeg(chains, receipt, leg, index)))];
   const describeLeg = ({ reason, expected, actual }) => {
     if (reason) return html("span", { class: "failure" }, describeFailure(reason), expected && `; expected ${expected}, got ${actual}`);
     return { committed: "executed", aborted: "no effect" }[receipt.status];
   };
   const legs = receipt.legs?.map((leg) => [leg.index, html("span", { class: "name" }, leg.rollup), html("span", { class: "hash" }, code(leg.leg_hash)), describeLeg(leg)]);
-  return [title, fields, legs && table(["Leg", "Rollup", "Hash", "Result"], legs)];
+  return [title, fields, trace, legs && table(["Leg", "Rollup", "Hash", "Result"], legs)];
 }
 
 async function describeEvmLeg(chains, receipt, { hash, status, error }, index) {
