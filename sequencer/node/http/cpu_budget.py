@@ -15,8 +15,8 @@ import math
 import time
 import types
 from collections import defaultdict
-from collections.abc import Callable, Coroutine, Generator, Iterator, Mapping
-from contextlib import AbstractContextManager, contextmanager
+from collections.abc import AsyncIterator, Callable, Coroutine, Generator, Iterator, Mapping
+from contextlib import AbstractContextManager, asynccontextmanager, contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
 from typing import Any, TypeVar
@@ -247,9 +247,18 @@ def _meter_steps(coroutine: Coroutine[Any, Any, None]) -> Generator[Any, Any, No
         outcome = yield trap
 
 
+@asynccontextmanager
+async def hold_worker_thread() -> AsyncIterator[None]:
+    """Wait until the current client is within its budget and uses no other worker thread."""
+    meter = CURRENT_METER.get()
+    async with meter.budget.get_thread_lock(meter) if meter and meter.may_wait else trio.Lock():
+        await wait_for_cpu()
+        yield
+
+
 async def run_metered_thread(work: Callable[[], _T], limiter: trio.CapacityLimiter | None = None) -> _T:
     """Run `work` in a worker thread once the current client is within its budget, and charge for it."""
-    meter, seconds = CURRENT_METER.get(), 0.0
+    seconds = 0.0
 
     def measure() -> _T:
         nonlocal seconds
@@ -259,8 +268,7 @@ async def run_metered_thread(work: Callable[[], _T], limiter: trio.CapacityLimit
         finally:
             seconds = stopwatch.read()
 
-    async with meter.budget.get_thread_lock(meter) if meter and meter.may_wait else trio.Lock():
-        await wait_for_cpu()
+    async with hold_worker_thread():
         try:
             return await trio.to_thread.run_sync(measure, limiter=limiter)
         finally:

@@ -6,7 +6,7 @@ This module knows no methods and no transport. Its caller passes a message and a
 from __future__ import annotations
 
 import math
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, Literal, TypeAlias
@@ -27,6 +27,32 @@ MAX_INLINE_ELEMENTS = 4_096
 Params: TypeAlias = list[Any] | dict[str, Any]
 Invoke: TypeAlias = Callable[[str, Params], Awaitable[object]]
 """Runs a method by name, and returns its result or raises `RpcError`. A `Raw` result is already JSON."""
+
+
+class EncodedObject(dict[str, object]):
+    """A JSON object that is encoded once and then sent to many clients. It must not be modified."""
+
+    __slots__ = ("text",)
+
+    def __init__(self, members: dict[str, object]) -> None:
+        super().__init__(members)
+        self.text = encode_json(members)
+
+
+def measure_objects(objects: Iterable[EncodedObject]) -> int:
+    """Estimate the memory of some objects in bytes. Their members take up to twice as much as their text."""
+    return 3 * sum(len(encoded.text) for encoded in objects)
+
+
+async def encode_result(result: object) -> str:
+    """Return a result as JSON. Text that already exists is reused, and a large result is encoded in a worker thread."""
+    if isinstance(result, Raw):
+        return str(result, "utf-8")
+    if isinstance(result, EncodedObject):
+        return result.text
+    if isinstance(result, list) and all(isinstance(element, EncodedObject) for element in result):
+        return f"[{','.join(element.text for element in result)}]"
+    return await run_metered_thread(partial(encode_json, result)) if _is_large(result) else encode_json(result)
 
 
 class _Request(StrictStruct, frozen=True):
@@ -74,6 +100,7 @@ class JsonRpc:
             request_id = _read_id(call)
             request = from_json(call, _Request, "request")
         except DecodeError as error:  # An invalid request gets a response even if it has no id.
+            await cpu_checkpoint()  # A batch can have thousands of them.
             return self._reject(RpcError(ErrorCode.INVALID_REQUEST, str(error), {"path": error.path}), request_id)
         try:
             result = await _run(request, invoke, deadline)
@@ -81,10 +108,7 @@ class JsonRpc:
             return self._reject(error, request_id) if "id" in call else None
         if "id" not in call:
             return None
-        if isinstance(result, Raw):
-            return f'{{"jsonrpc":"2.0","id":{encode_json(request_id)},"result":{str(result, "utf-8")}}}'
-        encode = partial(encode_json, {"jsonrpc": "2.0", "id": request_id, "result": result})
-        return await run_metered_thread(encode) if _is_large(result) else encode()
+        return f'{{"jsonrpc":"2.0","id":{encode_json(request_id)},"result":{await encode_result(result)}}}'
 
     def _reject(self, error: RpcError, request_id: object = None) -> str:
         self.metrics.errors.labels(int(error.code)).inc()

@@ -9,5 +9,6 @@ eth/          the Ethereum methods of embedded EVM rollups
 dashboard/    the start page and the dashboard
 backend       the interface through which handlers query the node, which `node_backend` implements
 
-For the two WebSocket routes, `bulk_submission` and `block_feed` connect `application` to `backend`.
+For the two WebSocket routes, `bulk_submission` and `block_feed` connect `application` to `backend`. Clients that read
+the same block share the work through `shared_results`.
 """

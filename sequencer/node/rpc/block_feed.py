@@ -6,10 +6,8 @@ queues up for a slow reader.
 
 from __future__ import annotations
 
-from collections import OrderedDict
 from dataclasses import replace
 from functools import partial
-from typing import TypeAlias
 
 import trio
 
@@ -18,9 +16,10 @@ from sequencer.api.stream import BlockMessage, UndecidedItem
 from sequencer.api.websocket import WebSocket
 from sequencer.execution.engine.commitments import compute_namespace_entries
 from sequencer.execution.proofs import build_data_proof, list_decisions
-from sequencer.node.http.cpu_budget import as_subscription, run_metered, run_metered_thread, without_cpu_waits
+from sequencer.node.http.cpu_budget import as_subscription, run_metered, run_metered_thread
 from sequencer.node.http.limits import MESSAGE_UNITS, READ_ITEM_UNITS, Throttle
 from sequencer.node.rpc.backend import RpcBackend, check_alarm
+from sequencer.node.rpc.shared_results import SharedResults
 from sequencer.node.runtime.recent_blocks import BlockRecord
 from sequencer.protocol.codec import encode
 from sequencer.protocol.errors import DecodeError
@@ -29,10 +28,8 @@ from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, Height, Roll
 from sequencer.protocol.results.data_proof import DataProof
 from sequencer.protocol.results.executed import ExecutedBlock
 
-MAX_CACHED_MESSAGES = 256
 MAX_CACHED_BYTES = 16 << 20
 _UNDECIDED = (Status.INADMISSIBLE, Status.PENDING)
-_Key: TypeAlias = tuple[Height, RollupId]
 
 
 class BlockFeed:
@@ -40,9 +37,7 @@ class BlockFeed:
 
     def __init__(self, backend: RpcBackend) -> None:
         self._backend = backend
-        self._cache: OrderedDict[_Key, bytes] = OrderedDict()
-        self._cached_bytes = 0
-        self._encoding: dict[_Key, trio.Event] = {}
+        self._messages = SharedResults(MAX_CACHED_BYTES)
 
     async def serve(self, socket: WebSocket, throttle: Throttle, start: Height, namespace: RollupId) -> None:
         """Send blocks from `start` until the client disconnects. A pruned height raises `RpcError`."""
@@ -59,7 +54,8 @@ class BlockFeed:
             check_alarm(self._backend)
             if await self._backend.get_certificate(height) is not None:
                 await throttle.wait()  # Waiting only after a message would make the first of each connection free.
-                message = await self._get_message(throttle, height, namespace)
+                build = partial(self._encode, throttle, height, namespace)
+                message = await self._messages.fetch((height, namespace), build, len)
                 check_alarm(self._backend)
                 if message is not None:
                     throttle.charge(MESSAGE_UNITS + len(message) // 1024)
@@ -75,26 +71,6 @@ class BlockFeed:
             message = f"from: height {height} is pruned; start at {status.oldest_height} or use another node"
             data = {"reason": "pruned", "oldest_height": status.oldest_height, "height": status.height}
             raise RpcError(ErrorCode.NOT_FOUND, message, data)
-
-    async def _get_message(self, throttle: Throttle, height: Height, namespace: RollupId) -> bytes | None:
-        key = (height, namespace)
-        # Subscribers wake together, and only one should encode. A lock would release the others one at a time.
-        while key in self._encoding:
-            await self._encoding[key].wait()
-        if (message := self._cache.get(key)) is not None:
-            return message
-        self._encoding[key] = trio.Event()
-        try:
-            with without_cpu_waits():
-                message = await self._encode(throttle, height, namespace)
-        finally:
-            self._encoding.pop(key).set()
-        if message is not None:
-            self._cache[key] = message
-            self._cached_bytes += len(message)
-            while len(self._cache) > MAX_CACHED_MESSAGES or self._cached_bytes > MAX_CACHED_BYTES:
-                self._cached_bytes -= len(self._cache.popitem(last=False)[1])
-        return message
 
     async def _encode(self, throttle: Throttle, height: Height, namespace: RollupId) -> bytes | None:
         """Build a message, and charge for the reads, which can be much larger than the result."""

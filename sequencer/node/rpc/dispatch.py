@@ -7,6 +7,8 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Generic, TypeAlias
 
+from msgspec import Raw
+
 from sequencer.api.erc7796 import ConditionLimitError
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.methods import DISCOVER, Method, ParamsT, ResultT
@@ -35,14 +37,14 @@ class CallContext:
 
 @dataclass(frozen=True)
 class Handler(Generic[ParamsT, ResultT]):
-    """A method and the function that implements it."""
+    """A method and the function that implements it. A `Raw` result is already JSON."""
 
     method: Method[ParamsT, ResultT]
-    run: Callable[[CallContext, ParamsT], Awaitable[ResultT]]
+    run: Callable[[CallContext, ParamsT], Awaitable[ResultT | Raw]]
 
 
 ROOT_HANDLERS: dict[str, Handler[Any, Any]] = {}
-_Run: TypeAlias = Callable[[CallContext, ParamsT], Awaitable[ResultT]]
+_Run: TypeAlias = Callable[[CallContext, ParamsT], Awaitable[ResultT | Raw]]
 
 
 def handles(method: Method[ParamsT, ResultT]) -> Callable[[_Run[ParamsT, ResultT]], _Run[ParamsT, ResultT]]:

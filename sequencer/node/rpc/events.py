@@ -20,7 +20,7 @@ from sequencer.node.http.cpu_budget import as_subscription, run_metered
 from sequencer.node.http.guard import HttpError
 from sequencer.node.http.limits import EVENT_BYTES_PER_UNIT, MESSAGE_UNITS, READ_ITEM_UNITS, Throttle
 from sequencer.node.rpc.backend import RpcBackend, UnavailableError, check_alarm
-from sequencer.node.rpc.methods.blocks import BLOCKS_PER_READ, make_block_response, make_certificate_info
+from sequencer.node.rpc.methods.blocks import BLOCKS_PER_READ, encode_block, make_certificate_info
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.primitives import Height
 
@@ -81,7 +81,7 @@ async def _follow_chain(backend: RpcBackend, throttle: Throttle, start: Height) 
         check_alarm(backend)
         throttle.charge(sum(MESSAGE_UNITS + READ_ITEM_UNITS * len(record.block.results) for record in records))
         for record in records:
-            event = _format("block", make_block_response(record, backend.genesis), record.block.header.height)
+            event = f"event: block\nid: {record.block.header.height}\ndata: {await encode_block(backend, record)}\n\n"
             throttle.charge(len(event) // EVENT_BYTES_PER_UNIT)
             yield event
         height += len(records)
@@ -102,6 +102,5 @@ async def _follow_chain(backend: RpcBackend, throttle: Throttle, start: Height) 
                 yield ": keep-alive\n\n"
 
 
-def _format(event: str, data: object, height: Height | None = None) -> str:
-    id_line = "" if height is None else f"id: {height}\n"
-    return f"event: {event}\n{id_line}data: {encode_json(data)}\n\n"
+def _format(event: str, data: object) -> str:
+    return f"event: {event}\ndata: {encode_json(data)}\n\n"

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import OrderedDict
 from collections.abc import Iterator
 from dataclasses import dataclass
+from itertools import islice
 
 from sequencer.protocol.chain.commitment import CommitmentCertificate
 from sequencer.protocol.ethereum.block import EvmBlock
@@ -17,6 +18,8 @@ MAX_LEAVES = 32_768
 """Bounds the memory, because a block takes a few hundred bytes per Merkle leaf."""
 MAX_SEARCHED = 64
 """A search gives up after this many items or EVM blocks, because the store's index is then faster."""
+MAX_SEARCHED_TRANSACTIONS = 2_048
+"""It also enters no further block after this many transactions, because the first search hashes all of them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,14 +58,15 @@ class RecentBlocks:
 
     def walk_evm_chain(self, rollup: RollupId, head: Digest) -> Iterator[EvmBlock]:
         """Yield the block with the hash `head` and some of its ancestors, and thus none that `evm_revert` discarded."""
-        searched = 0
-        for executed in reversed(self._blocks.values()):
-            for block in (each for each in reversed(executed.evm_blocks) if each.rollup == rollup):
-                if (searched := searched + 1 + len(block.transactions)) > MAX_SEARCHED:
+        sealed = (block for executed in reversed(self._blocks.values()) for block in reversed(executed.evm_blocks))
+        transactions = 0
+        for block in islice((block for block in sealed if block.rollup == rollup), MAX_SEARCHED):
+            if block.hash == head:
+                yield block
+                head = block.header.parent_hash
+                transactions += len(block.transactions)
+                if transactions >= MAX_SEARCHED_TRANSACTIONS:
                     return
-                if block.hash == head:
-                    yield block
-                    head = block.header.parent_hash
 
     def find_commit(self, item_id: Digest) -> tuple[Height, ItemResult] | None:
         """Return an item that committed in the newest block. A test control may have undone an older result."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from functools import lru_cache
+from functools import cached_property, lru_cache
 from hashlib import sha256
 from typing import NamedTuple, cast
 
@@ -101,7 +101,7 @@ class IncludedTransaction(WireStruct, frozen=True):
         return keccak(self.raw)
 
 
-class EvmBlock(WireStruct, frozen=True):
+class EvmBlock(WireStruct, frozen=True, dict=True):
     """A sealed block of an EVM rollup."""
 
     rollup: U32
@@ -135,7 +135,14 @@ class EvmBlock(WireStruct, frozen=True):
 
     def find_transaction(self, digest: bytes) -> int | None:
         """Return the index of the transaction with this hash, or None."""
-        return next((index for index, included in enumerate(self.transactions) if included.hash == digest), None)
+        return self._indices_by_hash.get(digest)
+
+    @cached_property
+    def _indices_by_hash(self) -> dict[bytes, int]:
+        indices: dict[bytes, int] = {}
+        for index, included in enumerate(self.transactions):
+            indices.setdefault(included.hash, index)
+        return indices
 
 
 def compute_bloom(logs: Iterable[Log]) -> int:

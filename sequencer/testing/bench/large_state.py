@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import random
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import closing
 from dataclasses import replace
+from itertools import islice
 from pathlib import Path
 from typing import Any
 
@@ -20,7 +21,7 @@ from sequencer.node.node import open_store
 from sequencer.node.store.states import STATE_DIRECTORY
 from sequencer.protocol.host.effects import SaveSnapshot
 from sequencer.protocol.items.assets import make_size_key
-from sequencer.protocol.primitives import SYSTEM_NAMESPACE
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId, StateValue
 from sequencer.protocol.state.journal import measure_entry
 from sequencer.sdk.transport import Endpoint
 from sequencer.testing.bench import erc20, slots
@@ -31,8 +32,31 @@ from sequencer.testing.devnet.process import NodeProcess, require_running, spawn
 from sequencer.testing.devnet.traffic.signer import EthereumSender
 
 WRITTEN_SLOTS = 700
-_SLOTS_PER_UPDATE = 500_000
+_ENTRIES_PER_UPDATE = 500_000
 _COMMAND = (sys.executable, "-m", "sequencer", "node", "--stop-when-stdin-closes", "--json", "--home")
+
+
+def add_initial_entries(home: Home, entries: Mapping[RollupId, Iterable[tuple[str, StateValue]]]) -> None:
+    """Give a new validator a snapshot of height 0 with further entries by namespace, more than a genesis can hold."""
+    engine = ExecutionEngine(home.genesis)
+    snapshot = engine.capture_snapshot()
+    states = {old.entry.namespace: engine.get_state(old.entry.namespace) for old in snapshot.namespaces}
+    for namespace, added in entries.items():
+        size = engine.get_state_bytes(namespace)
+        remaining = iter(added)
+        while part := dict(islice(remaining, _ENTRIES_PER_UPDATE)):
+            states[namespace] = states[namespace].update(part)
+            size += sum(measure_entry(key, value) for key, value in part.items())
+        states[SYSTEM_NAMESPACE] = states[SYSTEM_NAMESPACE].update({make_size_key(namespace): size})
+    namespaces = tuple(
+        NamespaceSnapshot(old.entry._replace(state_root=new.root), new)
+        for old, new in zip(snapshot.namespaces, states.values(), strict=True)
+    )
+    commitment = replace(engine.commitment, exec_root=compute_exec_root([new.entry for new in namespaces]))
+    decided = (snapshot.decided[0]._replace(commitment=commitment),)
+    snapshot = replace(snapshot, decided=decided, namespaces=namespaces)
+    with closing(open_store(home)) as store:
+        store.save_snapshot(SaveSnapshot(engine.header, snapshot, commitment))
 
 
 class LargeNetwork:
@@ -52,29 +76,8 @@ class LargeNetwork:
         options = RunOptions(0, "fsync", True, (), (), full_nodes=1, is_archive=False, settings=tuple(settings))
         self.validator, self.follower = create(directory, config, options, replace(network, genesis=self.genesis))
         self._processes: list[NodeProcess] = []
-        self._add_slots(slot_count)
-
-    def _add_slots(self, count: int) -> None:
-        """Give the validator a snapshot of height 0 that has the slots, which are too many for a genesis."""
-        engine, rollup = ExecutionEngine(self.genesis), self.rollup.id
-        state, size = (
-            engine.get_state(rollup),
-            engine.get_state_bytes(rollup) + count * measure_entry(*slots.make_entry(0, 1)),
-        )
-        for start in range(0, count, _SLOTS_PER_UPDATE):
-            state = state.update(dict(slots.make_entry(each, 1) for each in range(start, count)[:_SLOTS_PER_UPDATE]))
-        states = engine.get_state(SYSTEM_NAMESPACE).update({make_size_key(rollup): size}), state
-        snapshot = engine.capture_snapshot()
-        namespaces = tuple(
-            NamespaceSnapshot(old.entry._replace(state_root=new.root), new)
-            for old, new in zip(snapshot.namespaces, states, strict=True)
-        )
-        commitment = replace(engine.commitment, exec_root=compute_exec_root([each.entry for each in namespaces]))
-        decided = (snapshot.decided[0]._replace(commitment=commitment),)
-        with closing(open_store(self.validator)) as store:
-            store.save_snapshot(
-                SaveSnapshot(engine.header, replace(snapshot, decided=decided, namespaces=namespaces), commitment)
-            )
+        entries = (slots.make_entry(number, 1) for number in range(slot_count))
+        add_initial_entries(self.validator, {self.rollup.id: entries})
 
     async def start(self, home: Home) -> NodeProcess:
         """Start a node and return once it serves RPC."""

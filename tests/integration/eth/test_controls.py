@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import httpx
 import pytest
@@ -13,6 +14,7 @@ from eth_account.messages import encode_defunct, encode_typed_data
 from msgspec.structs import replace
 
 from sequencer.node.home.home import change_setting
+from sequencer.node.rpc.eth import objects
 from sequencer.protocol.ethereum.transaction import LEGACY
 from tests.integration.eth.conftest import LOGGER, REVERTER, ROLLUPS, EthNode
 from tests.support.core.evm import ALICE, BOB, sign
@@ -54,6 +56,22 @@ async def test_archive_never_serves_the_state_of_a_reverted_block(
         await node.call("anvil_mine", "0x2")
         assert await node.call("eth_getBalance", OUTSIDER, receipt["blockNumber"]) == value
         await node.call("evm_revert", snapshot)
+
+
+async def test_block_is_formatted_once_for_all_readers_until_a_revert_replaces_it(devnet: EthNode) -> None:
+    await devnet.call("anvil_setCode", BOB, LOGGER)
+    for topic in (1, 2):
+        snapshot = await devnet.call("evm_snapshot")
+        receipt = await send(devnet, input=topic.to_bytes(32))
+        with patch.object(objects, "BlockFormatter", wraps=objects.BlockFormatter) as formatter:
+            for tag in ("latest", "0x1", "finalized"):
+                assert (await devnet.call("eth_getBlockByNumber", tag, True))["hash"] == receipt["blockHash"]
+                assert await devnet.call("eth_getBlockByHash", receipt["blockHash"], False)
+                assert await devnet.call("eth_getBlockReceipts", tag) == [receipt]
+                assert await devnet.call("eth_getLogs", {"fromBlock": tag}) == receipt["logs"]
+        assert formatter.call_count == 4
+        await devnet.call("evm_revert", snapshot)
+        assert await devnet.call("eth_getBlockByHash", receipt["blockHash"], False) is None
 
 
 async def test_other_networks_refuse_controls_and_name_the_remedy(node: EthNode) -> None:

@@ -4,13 +4,21 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from sequencer.node.runtime.recent_blocks import RecentBlocks
-from sequencer.protocol.ethereum.block import EvmBlock, Header
+from sequencer.node.runtime.recent_blocks import MAX_SEARCHED_TRANSACTIONS, RecentBlocks
+from sequencer.protocol.ethereum.block import EvmBlock, Header, IncludedTransaction
 from tests.support.store import ChainBuilder, make_executed
 
 
 def seal(parent: bytes, number: int, timestamp: int = 0) -> EvmBlock:
     return EvmBlock(1, Header(parent, number=number, timestamp=timestamp).to_bytes(), ())
+
+
+def test_walk_includes_the_head_however_large_it_is() -> None:
+    transaction = IncludedTransaction(b"raw", bytes(20), bytes(32), True, 21_000, (), b"")
+    head = EvmBlock(1, Header(number=1).to_bytes(), (transaction,) * (MAX_SEARCHED_TRANSACTIONS + 1))
+    recent = RecentBlocks()
+    recent.add_block(replace(make_executed(ChainBuilder().grow()[0]), evm_blocks=(head,)))
+    assert list(recent.walk_evm_chain(1, head.hash)) == [head]
 
 
 def test_walk_omits_the_blocks_that_a_revert_discarded() -> None:

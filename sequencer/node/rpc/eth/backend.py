@@ -15,6 +15,7 @@ from sequencer.node.http.cpu_budget import cpu_checkpoint, run_metered_thread
 from sequencer.node.rpc.backend import UnavailableError
 from sequencer.node.rpc.eth.scheduling import ExecutionSlots
 from sequencer.node.rpc.node_backend import READ_THREADS
+from sequencer.node.rpc.shared_results import SharedResults
 from sequencer.node.runtime.publisher import Publisher
 from sequencer.node.store.archive import Archive
 from sequencer.node.store.block_reader import BlockReader
@@ -54,6 +55,8 @@ class EvmBackend:
         self._publisher = publisher
         self._reader = reader
         self._limiter = trio.CapacityLimiter(READ_THREADS)
+        self.shared = SharedResults()
+        """The blocks of all Ethereum rollups that clients have read recently, in the forms that they asked for."""
         self.slots = ExecutionSlots()
         """Limits the calls and traces that run at once on all rollups."""
 

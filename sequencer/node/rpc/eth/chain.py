@@ -5,10 +5,10 @@ Every lookup is capped at the head, so a client that has seen a block or receipt
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Hashable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import cached_property
-from typing import Any, TypeAlias
+from typing import Any, TypeAlias, TypeVar
 
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.ethereum import BlockId, BlockNumber
@@ -30,6 +30,12 @@ from sequencer.vm.evm.engine import RESPONSIVE_WAIT_SECONDS, Engine
 from sequencer.vm.evm.upstream import ForkedJournal
 from sequencer.vm.evm.vm import EvmVM, seal_genesis
 
+SHARED_BLOCKS = 128
+"""Clients share their reads of this many of a chain's newest blocks. A scan of older ones would displace those."""
+_OBJECT_BYTES = 600
+"""The memory of a header, a transaction or a log, apart from its data."""
+
+_T = TypeVar("_T")
 PeerStates: TypeAlias = Mapping[int, StateTree | None]
 """The states of other chains at one height, by chain id. None stands for one that the node does not have."""
 
@@ -81,6 +87,14 @@ def _name_remedy(genesis: Genesis) -> str:
 
 def _accept_all(bloom: int) -> bool:
     return True
+
+
+def _measure_block(block: EvmBlock) -> int:
+    size = _OBJECT_BYTES + len(block.encoded_header)
+    for included in block.transactions:
+        size += _OBJECT_BYTES + len(included.raw) + len(included.revert_data)
+        size += sum(_OBJECT_BYTES + len(log.data) for log in included.logs)
+    return size
 
 
 class Chain:
@@ -195,8 +209,29 @@ class Chain:
         number = self.resolve_number(block)
         if number > self.head.number:
             return None
-        blocks, _ = await self.read_blocks(range(number, number + 1))
-        return blocks[0]
+        return await self.read_block(number)
+
+    async def read_block(self, number: int) -> EvmBlock:
+        """Return a block up to the head."""
+
+        async def read() -> EvmBlock:
+            blocks, _ = await self.read_blocks(range(number, number + 1))
+            return blocks[0]
+
+        return await (self.share(("block", number), read, _measure_block) if self.is_recent(number) else read())
+
+    def is_recent(self, number: int) -> bool:
+        """Return whether a block exists and is so new that other clients probably read it too."""
+        return 0 <= self.head.number - number < SHARED_BLOCKS
+
+    async def share(self, key: Hashable, work: Callable[[], Awaitable[_T]], measure: Callable[[Any], int]) -> _T:
+        """Return a result that depends only on sealed blocks, as `SharedResults.compute` does.
+
+        A test control can replace blocks, so a result counts only until the next revert. `work` must therefore read
+        its blocks itself.
+        """
+        reverts = self.backend.count_reverts() if self.has_controls else 0
+        return await self.backend.shared.compute((self.rollup.id, reverts, key), work, measure)
 
     async def find_block(self, digest: Digest) -> EvmBlock | None:
         """Return the block that has this hash or contains a transaction with this hash."""

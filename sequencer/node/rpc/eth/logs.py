@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from functools import cached_property
+from hashlib import sha256
 from typing import Any
 
 from sequencer.api import ethereum as api
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.node.http.cpu_budget import cpu_checkpoint
+from sequencer.node.http.jsonrpc import EncodedObject, measure_objects
 from sequencer.node.rpc.eth.chain import Chain, make_error
 from sequencer.node.rpc.eth.objects import BlockFormatter, Json, run_on_block
+from sequencer.protocol.codec import encode
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum.block import Log, compute_bloom_bits
 
@@ -34,6 +39,11 @@ class LogMatcher:
         self.size = sum(map(len, self._alternatives))
         """The number of addresses and topics."""
 
+    @cached_property
+    def digest(self) -> bytes:
+        """A hash that is equal for filters with the same addresses and topics."""
+        return sha256(encode([sorted(values) for values in self._alternatives])).digest()
+
     def may_match(self, bloom: int) -> bool:
         """Return whether a block with this Bloom filter can contain a match."""
         return bloom != 0 and all(any(bloom & bits == bits for bits in options) for options in self._bloom_bits)
@@ -57,17 +67,40 @@ async def search_logs(chain: Chain, matcher: LogMatcher, numbers: range) -> tupl
     """Return the matches in a prefix of whole blocks, and the end of that prefix. Only the size limit shortens it."""
     found: list[Json] = []
     start, size = numbers.start, 0
-    while start < numbers.stop:
+    max_size = max(MAX_RESULT_BYTES, chain.limits.max_response_bytes)
+    while start < numbers.stop and size <= max_size:
         await cpu_checkpoint()
+        if chain.is_recent(start):
+            shared, added = await _search_recent_block(chain, matcher, start)
+            found += shared
+            size += added
+            start += 1
+            continue
         blocks, start = await chain.read_blocks(range(start, numbers.stop), matcher.may_match)
         for block in blocks:
             await cpu_checkpoint()
             logs, added = await run_on_block(block, matcher.collect)
             found += logs
             size += added
-            if size > max(MAX_RESULT_BYTES, chain.limits.max_response_bytes):
+            if size > max_size:
                 return found, block.header.number + 1
     return found, start
+
+
+async def _search_recent_block(chain: Chain, matcher: LogMatcher, number: int) -> tuple[Sequence[Json], int]:
+    """Return the result of `matcher.collect`. All filters share the block, and equal filters share the result."""
+    header = chain.backend.get_recent_header(chain.rollup.id, number)
+    if header is not None and not matcher.may_match(int.from_bytes(header.logs_bloom)):
+        return (), 0
+
+    def collect(formatter: BlockFormatter) -> tuple[Sequence[Json], int]:
+        logs, size = matcher.collect(formatter)
+        return [EncodedObject(log) for log in logs], size
+
+    async def search() -> tuple[Sequence[Json], int]:
+        return await run_on_block(await chain.read_block(number), collect)
+
+    return await chain.share(("logs", number, matcher.digest), search, lambda result: measure_objects(result[0]))
 
 
 async def get_logs(chain: Chain, params: api.LogParams) -> list[Json]:

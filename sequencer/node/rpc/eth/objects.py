@@ -162,6 +162,9 @@ class BlockFormatter:
         transaction = self.decode(index)
         return format_transaction(transaction) | position | {"gasPrice": hex(transaction.get_gas_price(self._base_fee))}
 
+    def format_receipts(self) -> list[Json]:
+        return [self.format_receipt(index) for index in self.indices]
+
     def format_receipt(self, index: int) -> Json:
         included, transaction = self.block.transactions[index], self.decode(index)
         bundle = {} if included.item_id == transaction.hash else {"bundleHash": included.item_id}

@@ -12,6 +12,7 @@ from contextlib import suppress
 from sequencer.api.errors import RpcError
 from sequencer.node.fork.loader import run_loading
 from sequencer.node.fork.provider import ProviderError
+from sequencer.node.http.cpu_budget import cpu_checkpoint
 from sequencer.node.rpc.backend import UnavailableError
 from sequencer.node.rpc.eth.backend import EvmBackend
 from sequencer.node.rpc.eth.simulation.embedded import run_on_copy
@@ -25,6 +26,7 @@ _ACCOUNT_CONDITIONS = EvmConditionKind.BALANCE, EvmConditionKind.NONCE, EvmCondi
 async def prefetch_items(backend: EvmBackend, items: Sequence[bytes]) -> None:
     """Prefetch those of the encoded items that hold valid Ethereum transactions, or raise `UnavailableError`."""
     for item in items:
+        await cpu_checkpoint()
         if isinstance(bundle := check_mined_item(item, backend.item_rules), EvmBundle):
             try:
                 await prefetch(backend, bundle)

@@ -2,7 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
+from msgspec import Raw
+
 from sequencer.api import ethereum as api
+from sequencer.api.encoding import encode_json
 from sequencer.api.methods import NoParams
 from sequencer.node.rpc.eth.chain import Chain
 from sequencer.node.rpc.eth.objects import BlockFormatter, Json, format_transaction, run_on_block
@@ -75,16 +80,31 @@ async def get_raw_receipts(chain: Chain, params: api.BlockParams) -> list[bytes]
     return None if block is None else await run_on_block(block, lambda each: each.block.encode_receipts())
 
 
-async def get_block(chain: Chain, params: api.BlockParams) -> Json | None:
+async def get_block(chain: Chain, params: api.BlockParams) -> Raw | None:
     """Return a block by number or hash."""
-    block = await chain.get_block(params.block)
-    return None if block is None else await run_on_block(block, lambda each: each.format_block(bool(params.hydrated)))
+    is_hydrated = bool(params.hydrated)
+    form = "transactions" if is_hydrated else "hashes"
+    return await _encode_block(chain, params.block, form, lambda formatter: formatter.format_block(is_hydrated))
 
 
-async def get_block_receipts(chain: Chain, params: api.BlockParams) -> list[Json] | None:
+async def get_block_receipts(chain: Chain, params: api.BlockParams) -> Raw | None:
     """Return all receipts of a block."""
-    block = await chain.get_block(params.block)
-    return None if block is None else await run_on_block(block, lambda each: [*map(each.format_receipt, each.indices)])
+    return await _encode_block(chain, params.block, "receipts", BlockFormatter.format_receipts)
+
+
+async def _encode_block(
+    chain: Chain, block_id: api.BlockId, form: str, describe: Callable[[BlockFormatter], object]
+) -> Raw | None:
+    """Return the JSON of a block's description. Clients that ask for the same `form` of a new block share it."""
+    if not isinstance(block_id, bytes) and (block_id != "pending" or chain.open_pending is None):
+        block_id = chain.resolve_number(block_id)
+
+    async def encode() -> Raw | None:
+        block = await chain.get_block(block_id)
+        return block and await run_on_block(block, lambda formatter: Raw(encode_json(describe(formatter))))
+
+    is_shared = isinstance(block_id, bytes) or (isinstance(block_id, int) and chain.is_recent(block_id))
+    return await (chain.share((form, block_id), encode, len) if is_shared else encode())
 
 
 async def count_transactions(chain: Chain, params: api.BlockParams) -> str | None:

@@ -147,7 +147,7 @@ class EthereumService:
             endpoint = Endpoint(node, local)
             endpoint.add_chain(local, list_chain_methods(node))
         else:
-            gateway.source = client = geth.GethSource(node, rollup, role.client, gateway, limits)
+            gateway.source = client = geth.GethSource(node, rollup, role.client, gateway, limits, self._backend.shared)
             endpoint = Endpoint(node, client)
             endpoint.add_forwarded(geth.READ_METHODS, client.read)
         endpoint.add_pool(gateway, gateway.send_transaction, limits)
@@ -162,10 +162,10 @@ class EthereumService:
         max_bytes = 2 * max(self._config.limits.max_trace_bytes, self._config.limits.max_response_bytes)
         connections = [transport.Endpoint(url, max_bytes) for url in self._config.list_executor_urls(rollup.name)]
         self._connections += connections
-        endpoint = Endpoint(self._node, source := relay.RelaySource(rollup, connections))
+        endpoint = Endpoint(self._node, source := relay.RelaySource(rollup, connections, self._backend.shared))
         reads = [name for name, _, _ in list_chain_methods(self._node)]
         endpoint.add_forwarded(
-            (*POOL_METHODS, *(geth.READ_METHODS if rollup.supports.engine_api else reads)), source.call
+            (*POOL_METHODS, *(geth.READ_METHODS if rollup.supports.engine_api else reads)), source.read
         )
         return endpoint
 

@@ -12,12 +12,11 @@ from functools import partial
 import trio
 
 from sequencer.api import ethereum as api
-from sequencer.api.encoding import encode_json
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.websocket import WebSocket
 from sequencer.node.http.connections import HttpConnection
 from sequencer.node.http.cpu_budget import as_subscription, cpu_checkpoint, run_metered
-from sequencer.node.http.jsonrpc import JsonRpc
+from sequencer.node.http.jsonrpc import JsonRpc, encode_result
 from sequencer.node.http.limits import MESSAGE_UNITS, Throttle
 from sequencer.node.rpc.backend import check_alarm
 from sequencer.node.rpc.dispatch import RpcDispatcher
@@ -95,8 +94,8 @@ class Session:
     async def _notify(self, subscription_id: int, event: object) -> None:
         await self._throttle.wait()
         if subscription_id in self._subscriptions:
-            params = {"subscription": hex(subscription_id), "result": event}
-            message = encode_json({"jsonrpc": "2.0", "method": "eth_subscription", "params": params})
+            params = f'{{"subscription":"{subscription_id:#x}","result":{await encode_result(event)}}}'
+            message = f'{{"jsonrpc":"2.0","method":"eth_subscription","params":{params}}}'
             self._throttle.charge(MESSAGE_UNITS + len(message) // 1024)
             await self._socket.send(message)
 

@@ -7,12 +7,13 @@ the roots and check them against a certificate signed by a quorum of validators.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import NoReturn
+from typing import NoReturn, TypeAlias
 
+from msgspec import UNSET, Raw, UnsetType
 from msgspec.structs import replace
 
 from sequencer.api import methods
-from sequencer.api.encoding import Amount
+from sequencer.api.encoding import Amount, encode_json
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.methods import BlockParams, BlocksParams
 from sequencer.api.results.blocks import (
@@ -27,6 +28,8 @@ from sequencer.api.results.blocks import (
     OutcomeInfo,
 )
 from sequencer.api.transactions import get_rollup_name
+from sequencer.node.http.cpu_budget import run_metered_thread
+from sequencer.node.rpc.backend import RpcBackend
 from sequencer.node.rpc.dispatch import CallContext, handles
 from sequencer.node.runtime.recent_blocks import BlockRecord
 from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate
@@ -38,6 +41,11 @@ from sequencer.protocol.results.executed import ExecutedBlock
 
 BLOCKS_PER_READ = 10
 """Blocks per store read. Other tasks run between reads."""
+MAX_INLINE_BYTES = 128 << 10
+"""A block with more JSON than this is formatted in a worker thread."""
+
+_Items: TypeAlias = tuple[bytes, ...] | UnsetType | None
+"""A block's items. They are unset if the client has not asked for them, and None if the node lacks them."""
 
 STATUS_NAMES: Mapping[Status, ItemStatus] = {
     Status.COMMIT: "committed",
@@ -48,18 +56,18 @@ STATUS_NAMES: Mapping[Status, ItemStatus] = {
 
 
 @handles(methods.GET_BLOCK)
-async def get_block(call: CallContext, params: BlockParams) -> BlockResponse:
+async def get_block(call: CallContext, params: BlockParams) -> Raw:
     """Return one block, by default the latest."""
     height = params.height or (await call.backend.get_status()).height
     records = await call.backend.get_blocks(height, height + 1)
     if not records:
         await raise_not_found(call, height)
-    block = make_block_response(records[0], call.backend.genesis)
-    return replace(block, items=await call.backend.get_items(height)) if params.items else block
+    items = await call.backend.get_items(height) if params.items else UNSET
+    return Raw(await encode_block(call.backend, records[0], items))
 
 
 @handles(methods.GET_BLOCKS)
-async def get_blocks(call: CallContext, params: BlocksParams) -> BlocksResponse:
+async def get_blocks(call: CallContext, params: BlocksParams) -> Raw:
     """Return a page of consecutive blocks and the latest certificate."""
     page_end = params.start + MAX_BLOCKS_PER_QUERY
     until = page_end if params.until is None else min(params.until, page_end)
@@ -68,29 +76,48 @@ async def get_blocks(call: CallContext, params: BlocksParams) -> BlocksResponse:
     if not blocks and status.oldest_height > params.start:
         await raise_not_found(call, params.start)
     certificate = await call.backend.get_certificate(status.certified_height) if status.certified_height else None
-    return BlocksResponse(tuple(blocks), params.start + len(blocks), make_certificate_info(certificate))
+    page = encode_json(BlocksResponse((), params.start + len(blocks), make_certificate_info(certificate)))
+    return Raw(page.replace('"blocks":[]', f'"blocks":[{",".join(blocks)}]', 1))
 
 
-async def _read_page(call: CallContext, start: Height, until: Height, with_items: bool) -> list[BlockResponse]:
-    """Read blocks up to `until`, the first missing height or the response size limit."""
+async def _read_page(call: CallContext, start: Height, until: Height, with_items: bool) -> list[str]:
+    """Return the JSON of the blocks up to `until`, the first missing height or the response size limit."""
     blocks = []
     size = 0
     for height in range(start, until, BLOCKS_PER_READ):
         count = min(BLOCKS_PER_READ, until - height)
         records = await call.backend.get_blocks(height, height + count)
         for record in records:
-            block = make_block_response(record, call.backend.genesis)
+            items: _Items = UNSET
             if with_items:
-                items = await call.backend.get_items(block.height) if block.results else ()
-                block = replace(block, items=items)
-                size += sum(8 + 2 * len(item) for item in items or ())
-            blocks.append(block)
+                items = await call.backend.get_items(record.block.header.height) if record.block.results else ()
+                size += _estimate_item_bytes(items)
+            blocks.append(await encode_block(call.backend, record, items))
             size += _estimate_json_bytes(record.block)
             if size > call.limits.max_response_bytes:
                 return blocks
         if len(records) < count:
             break
     return blocks
+
+
+async def encode_block(backend: RpcBackend, record: BlockRecord, items: _Items = UNSET) -> str:
+    """Return the JSON of a `BlockResponse`, which all clients share."""
+    genesis = backend.genesis
+
+    def format_block() -> str:
+        return encode_json(replace(make_block_response(record, genesis), items=items))
+
+    async def work() -> str:
+        size = _estimate_json_bytes(record.block) + _estimate_item_bytes(items)
+        return format_block() if size <= MAX_INLINE_BYTES else await run_metered_thread(format_block)
+
+    key = (record.block.header.height, record.certificate is None, items is UNSET, items is None)
+    return await backend.encoded_blocks.compute(key, work, len)
+
+
+def _estimate_item_bytes(items: _Items) -> int:
+    return sum(8 + 2 * len(item) for item in items) if isinstance(items, tuple) else 0
 
 
 def _estimate_json_bytes(block: ExecutedBlock) -> int:

@@ -13,6 +13,7 @@ from sequencer.node.http.limits import RpcLimits
 from sequencer.node.rpc.eth.gateway import transactions
 from sequencer.node.rpc.eth.gateway.transactions import MAX_ATTEMPTS, SKIP_SECONDS, TransactionPool
 from sequencer.node.rpc.eth.sources.geth import GethSource
+from sequencer.node.rpc.shared_results import SharedResults
 from sequencer.protocol.ethereum.state import Account
 from sequencer.protocol.ethereum.transaction import Transaction, sign_transaction
 
@@ -79,5 +80,5 @@ async def test_A39_call_on_an_execution_client_cannot_raise_its_gas_limit() -> N
 
     node = Mock()
     node.get_executed_state().is_frozen.return_value = False
-    source = GethSource(node, Mock(), echo, Mock(), RpcLimits(max_call_gas=16))
+    source = GethSource(node, Mock(), echo, Mock(), RpcLimits(max_call_gas=16), SharedResults())
     assert await source.read("eth_call", [{"gas": "0xff", "Gas": "0xff"}, "pending"]) == [{"gas": "0x10"}, "latest"]

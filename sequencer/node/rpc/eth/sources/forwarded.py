@@ -2,13 +2,22 @@
 
 from __future__ import annotations
 
+import re
 from abc import ABC, abstractmethod
+from collections.abc import Hashable
+from functools import partial
 from typing import Any
+
+import trio
+from msgspec import Raw
 
 from sequencer.api import ethereum as api
 from sequencer.api.errors import BytesDataError, ErrorCode, RpcError, SimulationCode
+from sequencer.node.http.cpu_budget import run_metered_thread
+from sequencer.node.http.jsonrpc import EncodedObject, encode_result, measure_objects
 from sequencer.node.rpc.eth.logs import LogMatcher
 from sequencer.node.rpc.eth.objects import Json
+from sequencer.node.rpc.shared_results import SharedResults
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.primitives import Digest
 from sequencer.sdk.errors import ResponseError
@@ -16,6 +25,8 @@ from sequencer.sdk.errors import ResponseError
 MAX_BLOCKS_PER_POLL = 32
 """A filter that is further behind catches up over several polls."""
 _BODY_FIELDS = ("size", "transactions", "uncles", "withdrawals")
+_BLOCK_METHODS = ("eth_getBlockByNumber", "eth_getBlockByHash", "eth_getBlockReceipts")
+_NUMBER_OR_HASH = re.compile("0x[0-9a-fA-F]{1,64}")
 _CODES = {code.value: code for code in (*ErrorCode, *SimulationCode)}
 
 
@@ -28,31 +39,77 @@ def convert_error(error: ResponseError) -> RpcError:
 
 
 class ForwardedSource(ABC):
-    """Implements most of `ChainSource` with `call`."""
+    """Implements most of `ChainSource` with `call`. Blocks are final, so clients share the answers about them."""
 
-    def __init__(self, rollup: Rollup) -> None:
+    def __init__(self, rollup: Rollup, shared: SharedResults) -> None:
         self.rollup = rollup
+        self._shared = shared
+        self._head_requests = 0
 
     @abstractmethod
     async def call(self, method: str, params: list[Any]) -> Any:
         """Return the server's result, or raise like a `ChainSource`."""
 
+    @abstractmethod
+    def identify_server(self) -> Hashable:
+        """Return a key for the server that `call` asks first, or raise like `call` if no answer of it is valid."""
+
+    async def read(self, method: str, params: list[Any]) -> Any:
+        """Like `call`, for a result that goes straight to a user and may therefore be `Raw`."""
+        match params:
+            case [str(block)] | [str(block), bool()] if method in _BLOCK_METHODS:
+                if block == "latest":
+                    block = hex(await self.get_head_number())
+                if _NUMBER_OR_HASH.fullmatch(block):
+                    params = [block, *params[1:]]
+                    key = (self.identify_server(), method, *params)
+                    if encoded := await self._shared.fetch(key, partial(self._fetch_json, method, params), len):
+                        return encoded
+                    # The shared request may have left before the block existed, so its null proves nothing.
+        return await self.call(method, params)
+
+    async def _fetch_json(self, method: str, params: list[Any]) -> Raw | None:
+        result = await self.call(method, params)
+        return None if result is None else Raw(await encode_result(result))
+
     async def get_head_number(self) -> int:
+        key = (self.identify_server(), "head", self._head_requests)
+        return await self._shared.fetch(key, self._fetch_head_number, None)
+
+    async def _fetch_head_number(self) -> int:
+        await trio.lowlevel.checkpoint()  # Subscribers wake together, and can join this request until it leaves.
+        self._head_requests += 1
         return api.read_quantity(await self.call("eth_blockNumber", []), "result")
 
     async def read_headers(self, numbers: range) -> list[Json]:
-        headers = []
+        headers: list[Json] = []
         for number in numbers[:MAX_BLOCKS_PER_POLL]:
-            if (block := await self.call("eth_getBlockByNumber", [hex(number), False])) is None:
+            key = (self.identify_server(), "header", number)
+            fetch = partial(self._fetch_header, number)
+            header = await self._shared.fetch(key, fetch, lambda fetched: measure_objects([fetched]))
+            if header is None:
                 break
-            headers.append({name: value for name, value in block.items() if name not in _BODY_FIELDS})
+            headers.append(header)
         return headers
+
+    async def _fetch_header(self, number: int) -> EncodedObject | None:
+        block = await self.call("eth_getBlockByNumber", [hex(number), False])
+        if block is None:
+            return None
+        return EncodedObject({name: value for name, value in block.items() if name not in _BODY_FIELDS})
 
     async def search_logs(self, matcher: LogMatcher, numbers: range) -> tuple[list[Json], int]:
         if not (numbers := numbers[:MAX_BLOCKS_PER_POLL]):
             return [], numbers.start
         criteria = api.LogCriteria(numbers[0], numbers[-1], None, matcher.criteria.address, matcher.criteria.topics)
-        return await self.get_logs(criteria), numbers.stop
+
+        async def search() -> list[EncodedObject]:
+            logs = await self.get_logs(criteria)
+            return await run_metered_thread(lambda: [EncodedObject(log) for log in logs]) if logs else []
+
+        key = (self.identify_server(), "logs", numbers, matcher.digest)
+        found = await self._shared.fetch(key, search, measure_objects)
+        return list(found), numbers.stop
 
     async def get_logs(self, criteria: api.LogCriteria) -> list[Json]:
         bounds = {"fromBlock": criteria.from_block, "toBlock": criteria.to_block, "blockHash": criteria.block_hash}

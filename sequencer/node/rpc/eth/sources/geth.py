@@ -7,7 +7,7 @@ reads, whose gas and range this module caps.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Hashable, Sequence
 from typing import Any, TypeAlias
 
 import trio
@@ -23,6 +23,7 @@ from sequencer.node.rpc.eth.fees import raise_rewards
 from sequencer.node.rpc.eth.objects import Json, format_transaction
 from sequencer.node.rpc.eth.pool import Pool
 from sequencer.node.rpc.eth.sources.forwarded import ForwardedSource, convert_error, format_call
+from sequencer.node.rpc.shared_results import SharedResults
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum import admission
@@ -83,16 +84,25 @@ class _CallResult(Struct, rename="camel"):
 class GethSource(ForwardedSource):
     """A `ChainSource`."""
 
-    def __init__(self, node: RpcBackend, rollup: Rollup, client: GethCall, pool: Pool, limits: RpcLimits) -> None:
-        super().__init__(rollup)
+    def __init__(
+        self, node: RpcBackend, rollup: Rollup, client: GethCall, pool: Pool, limits: RpcLimits, shared: SharedResults
+    ) -> None:
+        super().__init__(rollup, shared)
         self._node, self._client, self._pool, self._limits = node, client, pool, limits
         self._slots = trio.Semaphore(MAX_CONCURRENT_READS)
         self._base_fee, self._base_fee_expiry = 0, 0.0
         self._started_by = trio.current_time() + START_SECONDS
 
-    async def call(self, method: str, params: list[Any]) -> Any:
+    def identify_server(self) -> Hashable:
+        self._check_not_frozen()
+        return self
+
+    def _check_not_frozen(self) -> None:
         if self._node.get_executed_state().is_frozen(self.rollup.id):
             raise UnavailableError(f"{self.rollup.name} is frozen on this executor; seq_status tells why (A12)")
+
+    async def call(self, method: str, params: list[Any]) -> Any:
+        self._check_not_frozen()
         while True:
             try:
                 with without_cpu_waits():
@@ -125,7 +135,7 @@ class GethSource(ForwardedSource):
         if method in CALL_METHODS:
             cap = self._limits.max_call_gas if method == "eth_call" else MAX_WRAPPER_GAS
             params = [_cap_gas(next(iter(params), None), cap), *params[1:]]
-        return await self.call(method, list(map(_replace_tag, params)))
+        return await super().read(method, list(map(_replace_tag, params)))
 
     async def get_logs(self, criteria: api.LogCriteria) -> list[Json]:
         if criteria.block_hash is None:

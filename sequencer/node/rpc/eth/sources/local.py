@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from functools import partial
+from functools import lru_cache, partial
 
 from msgspec import structs
 
@@ -11,6 +11,7 @@ from sequencer.api import ethereum as api
 from sequencer.execution.atomicity.evm_bundles import EvmRunner
 from sequencer.node.fork.loader import run_loading
 from sequencer.node.http.cpu_budget import cpu_checkpoint
+from sequencer.node.http.jsonrpc import EncodedObject
 from sequencer.node.rpc.backend import RpcBackend
 from sequencer.node.rpc.eth import logs, receipts
 from sequencer.node.rpc.eth.calls import check_call, read_call, read_sender, skip_to_nonce
@@ -20,11 +21,17 @@ from sequencer.node.rpc.eth.quotas import SimulatedQuotas
 from sequencer.node.rpc.eth.scheduling import run_sliced
 from sequencer.protocol.ethereum import admission
 from sequencer.protocol.ethereum import state as layout
+from sequencer.protocol.ethereum.block import Header
 from sequencer.protocol.primitives import Digest
 from sequencer.vm.evm.execution import REVERTED, Environment, Execution
 from sequencer.vm.evm.legs import check_sender, describe_output
 from sequencer.vm.evm.mailbox import Mailbox
 from sequencer.vm.evm.vm import EvmVM
+
+
+@lru_cache(maxsize=256)  # Headers have a fixed size.
+def _encode_header(header: Header) -> EncodedObject:
+    return EncodedObject(format_header(header))
 
 
 class LocalSource:
@@ -47,8 +54,13 @@ class LocalSource:
         start, headers = numbers.start, list[Json]()
         while start < numbers.stop:
             await cpu_checkpoint()
-            blocks, start = await self.chain.read_blocks(range(start, numbers.stop))
-            headers += [format_header(block.header) for block in blocks]
+            if self.chain.is_recent(start):
+                header = self.chain.backend.get_recent_header(self.rollup.id, start)
+                headers.append(_encode_header(header or (await self.chain.read_block(start)).header))
+                start += 1
+            else:
+                blocks, start = await self.chain.read_blocks(range(start, numbers.stop))
+                headers += [format_header(block.header) for block in blocks]
         return headers
 
     async def search_logs(self, matcher: logs.LogMatcher, numbers: range) -> tuple[list[Json], int]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Hashable, Sequence
 from typing import Any
 
 import trio
@@ -13,6 +13,7 @@ from sequencer.api.errors import ErrorCode
 from sequencer.node.http.guard import EVM_PATH_PREFIX
 from sequencer.node.rpc.backend import NotExecutedError, UnavailableError
 from sequencer.node.rpc.eth.sources.forwarded import ForwardedSource, convert_error, format_call
+from sequencer.node.rpc.shared_results import SharedResults
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.ethereum.authorization import DELEGATION_PREFIX
 from sequencer.protocol.ethereum.hashing import keccak
@@ -30,9 +31,12 @@ SUSPECT_SECONDS = 4.0
 class RelaySource(ForwardedSource):
     """Stays with one executor for as long as it answers, because only that one knows its pool."""
 
-    def __init__(self, rollup: Rollup, executors: Sequence[RpcCaller]) -> None:
-        super().__init__(rollup)
+    def __init__(self, rollup: Rollup, executors: Sequence[RpcCaller], shared: SharedResults) -> None:
+        super().__init__(rollup, shared)
         self._executors = list(executors)
+
+    def identify_server(self) -> Hashable:
+        return self._executors[0] if self._executors else self
 
     async def call(self, method: str, params: list[Any]) -> Any:
         if not self._executors:

@@ -1,0 +1,94 @@
+"""A cache through which all clients that watch a chain share the work of reading and formatting each block."""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Awaitable, Callable, Hashable
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple, TypeVar, cast
+
+import trio
+
+from sequencer.node.http.cpu_budget import hold_worker_thread, without_cpu_waits
+
+MAX_RESULTS = 512
+MAX_BYTES = 8 << 20
+
+_T = TypeVar("_T")
+
+
+class _Result(NamedTuple):
+    value: Any
+    size: int
+
+
+@dataclass(slots=True)
+class _Computation:
+    """Work in progress. If it ends with neither a result nor an error, its task was cancelled."""
+
+    ended: trio.Event = field(default_factory=trio.Event)
+    result: _Result | None = None
+    error: Exception | None = None
+
+
+class SharedResults:
+    """Keeps the most recently used results. A key must be small, and must always stand for the same result."""
+
+    def __init__(self, max_bytes: int = MAX_BYTES) -> None:
+        self._max_bytes = max_bytes
+        self._results: OrderedDict[Hashable, _Result] = OrderedDict()
+        self._bytes = 0
+        self._running: dict[Hashable, _Computation] = {}
+
+    async def compute(self, key: Hashable, work: Callable[[], Awaitable[_T]], measure: Callable[[Any], int]) -> _T:
+        """Like `fetch`, for work that takes this node's CPU time. The client must first be within its CPU budget."""
+        while (result := await self._find(key)) is None:
+            async with hold_worker_thread():
+                if key not in self._results and key not in self._running:
+                    return await self._run(key, work, measure)
+        return cast(_T, result.value)
+
+    async def fetch(self, key: Hashable, work: Callable[[], Awaitable[_T]], measure: Callable[[Any], int] | None) -> _T:
+        """Return the result for `key`, which callers must not modify. Concurrent callers share one call of `work`.
+
+        `measure` returns the size of a result in bytes. Without it, the result is not kept for later callers. An
+        error or a result of None is never kept.
+        """
+        result = await self._find(key)
+        return await self._run(key, work, measure) if result is None else cast(_T, result.value)
+
+    async def _find(self, key: Hashable) -> _Result | None:
+        while (computation := self._running.get(key)) is not None:
+            await computation.ended.wait()
+            if computation.error is not None:
+                raise computation.error
+            if computation.result is not None:
+                return computation.result
+        if key in self._results:
+            self._results.move_to_end(key)
+        return self._results.get(key)
+
+    async def _run(self, key: Hashable, work: Callable[[], Awaitable[_T]], measure: Callable[[Any], int] | None) -> _T:
+        computation = self._running[key] = _Computation()
+        try:
+            with without_cpu_waits():  # This client's debt must not delay the others.
+                value = await work()
+        except Exception as error:
+            computation.error = error
+            raise
+        finally:
+            del self._running[key]
+            computation.ended.set()
+        computation.result = _Result(value, 0)
+        if value is not None and measure is not None:
+            self._keep(key, _Result(value, measure(value)))
+        return value
+
+    def _keep(self, key: Hashable, result: _Result) -> None:
+        if result.size > self._max_bytes:
+            return
+        self._results[key] = result
+        self._bytes += result.size
+        while len(self._results) > MAX_RESULTS or self._bytes > self._max_bytes:
+            _, oldest = self._results.popitem(last=False)
+            self._bytes -= oldest.size
