@@ -1,8 +1,8 @@
 """Measure what one more reader of a new EVM block costs a validator, for small and for large blocks. This needs Linux.
 
-The result is the CPU time per reader and block in V, the time of one signature verification. The cost of making the
-blocks is measured without readers and subtracted. The script exits with 1 if a `newHeads` notification of a large block
-costs over 1.5 times that of a small one. The other results grow with the block, because they hold its contents.
+The result is the CPU time per call or notification in V, the time of one signature verification. The script exits
+with 1 if a `newHeads` notification of a large block costs over 1.5 times that of a small one. The other methods cost
+more for a large block, because most of them return its contents.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from functools import partial
 from itertools import count
+from statistics import median
 from typing import Any
 from unittest.mock import patch
 
@@ -28,6 +29,9 @@ from sequencer.testing.bench import network as bench
 from sequencer.testing.devnet.directory import RunOptions
 
 LARGE_BLOCK = 200
+SENDERS = 20
+SUBSCRIPTIONS_PER_READER = 10
+"""With fewer, the variation in the cost of making a large block would hide the cost of its notifications."""
 MAX_RATIO = 1.5
 TIMEOUT_SECONDS = 120
 POLL_SECONDS = 0.1
@@ -49,27 +53,31 @@ POLLS: dict[str, Callable[[Receipt], list[object]]] = {
 """The parameters with which each method asks about the block of a receipt."""
 
 
+def send_request(connection: ClientConnection, method: str, *params: object) -> None:
+    """Send a JSON-RPC request without waiting for its response."""
+    connection.send(json.dumps({"jsonrpc": "2.0", "id": 1, "method": method, "params": params}))
+
+
 def call(connection: ClientConnection, method: str, *params: object) -> Any:
     """Return the result of a JSON-RPC call on a connection that has no subscription."""
-    connection.send(json.dumps({"jsonrpc": "2.0", "id": 1, "method": method, "params": params}))
+    send_request(connection, method, *params)
     return json.loads(connection.recv(TIMEOUT_SECONDS))["result"]
 
 
-def read_block(reader: ClientConnection, method: str, receipt: Receipt) -> int:
-    """Read the block of a receipt, and return the number of blocks read. A subscriber also gets the earlier ones."""
-    if method in POLLS:
-        call(reader, method, *POLLS[method](receipt))
-        return 1
-    blocks = 1
-    while json.loads(reader.recv(TIMEOUT_SECONDS))["params"]["result"]["hash"] != receipt["blockHash"]:
-        blocks += 1
-    return blocks
+def receive_heads(reader: ClientConnection, block_hash: str) -> int:
+    """Receive notifications until each subscription has reported a block, and return their number."""
+    hashes: list[str] = []
+    while hashes.count(block_hash) < SUBSCRIPTIONS_PER_READER:
+        if notification := json.loads(reader.recv(TIMEOUT_SECONDS)).get("params"):
+            hashes.append(notification["result"]["hash"])
+    return len(hashes)
 
 
 class Experiment:
     """Makes blocks of token transfers on one validator, and lets readers read them."""
 
-    def __init__(self, network: bench.BenchNetwork, rounds: int) -> None:
+    def __init__(self, network: bench.BenchNetwork, rounds: int, readers: int) -> None:
+        self._readers = readers
         self._node = network.nodes[0]
         self._rounds = rounds
         self._traffic = erc20.TokenTraffic(network.genesis.rollups[0], network.keys)
@@ -87,56 +95,67 @@ class Experiment:
         """Send `size` transfers, and return the receipt of the last one."""
         transfers = [self._traffic.make(next(self._numbers), 1) for _ in range(size)]
         with self._connect(SUBMIT_PATH) as submission, self._connect() as chain:
-            submission.send(encode(SubmitRequest(1, tuple(transfer.item_bytes for transfer in transfers))))
+            # The lowest nonces go last, so that all transfers become ready together and enter one block.
+            submission.send(encode(SubmitRequest(1, tuple(transfer.item_bytes for transfer in transfers[::-1]))))
             submission.recv(TIMEOUT_SECONDS)
             for _ in range(int(TIMEOUT_SECONDS / POLL_SECONDS)):
                 if receipt := call(chain, "eth_getTransactionReceipt", f"0x{transfers[-1].id.hex()}"):
+                    if call(chain, "eth_getBlockTransactionCountByNumber", receipt["blockNumber"]) != hex(size):
+                        sys.exit("the transfers entered several blocks")
                     return dict(receipt)
                 time.sleep(POLL_SECONDS)
         sys.exit("a transfer was not included")
 
-    def measure(self, method: str, size: int, reader_count: int) -> tuple[float, int]:
-        """Return the validator's CPU seconds per read, and the mean number of transactions in the blocks."""
-        alone_seconds, _, _ = self._run_rounds(method, size, [])
+    def measure(self, method: str, size: int) -> float:
+        """Return the validator's CPU seconds for one read of a block with `size` transactions."""
         with ExitStack() as stack:
-            readers = [stack.enter_context(self._connect()) for _ in range(reader_count)]
-            if method not in POLLS:
-                for reader in readers:
-                    call(reader, "eth_subscribe", method)
-                self._run_rounds(method, 1, readers)  # This takes the notifications that were sent meanwhile.
-            seconds, reads, transactions = self._run_rounds(method, size, readers)
-        return (seconds - alone_seconds) / reads, transactions // self._rounds
+            readers = [stack.enter_context(self._connect()) for _ in range(self._readers)]
+            if method in POLLS:
+                return median(self._poll(method, size, readers) for _ in range(self._rounds))
+            block_seconds = median(self._notify(size, [])[0] for _ in range(self._rounds))
+            for reader in readers * SUBSCRIPTIONS_PER_READER:
+                send_request(reader, "eth_subscribe", method)
+                while "id" not in json.loads(reader.recv(TIMEOUT_SECONDS)):
+                    pass
+            self._notify(1, readers)  # This takes the notifications that were sent meanwhile.
+            rounds = [self._notify(size, readers) for _ in range(self._rounds)]
+            return median((seconds - block_seconds) / notifications for seconds, notifications in rounds)
 
-    def _run_rounds(self, method: str, size: int, readers: Sequence[ClientConnection]) -> tuple[float, int, int]:
-        """Return the CPU seconds, the number of reads, and the number of transactions in the rounds' last blocks."""
+    def _poll(self, method: str, size: int, readers: Sequence[ClientConnection]) -> float:
+        """Make a block, let each reader ask about it, and return the CPU seconds per call."""
+        params = POLLS[method](self._make_block(size))
         started = self._read_cpu_seconds()
-        reads = transactions = 0
-        for _ in range(self._rounds):
-            receipt = self._make_block(size)
-            transactions += int(receipt["transactionIndex"], 16) + 1
-            reads += sum(read_block(reader, method, receipt) for reader in readers)
-        return self._read_cpu_seconds() - started, reads, transactions
+        for reader in readers:
+            call(reader, method, *params)
+        return (self._read_cpu_seconds() - started) / len(readers)
+
+    def _notify(self, size: int, readers: Sequence[ClientConnection]) -> tuple[float, int]:
+        """Return the CPU seconds for making a block and announcing it, and the number of notifications."""
+        started = self._read_cpu_seconds()
+        block_hash = self._make_block(size)["blockHash"]
+        notifications = sum(receive_heads(reader, block_hash) for reader in readers)
+        return self._read_cpu_seconds() - started, notifications
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--readers", type=int, default=100, choices=range(1, 121), metavar="1..120")
-    parser.add_argument("--rounds", type=int, default=6, help="blocks for each measurement")
+    parser.add_argument("--readers", type=int, default=100, choices=range(1, 101), metavar="1..100")
+    parser.add_argument("--rounds", type=int, default=5, help="blocks for each measurement")
     parser.add_argument("--methods", nargs="+", choices=["newHeads", *POLLS], default=["newHeads", *POLLS])
     options = parser.parse_args()
     ratios = {}
     with (
         patch.object(bench, "RunOptions", partial(RunOptions, settings=SETTINGS)),
-        bench.bench_network("erc20", accounts=LARGE_BLOCK, validators=1) as network,
+        bench.bench_network("erc20", accounts=SENDERS, validators=1) as network,
     ):
-        experiment = Experiment(network, options.rounds)
+        experiment = Experiment(network, options.rounds, options.readers)
         for method in options.methods:
-            small, _ = experiment.measure(method, 1, options.readers)
-            large, transactions = experiment.measure(method, LARGE_BLOCK, options.readers)
+            small = experiment.measure(method, 1)
+            large = experiment.measure(method, LARGE_BLOCK)
             verify_seconds = bench.measure_verify_us() / 1e6
             ratios[method] = round(large / small, 2)
             costs = {"small_v": round(small / verify_seconds, 1), "large_v": round(large / verify_seconds, 1)}
-            print_json({"method": method, **costs, "ratio": ratios[method], "large_block_transactions": transactions})
+            print_json({"method": method, **costs, "ratio": ratios[method]})
     return 1 if ratios.get("newHeads", 0) > MAX_RATIO else 0
 
 

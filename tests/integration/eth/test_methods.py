@@ -344,19 +344,20 @@ async def test_stored_block_above_the_head_is_not_returned(node: EthNode, monkey
         ("eth_getLogs", {"fromBlock": "0x0", "toBlock": number}),
         ("eth_getLogs", {"blockHash": digest}),
     ]
-    for query in queries:
-        assert digest in str(await node.call(*query))
 
     def get_earlier_head(chain: Chain) -> Header:
         header = chain.backend.get_recent_header(chain.rollup.id, int(number, 16) - 1)
         assert header is not None
         return header
 
-    monkeypatch.setattr(Chain, "head", property(get_earlier_head))
+    with monkeypatch.context() as unpublished:
+        unpublished.setattr(Chain, "head", property(get_earlier_head))
+        for query in queries:
+            response = await node.ask(*query)
+            assert not response.get("result"), query
+            assert response.get("error", {}).get("code") != -32603
     for query in queries:
-        response = await node.ask(*query)
-        assert not response.get("result"), query
-        assert response.get("error", {}).get("code") != -32603
+        assert digest in str(await node.call(*query))
 
 
 @cache

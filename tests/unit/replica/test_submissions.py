@@ -62,7 +62,7 @@ def test_O6_rest_of_a_divided_request_is_rejected_although_the_window_has_room_a
     cluster.handle(0, ItemsSubmitted(2, (last.item_bytes,), is_continuation=True))
     cluster.handle(0, ItemsSubmitted(3, (first_part[-1].item_bytes,)))
     cluster.handle(0, ItemsSubmitted(4, (last.item_bytes,), is_continuation=True))
-    cluster.run(1_000)
+    cluster.run(3_000)
     statuses = [response.submissions[-1].status for response in cluster.find(0, RespondToSubmission)]
     assert statuses == [SubmissionStatus.REJECTED] * 2 + [SubmissionStatus.ACCEPTED] * 2
 

@@ -101,7 +101,9 @@ async def _encode_block(
 
     async def encode() -> Raw | None:
         block = await chain.get_block(block_id)
-        return block and await run_on_block(block, lambda formatter: Raw(encode_json(describe(formatter))))
+        if block is None:
+            return None
+        return await run_on_block(block, lambda formatter: Raw(encode_json(describe(formatter))))
 
     is_shared = isinstance(block_id, bytes) or (isinstance(block_id, int) and chain.is_recent(block_id))
     return await (chain.share((form, block_id), encode, len) if is_shared else encode())

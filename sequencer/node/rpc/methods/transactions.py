@@ -116,6 +116,7 @@ async def _wait_for_final(call: CallContext, bundle_id: Digest, started_at: floa
         while True:
             with suppress(UnavailableError):
                 receipt = await get_receipt(call, IdParams(bundle_id))
+                assert isinstance(receipt, ReceiptResponse)
                 if receipt.is_final:
                     return receipt
                 if explanation := DROPPED_STATUSES.get(receipt.status):

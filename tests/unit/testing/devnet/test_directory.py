@@ -38,7 +38,7 @@ CONFIG = DevnetConfig(2, "alpha", 1)
         (["--misbehave", "val0=false-attestations"], "equivocating_leader"),
         (["--misbehave", "val0=silent_leader,twins"], "unknown behaviour"),
         (["--mutant", "missing"], "--mutant: unknown name"),
-        (["--misbehave", "gamma-0=false-attestations"], "--misbehave gamma-0"),
+        (["--misbehave", "delta-0=false-attestations"], "--misbehave delta-0"),
         (["--rollups", "alpha,gamma:executors=3", "--misbehave", "gamma-3=false-attestations"], "--misbehave gamma-3"),
         (["--rollups", "alpha,gamma:executors=3", "--misbehave", "gamma-0=honest"], "NAME=BEHAVIOUR"),
         (["--rollups", "alpha,gamma:executors=3", "--disable-lane", "gamma-0"], "--disable-lane gamma-0"),

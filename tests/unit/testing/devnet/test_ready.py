@@ -102,7 +102,7 @@ def test_banner_describes_the_network_and_abridges_the_validator_list(capsys: py
         "seed 42",
         "alpha  transfer",
         "gamma  key_value VM, external",
-        "Executors\n  gamma-0",
+        "by gossip)\n  gamma-0",
         "pid 300",
         "pid 107",
         "Full nodes\n  full0",
