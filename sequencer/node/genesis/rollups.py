@@ -15,6 +15,7 @@ from sequencer.protocol.chain.kinds import (
     MAX_CHAIN_ID,
     MAX_EXECUTORS,
     MAX_GAS_PER_SECOND,
+    MAX_ROLLUPS,
     MIN_GAS_PER_SECOND,
     VM_NAMES,
     Kind,
@@ -25,7 +26,6 @@ from sequencer.protocol.errors import DecodeError, LocalError
 from sequencer.protocol.parameters import MAX_STATE_QUOTA
 from sequencer.protocol.primitives import NAME_PATTERN
 
-MAX_ROLLUPS = 64
 BUILTIN_ROLLUPS = "alpha,beta,gamma"
 BUILTIN_ROLLUPS_WITH_EXECUTOR = "alpha,beta,gamma:transfer:executors=1"
 """A devnet starts with these, so that it shows gossip and external execution."""
@@ -34,7 +34,7 @@ DEFAULT_ROLLUPS = f"{BUILTIN_ROLLUPS},{EVM_ROLLUPS}"
 """The default of `sequencer init`, which needs no nodes but the validators."""
 DEFAULT_VM_BY_ROLLUP = {"alpha": "transfer", "beta": "amm", "gamma": "key_value"}
 DEFAULT_VM = "transfer"
-MAX_LOCAL_EXECUTORS = 32
+MAX_LOCAL_EXECUTORS = 256
 """Limit on the total number of executors across all rollups."""
 FIRST_CHAIN_ID = 901
 """A devnet numbers its Ethereum rollups from here."""

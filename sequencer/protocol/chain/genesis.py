@@ -17,6 +17,7 @@ from sequencer.protocol.chain.kinds import (
     MAX_CHAIN_ID,
     MAX_EXECUTORS,
     MAX_GAS_PER_SECOND,
+    MAX_ROLLUPS,
     Feature,
     Kind,
     Security,
@@ -58,8 +59,6 @@ DEVELOPMENT_TIME_MS = 1_767_225_600_000
 """2026-01-01 00:00 UTC, the time of a genesis that is generated from a seed. No real network is this old (E9)."""
 MAX_GENESIS_BYTES = 24 << 20
 MAX_ALLOWED_ACCOUNTS = 1_024
-MAX_ROLLUPS = 256
-"""Limit on the rollups of a genesis."""
 MAX_STANDARD_ENTRIES = 256
 MIN_DECISION_HEIGHTS = 5
 """The blocks needed to decide a bundle on an external rollup under honest leaders, including one spare (A21)."""

@@ -26,6 +26,8 @@ OPERATION_VMS = (PAYMENT_VM, "amm", "key_value")
 VM_NAMES = (*OPERATION_VMS, DATA_VM, EVM_VM, GETH_VM)
 PLUGIN = "PLUGIN"
 """Stands for the name of any VM that is not built in."""
+MAX_ROLLUPS = 256
+"""The limit on the rollups of a genesis."""
 MAX_EXECUTORS = 16
 """Limit on the executors of one external rollup."""
 MAX_CALL_GROUP = 255

@@ -11,7 +11,7 @@ from dataclasses import replace
 from itertools import cycle
 
 from sequencer.node.genesis.network import NetworkSpec
-from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.chain.kinds import MAX_GAS_PER_SECOND
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.items.outcome import Status
@@ -41,14 +41,14 @@ def prepare(config: DevnetConfig, keys: Sequence[bytes]) -> tuple[NetworkSpec, T
     addresses = [get_address(key) for key in keys]
     rollups = tuple(erc20.fund(rollup, addresses) for rollup in network.genesis.rollups)
     genesis = replace(network.genesis, rollups=rollups)
-    return replace(network, genesis=genesis), WrapperTraffic(genesis, keys)
+    return replace(network, genesis=genesis), WrapperTraffic(genesis, rollups, keys)
 
 
 class WrapperTraffic:
     """The accounts take turns to send and to pay. One bundle in twenty aborts on its second leg."""
 
-    def __init__(self, genesis: Genesis, keys: Sequence[bytes]) -> None:
-        self._rollups, self._keys, self._signer = genesis.rollups, keys, Signer(genesis)
+    def __init__(self, genesis: Genesis, rollups: Sequence[Rollup], keys: Sequence[bytes]) -> None:
+        self._rollups, self._keys, self._signer = rollups, keys, Signer(genesis)
         self._senders = cycle([EthereumSender(key, MAX_FEE_PER_GAS) for key in keys])
 
     def make(self, number: int, max_weight: int) -> LoadTx:

@@ -121,7 +121,7 @@ def test_rollups_are_parsed_with_default_vms_and_executor_counts() -> None:
         ("a:amm:executors", "1..16"),
         ("a:amm:executors=0", "1..16"),
         ("a:amm:executors=17", "1..16"),
-        ("a:executors=16,b:executors=16,c:executors=1", "32 executors"),
+        (",".join(f"r{number}:executors=16" for number in range(17)), "256 executors"),
     ],
 )
 def test_invalid_rollup_list_is_rejected(text: str, reason: str) -> None:

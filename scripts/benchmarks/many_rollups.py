@@ -1,0 +1,380 @@
+"""Measure how cost and latency grow with the number of rollups, in a model that gives each node its own core.
+
+    python -m scripts.benchmarks.many_rollups --idle embedded evm external --rollups 2 64 256 --chart rollups.svg
+    python -m scripts.benchmarks.many_rollups --load evm-bundle --rate 5 40 100
+    python -m scripts.benchmarks.many_rollups --check
+
+One or two *busy* rollups get the load, and the others are idle. `network_model` says what is real and what is modelled.
+Costs are the measured CPU time of a replica in V, the time of one Ed25519 verification. They exclude the transport, and
+with it the cost of sending each block to each executor.
+"""
+
+from __future__ import annotations
+
+import argparse
+import gc
+import itertools
+import random
+import statistics
+import sys
+import tempfile
+import time
+from collections import Counter, defaultdict, deque
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+
+import trio
+
+from scripts.benchmarks.network_model import (
+    MESSAGE_CPU_SECONDS,
+    START_SECONDS,
+    IdleExecutors,
+    ModelNetwork,
+    Node,
+    Usage,
+)
+from scripts.benchmarks.tables import Row, format_table
+from sequencer.node.genesis.network import NetworkSpec
+from sequencer.protocol.chain.genesis import Genesis, Rollup
+from sequencer.protocol.crypto.signatures import Ed25519Signer, verify_ed25519
+from sequencer.protocol.ethereum.transaction import get_address
+from sequencer.protocol.host import effects, events
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.primitives import Digest
+from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.replica.attestation.attester import ExecutorIdentity
+from sequencer.replica.config import ReplicaConfig
+from sequencer.sdk.builder import Account
+from sequencer.testing.bench import erc20, external
+from sequencer.testing.bench.chart import COLOURS, draw_series
+from sequencer.testing.bench.network import VERIFICATIONS_PER_SAMPLE, measure_verify_us
+from sequencer.testing.devnet.network import DevnetConfig, generate_network
+from sequencer.testing.devnet.traffic.legs import Legs
+from sequencer.testing.devnet.traffic.signer import Payer, Signer
+from sequencer.testing.load.traffic import LoadTx, Traffic
+
+WARM_UP_SECONDS = 2.0
+DRAIN_SECONDS = 8.0
+REQUESTS_PER_SECOND = 100
+VERIFY_SAMPLES = 20
+BLOCK_INTERVAL_MS = 25
+IDLE_KINDS = {
+    "embedded": "transfer",
+    "data": "data",
+    "evm": "evm",
+    "external": "transfer:executors=1",
+    "external-evm": "evm:executors=1",
+    "geth": "geth:executors=1",
+    "optimistic": "transfer:executors=1:security=optimistic",
+}
+LOADS = {
+    "transfer": "alpha:transfer",
+    "builtin-bundle": "left:transfer:executors=1,right:transfer:executors=1",
+    "evm-bundle": external.describe_rollups("evm", 2),
+    "geth-bundle": external.describe_rollups("geth", 2),
+    "evm-plain": external.describe_rollups("evm", 1),
+}
+"""The busy rollups of each load."""
+
+
+@dataclass(frozen=True)
+class Setup:
+    """The network and the load of one run."""
+
+    load: str = "transfer"
+    idle: str = "embedded"
+    rollups: int = 2
+    """The number of busy and idle rollups together."""
+    rate: float = 20
+    seconds: float = 4
+    delay_ms: float = 0.3
+    """The one-way time between any two nodes."""
+    validators: int = 1
+    executors: int = 1
+    """For each external rollup."""
+    accounts: int = 1_000
+    wrapper_size: int = 1
+    """The transactions in each wrapper of the load `evm-plain`."""
+    seed: int = 0
+
+
+@dataclass(frozen=True)
+class Result:
+    """The figures of one run. The validator and the executor are the first of their kind."""
+
+    setup: Setup
+    final_per_s: float
+    latencies_ms: Sequence[float]
+    """From submission to the commitment certificate, in ascending order."""
+    blocks_per_s: float
+    items_per_s: float
+    validator_v_per_tx: float
+    validator_busy_percent: float
+    executor_busy_percent: float | None
+    geth_busy_percent: float | None
+    failures: Counter[str]
+    """The transactions that were rejected, stayed undecided or had an unexpected outcome, by reason."""
+
+    def get_latency_ms(self, percentile: int) -> float:
+        """Return a percentile of the latencies, which is infinite if nothing became final."""
+        if not self.latencies_ms:
+            return float("inf")
+        return self.latencies_ms[len(self.latencies_ms) * percentile // 100]
+
+    def to_row(self) -> Row:
+        return {
+            "Load": f"{self.setup.load} at {self.setup.rate:g}/s",
+            "Idle kind": self.setup.idle,
+            "Rollups": self.setup.rollups,
+            "Final/s": self.final_per_s,
+            "p50 ms": self.get_latency_ms(50),
+            "p99 ms": self.get_latency_ms(99),
+            "Samples": len(self.latencies_ms),
+            "Blocks/s": self.blocks_per_s,
+            "Items/s": self.items_per_s,
+            "Validator V/tx": self.validator_v_per_tx,
+            "Validator %": self.validator_busy_percent,
+            "Executor %": self.executor_busy_percent,
+            "geth %": self.geth_busy_percent,
+            "Failures": ", ".join(f"{count} {reason}" for reason, count in self.failures.items()),
+        }
+
+
+class _BuiltinTraffic:
+    """Transfers on built-in VMs. If there are two rollups, one bundle in twenty aborts on its second leg."""
+
+    def __init__(self, genesis: Genesis, rollups: Sequence[Rollup], accounts: Sequence[Account]) -> None:
+        self._rollups = rollups
+        self._accounts = accounts
+        self._legs = Legs(genesis)
+        self._signer = Signer(genesis)
+        self._rng = random.Random(0)
+
+    def make(self, number: int, max_weight: int) -> LoadTx:
+        sequence, index = divmod(number, len(self._accounts))
+        payer = self._accounts[index]
+        payee = self._accounts[index - self._rng.randrange(1, len(self._accounts))]
+        drafts = [self._legs.make_plain(rollup, payer.address, payee.address, 0) for rollup in self._rollups]
+        must_abort = len(drafts) > 1 and (number + 1) % external.ABORT_PERIOD == 0
+        if must_abort:
+            drafts[-1] = self._legs.make_failing(self._rollups[-1], payer.address)
+        item = self._signer.sign(drafts, Payer(payer, 0, sequence)).item
+        return LoadTx.from_signed(number, item, expected=Status.ABORT if must_abort else Status.COMMIT)
+
+
+def _prepare(setup: Setup) -> tuple[NetworkSpec, Traffic]:
+    """Return a network in which only the busy rollups have the load's accounts, and the load."""
+    entries = LOADS[setup.load].split(",")
+    busy_count = len(entries)
+    entries += [f"idle{number}:{IDLE_KINDS[setup.idle]}" for number in range(setup.rollups - busy_count)]
+    entries = [entry.replace("executors=1", f"executors={setup.executors}") for entry in entries]
+    keys = [random.Random(number).randbytes(32) for number in range(setup.accounts)]
+    accounts = [Account(key) for key in keys]
+
+    network = generate_network(DevnetConfig(setup.validators, ",".join(entries), seed=1))
+    busy_config = DevnetConfig(setup.validators, ",".join(entries[:busy_count]), seed=1)
+    funded = generate_network(busy_config, [account.address for account in accounts]).genesis
+    busy = funded.rollups
+    is_ethereum = busy[0].supports.ethereum
+    if is_ethereum:
+        busy = tuple(erc20.fund(rollup, [get_address(key) for key in keys]) for rollup in busy)
+    genesis = replace(
+        network.genesis,
+        rollups=busy + network.genesis.rollups[busy_count:],
+        fee_balances=tuple(sorted((dict(network.genesis.fee_balances) | dict(funded.fee_balances)).items())),
+        time_ms=1_000 * int(time.time()),
+    )
+    traffic = external.WrapperTraffic(genesis, busy, keys) if is_ethereum else _BuiltinTraffic(genesis, busy, accounts)
+    return replace(network, genesis=genesis), traffic
+
+
+class _Run:
+    """Sends the load, and follows its outcomes at the first validator."""
+
+    def __init__(self, setup: Setup) -> None:
+        spec, traffic = _prepare(setup)
+        self._setup = setup
+        self._start = START_SECONDS + WARM_UP_SECONDS
+        self._end = self._start + setup.seconds
+        self._network = ModelNetwork(spec.genesis, setup.delay_ms / 1_000, self._observe)
+        self._idle_executors: IdleExecutors | None = None
+        self._undecided: dict[Digest, tuple[float, LoadTx]] = {}
+        """Each transaction with the time of its submission."""
+        self._uncertified: deque[ExecutedBlock] = deque()
+        self._counts: Counter[str] = Counter()
+        self._failures: Counter[str] = Counter()
+        self._latencies_ms: list[float] = []
+        self._add_nodes(spec)
+        self._schedule_load(traffic)
+
+    def _add_nodes(self, spec: NetworkSpec) -> None:
+        for keys in spec.keys:
+            self._network.add_node(ReplicaConfig(spec.genesis, (keys.key_sets[0].to_private_keys(),), verify_ed25519))
+        idle = []
+        for executor in spec.executors:
+            assert executor.config.rollup is not None
+            assert executor.keys.executor is not None
+            rollup = spec.genesis.get_rollup_by_name(executor.config.rollup)
+            signer = Ed25519Signer(executor.keys.executor)
+            identity = ExecutorIdentity(rollup.id, rollup.executor_set.public_keys.index(signer.public_key), signer)
+            if rollup.name.startswith("idle"):
+                idle.append(identity)
+            else:
+                self._network.add_node(ReplicaConfig(spec.genesis, (), verify_ed25519, executor=identity))
+        if idle:
+            self._idle_executors = IdleExecutors(self._network, idle)
+
+    def _schedule_load(self, traffic: Traffic) -> None:
+        """Sign Poisson arrivals in advance, and group them into requests as the load generator does."""
+        setup = self._setup
+        rng = random.Random(setup.seed)
+        requests: defaultdict[tuple[float, int], list[bytes]] = defaultdict(list)
+        arrival = START_SECONDS
+        for number in itertools.count():
+            arrival += rng.expovariate(setup.rate / setup.wrapper_size)
+            if arrival >= self._end:
+                break
+            transaction = traffic.make(number, setup.wrapper_size)
+            sent_at = int(arrival * REQUESTS_PER_SECOND) / REQUESTS_PER_SECOND
+            self._undecided[transaction.id] = (sent_at, transaction)
+            requests[sent_at, transaction.payer[0] % setup.validators].append(transaction.item_bytes)
+        for number, ((sent_at, validator), items) in enumerate(requests.items()):
+            event = events.ItemsSubmitted(number, tuple(items))
+            self._network.call_at(sent_at, partial(self._network.nodes[validator].post, event, 2 * MESSAGE_CPU_SECONDS))
+
+    def _observe(self, node: Node, effect: effects.Effect) -> None:
+        match effect:
+            case effects.RespondToSubmission(_, results):
+                self._failures.update(result.rejection.reason.value for result in results if result.rejection)
+            case effects.PersistBlock(block) if node.index == 0 and self._idle_executors is not None:
+                self._idle_executors.on_block(block)
+            case effects.StoreExecution(executed) if node.index == 0:
+                self._uncertified.append(executed)
+                self._counts.update(blocks=1, items=len(executed.results))
+            case effects.StoreCommitmentCertificate(certificate) if node.index == 0:
+                while self._uncertified and self._uncertified[0].header.height <= certificate.height:
+                    self._record_outcomes(self._uncertified.popleft())
+
+    def _record_outcomes(self, block: ExecutedBlock) -> None:
+        for result in block.results:
+            if result.status is Status.INADMISSIBLE and result.item_id in self._undecided:
+                self._failures[result.reason] += 1
+        for decision in block.decisions:
+            sent_at, transaction = self._undecided.pop(decision.item_id)
+            if decision.status is not transaction.expected:
+                self._failures[decision.reason.partition(":")[0] or "COMMIT"] += 1
+                continue
+            self._counts["final"] += transaction.weight
+            if sent_at >= self._start:
+                self._latencies_ms.append(1_000 * (self._network.now - sent_at))
+
+    async def measure(self, directory: Path) -> Result:
+        network = self._network
+        # A shared machine's speed varies, so V is sampled throughout the run.
+        verify_us: list[float] = []
+        for sample in range(VERIFY_SAMPLES):
+            due = self._start + self._setup.seconds * sample / VERIFY_SAMPLES
+            network.call_at(due, lambda: verify_us.append(measure_verify_us(VERIFICATIONS_PER_SAMPLE)))
+        async with trio.open_nursery() as nursery:
+            for node in network.nodes:
+                await node.start(nursery, directory)
+            await network.run_until(lambda: network.now >= self._start)
+            self._counts.clear()
+            for node in network.nodes:
+                node.usage = Usage()
+            await network.run_until(lambda: network.now >= self._end)
+            counts = self._counts.copy()
+            usages = [replace(node.usage) for node in network.nodes]
+            await network.run_until(lambda: not self._undecided or network.now >= self._end + DRAIN_SECONDS)
+            nursery.cancel_scope.cancel()
+        return self._summarize(counts, usages, statistics.fmean(verify_us))
+
+    def _summarize(self, counts: Counter[str], usages: Sequence[Usage], verify_us: float) -> Result:
+        seconds = self._setup.seconds
+        executor = next(iter(usages[self._setup.validators :]), None)
+        return Result(
+            setup=self._setup,
+            final_per_s=counts["final"] / seconds,
+            latencies_ms=sorted(self._latencies_ms),
+            blocks_per_s=counts["blocks"] / seconds,
+            items_per_s=counts["items"] / seconds,
+            validator_v_per_tx=1e6 * usages[0].cpu_seconds / verify_us / max(1, counts["final"]),
+            validator_busy_percent=100 * usages[0].busy_seconds / seconds,
+            executor_busy_percent=100 * executor.busy_seconds / seconds if executor else None,
+            geth_busy_percent=100 * executor.geth_seconds / seconds if executor and executor.geth_seconds else None,
+            failures=self._failures + Counter(undecided=len(self._undecided)),
+        )
+
+
+def measure(setup: Setup) -> Result:
+    """Run the model once. Call this outside `trio.run`."""
+    gc.collect()
+    gc.disable()  # A collection would charge one node for the garbage of all.
+    try:
+        with tempfile.TemporaryDirectory() as directory:
+            return trio.run(_Run(setup).measure, Path(directory))
+    finally:
+        gc.enable()
+
+
+def draw_costs(results: Sequence[Result]) -> str:
+    """Return an SVG of the validator's cost. Each of up to four idle kinds needs one result per number of rollups."""
+    series: defaultdict[str, list[float]] = defaultdict(list)
+    for result in sorted(results, key=lambda result: result.setup.rollups):
+        series[result.setup.idle].append(result.validator_v_per_tx)
+    setup = results[0].setup
+    return draw_series(
+        title="A validator's CPU time per transaction beside idle rollups",
+        subtitle=f"Modelled network, {setup.load} at {setup.rate:g} per second, by the kind of the idle rollups",
+        x_title="Rollups",
+        y_unit="V",
+        xs=sorted({result.setup.rollups for result in results}),
+        series=series,
+    )
+
+
+def check_targets(base: Setup) -> bool:
+    """Print ratios between runs, in which the machine's speed cancels out, and return whether all meet their limits."""
+    baseline = statistics.median(measure(base).validator_v_per_tx for _ in range(3))
+    ratios = []
+    for idle, (rollups, limit) in itertools.product(("embedded", "data", "evm", "external"), ((64, 2.0), (256, 3.0))):
+        cost = measure(replace(base, idle=idle, rollups=rollups)).validator_v_per_tx
+        ratios.append((f"CPU beside {rollups - 1} idle rollups ({idle}), over that beside one", cost / baseline, limit))
+    median_ms = measure(replace(base, load="builtin-bundle")).get_latency_ms(50)
+    ratios.append(("Median of an external bundle, in block intervals", median_ms / BLOCK_INTERVAL_MS, 3.5))
+    for name, ratio, limit in ratios:
+        print(f"{'ok  ' if ratio <= limit else 'MISS'} {name}: {ratio:.2f} (at most {limit})")
+    return all(ratio <= limit for _, ratio, limit in ratios)
+
+
+def main() -> None:
+    """Run every combination of the listed kinds, numbers of rollups and rates."""
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--load", choices=LOADS, default=Setup.load)
+    parser.add_argument("--idle", choices=IDLE_KINDS, nargs="+", default=[Setup.idle])
+    parser.add_argument("--rollups", type=int, nargs="+", default=[Setup.rollups])
+    parser.add_argument("--rate", type=float, nargs="+", default=[Setup.rate])
+    parser.add_argument("--seconds", type=float, default=Setup.seconds)
+    parser.add_argument("--delay-ms", type=float, default=Setup.delay_ms, help="one way, between any two nodes")
+    counts = ("validators", "executors", "accounts", "wrapper_size", "seed")
+    for name in counts:
+        parser.add_argument(f"--{name.replace('_', '-')}", type=int, default=getattr(Setup, name))
+    parser.add_argument("--chart", type=Path, help="an SVG file for the validator's cost against the rollups")
+    parser.add_argument("--check", action="store_true", help="exit with 1 if a target is missed")
+    options = parser.parse_args()
+    if options.chart and (len(options.idle) > len(COLOURS) or len(options.rate) > 1):
+        parser.error(f"--chart needs one --rate and at most {len(COLOURS)} kinds after --idle")
+    base = Setup(**{name: getattr(options, name) for name in ("load", "seconds", "delay_ms", *counts)})
+    if options.check:
+        sys.exit(0 if check_targets(base) else 1)
+    cases = itertools.product(options.idle, options.rollups, options.rate)
+    results = [measure(replace(base, idle=idle, rollups=rollups, rate=rate)) for idle, rollups, rate in cases]
+    print(format_table([result.to_row() for result in results]))
+    if options.chart:
+        options.chart.write_text(draw_costs(results))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,326 @@
+"""Run real replicas in virtual time, as if each node had a core of its own.
+
+Each event keeps its node busy for the CPU time that it really took, and a real geth answers after the CPU time that it
+has used. The disk and the transport are a model, which takes its timers from the node's code. Keep `Node.serve` and
+`VoteOutbox` in step with that code. Garbage collection and RPC are left out. All times are in seconds.
+"""
+
+from __future__ import annotations
+
+import heapq
+import itertools
+import time
+from collections import deque
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+import structlog
+import trio
+
+from p2p import protocols
+from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.node.executor.execution_client import ExecutionClient
+from sequencer.node.executor.geth import Geth
+from sequencer.node.executor.geth_genesis import compute_first_block_hash, make_geth_genesis
+from sequencer.node.executor.geth_process import GethProcess
+from sequencer.node.executor.payloads import PayloadStore
+from sequencer.node.peers import follower_server, gossip
+from sequencer.protocol.chain.block import FinalizedBlock
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.crypto.signatures import verify_ed25519
+from sequencer.protocol.host import effects, events
+from sequencer.protocol.host.execution_api import ExecutionCall
+from sequencer.protocol.host.peer_messages import PeerMessage, SyncResponse, encode_message
+from sequencer.protocol.host.stored_data import StoreRequest, load_requested
+from sequencer.protocol.items.attestation import ExecutorVote, compute_attestation_signing_bytes
+from sequencer.protocol.items.item import check_items
+from sequencer.protocol.primitives import Instant
+from sequencer.replica.attestation.attester import ExecutorIdentity
+from sequencer.replica.attestation.root_schedule import find_due_roots
+from sequencer.replica.config import ReplicaConfig
+from sequencer.replica.recovery import execute_block
+from sequencer.replica.replica import Replica
+from sequencer.replica.sync.servers import make_response
+from sequencer.testing.simulation.runtime.store import SimulatedStore
+from sequencer.vm.geth.vm import get_block_gas_limit
+
+SYNC_SECONDS = 0.001
+"""The duration of a disk sync."""
+SYNC_CPU_SECONDS = 0.000_3
+MESSAGE_CPU_SECONDS = 0.000_15
+GOSSIP_CPU_SECONDS = 0.000_7
+LOAD_REPORT_SECONDS = 0.25
+START_SECONDS = 1.0
+"""Calls to geth take no time before this moment, so that its start is not measured."""
+MAX_QUEUED_JOBS = 64
+"""A node with a longer queue drops gossip, as a real one does when it cannot keep up."""
+
+
+@dataclass(slots=True)
+class Usage:
+    """What a node has used since the measurement began."""
+
+    cpu_seconds: float = 0
+    """The measured CPU time, without the model's charges for the disk and the transport."""
+    busy_seconds: float = 0
+    """The same with those charges."""
+    geth_seconds: float = 0
+
+
+class ModelNetwork:
+    """The virtual clock and the nodes."""
+
+    def __init__(self, genesis: Genesis, delay: float, observe: Callable[[Node, effects.Effect], None]) -> None:
+        """`delay` is the one-way time between any two nodes. `observe` sees each effect as it is released."""
+        self.genesis = genesis
+        self.delay = delay
+        self.observe = observe
+        self.now = 0.0
+        self.nodes: list[Node] = []
+        """The validators come first."""
+        self.geth_calls: deque[tuple[Node, ExecutionCall]] = deque()
+        self._actions: list[tuple[float, int, Callable[[], object]]] = []
+        self._numbers = itertools.count()
+
+    @property
+    def validators(self) -> list[Node]:
+        return self.nodes[: len(self.genesis.validators)]
+
+    @property
+    def instant(self) -> Instant:
+        now_ms = int(1_000 * self.now)
+        return Instant(now_ms, self.genesis.time_ms + now_ms)
+
+    def add_node(self, config: ReplicaConfig) -> None:
+        self.nodes.append(Node(self, len(self.nodes), config))
+
+    def call_at(self, due: float, action: Callable[[], object]) -> None:
+        heapq.heappush(self._actions, (max(due, self.now), next(self._numbers), action))
+
+    def call_after(self, delay: float, action: Callable[[], object]) -> None:
+        self.call_at(self.now + delay, action)
+
+    async def run_until(self, is_done: Callable[[], bool]) -> None:
+        """Advance the clock until the condition holds."""
+        while not is_done():
+            self.now, _, action = heapq.heappop(self._actions)
+            action()
+            while self.geth_calls:
+                node, call = self.geth_calls.popleft()
+                await node.call_geth(call)
+
+
+class Node:
+    """One replica on one core."""
+
+    def __init__(self, network: ModelNetwork, index: int, config: ReplicaConfig) -> None:
+        self.index = index
+        self.replica = Replica(config)
+        self.usage = Usage()
+        self.is_validator = config.executor is None
+        self.unpaid_seconds = 0.0
+        """The model's charges for sending and syncing, which lengthen the next job."""
+        self._network = network
+        self._store = SimulatedStore()
+        self._outbox = VoteOutbox(network, self)
+        self._jobs: deque[tuple[events.Event | effects.CheckItems, float]] = deque()
+        self._is_busy = False
+        self._timer_ms: int | None = None
+        self._synced_at = 0.0
+        self._next_response_at = 0.0
+        self._recent_busy_seconds = 0.0
+        self._waiting_followers: dict[Node, StoreRequest] = {}
+
+    async def start(self, nursery: trio.Nursery, directory: Path) -> None:
+        """Start the replica and, if it needs one, a geth that stores its data under `directory`."""
+        if self.replica.geth is not None:
+            await self._start_geth(nursery, directory / str(self.index))
+        self._finish_job(self.replica.start(self._network.instant))
+        self._report_load()
+        for peer in self._network.validators:
+            if peer is not self:
+                self.post(events.PeerConnected(peer.index))
+
+    async def _start_geth(self, nursery: trio.Nursery, directory: Path) -> None:
+        assert self.replica.config.executor is not None
+        rollup = self._network.genesis.get_rollup(self.replica.config.executor.rollup)
+        geth_genesis = make_geth_genesis(self._network.genesis, rollup)
+        geth = Geth(get_block_gas_limit(rollup))
+        payloads = PayloadStore(directory.with_suffix(".db"), compute_first_block_hash(geth_genesis))
+        process = GethProcess(nursery, directory, geth_genesis, geth)
+        await process.start()
+        log = structlog.wrap_logger(structlog.ReturnLogger())
+        self._client = ExecutionClient(geth, rollup.chain_id, payloads, process, None, log)
+        pid = int((directory / "pid").read_text())
+        self._geth_clock = ~pid << 3 | 2  # This is what clock_getcpuclockid returns on Linux.
+
+    async def call_geth(self, call: ExecutionCall) -> None:
+        """Make a real call, and deliver its result after the CPU time that geth has used."""
+        own_start = time.thread_time()
+        geth_start = time.clock_gettime(self._geth_clock)
+        result = await self._client.perform(call)
+        own_seconds = time.thread_time() - own_start
+        geth_seconds = time.clock_gettime(self._geth_clock) - geth_start
+        assert result is not None
+        response = events.ExecutionClientResponded(call, result)
+        if self._network.now <= START_SECONDS:
+            self.post(response)
+            return
+        self.usage.cpu_seconds += own_seconds
+        self.usage.geth_seconds += geth_seconds
+        self._network.call_after(geth_seconds, partial(self.post, response, own_seconds))
+
+    def post(self, event: events.Event, charge: float = 0.0) -> None:
+        """Queue an event, whose handling takes `charge` seconds more than the replica needs."""
+        self._jobs.append((event, charge))
+        if not self._is_busy:
+            self._start_job()
+
+    def receive_gossip(self, event: events.Event) -> None:
+        if len(self._jobs) < MAX_QUEUED_JOBS:
+            self.post(event, GOSSIP_CPU_SECONDS)
+
+    def _start_job(self) -> None:
+        self._is_busy = bool(self._jobs)
+        if not self._jobs:
+            return
+        job, charge = self._jobs.popleft()
+        start = time.thread_time()
+        if isinstance(job, effects.CheckItems):
+            rules = self.replica.engine.genesis.item_rules
+            job = events.ItemsChecked(job.request, check_items(job.items, rules, verify_ed25519))
+        produced = self.replica.handle(job, self._network.instant)
+        cpu_seconds = time.thread_time() - start
+        duration = cpu_seconds + charge + self.unpaid_seconds
+        self.unpaid_seconds = 0.0
+        self.usage.cpu_seconds += cpu_seconds
+        self.usage.busy_seconds += duration
+        self._recent_busy_seconds += duration
+        self._network.call_after(duration, partial(self._finish_job, produced))
+
+    def _finish_job(self, produced: Iterable[effects.Effect]) -> None:
+        has_synced = False
+        for effect in produced:
+            if isinstance(effect, effects.Continue):
+                self._jobs.append((events.Continued(), 0))
+            elif isinstance(effect, effects.CheckItems):
+                self._jobs.append((effect, 0))
+            else:
+                if type(effect).__name__.startswith("Persist") and not has_synced:
+                    has_synced = True
+                    self._synced_at = self._network.now + SYNC_SECONDS
+                    self.unpaid_seconds += SYNC_CPU_SECONDS
+                self._network.call_at(self._synced_at, partial(self._release, effect))
+        timer_ms = self.replica.get_timer()
+        if timer_ms is not None and (self._timer_ms is None or timer_ms < self._timer_ms):
+            self._timer_ms = timer_ms
+            self._network.call_at((timer_ms + 0.5) / 1_000, partial(self._fire_timer, timer_ms))
+        self._start_job()
+
+    def _fire_timer(self, timer_ms: int) -> None:
+        if timer_ms == self._timer_ms:
+            self._timer_ms = None
+            self.post(events.TimerFired())
+
+    def _report_load(self) -> None:
+        percent = min(100, round(100 * self._recent_busy_seconds / LOAD_REPORT_SECONDS))
+        self._recent_busy_seconds = 0.0
+        self.post(events.LoadMeasured(percent))
+        self._network.call_after(LOAD_REPORT_SECONDS, self._report_load)
+
+    def _send(self, peer: Node, message: PeerMessage) -> None:
+        network = self._network
+        self.unpaid_seconds += MESSAGE_CPU_SECONDS
+        if self.is_validator:
+            received = events.MessageReceived(self.index, message)
+            network.call_after(network.delay, partial(peer.post, received, MESSAGE_CPU_SECONDS))
+        elif isinstance(message, StoreRequest):
+            network.call_after(network.delay, partial(peer.serve, self, message))
+
+    def serve(self, follower: Node, request: StoreRequest) -> None:
+        """Model `FollowerServer`, which holds a request until it has a new block and pauses after each response."""
+        response = make_response(load_requested(self._store, request))
+        if isinstance(response, SyncResponse) and not response.blocks:
+            self._waiting_followers[follower] = request
+            return
+        due = max(self._network.now, self._next_response_at)
+        cost_bytes = max(len(encode_message(response)), follower_server.MIN_RESPONSE_COST_BYTES)
+        self._next_response_at = due + cost_bytes / follower_server.RESPONSE_BYTES_PER_SECOND
+        self._network.call_at(due, partial(self._send, follower, response))
+
+    def _release(self, effect: effects.Effect) -> None:
+        network = self._network
+        network.observe(self, effect)
+        match effect:
+            case effects.Send(peer, message):
+                self._send(network.validators[peer], message)
+            case effects.Broadcast(message):
+                for validator in network.validators:
+                    if validator is not self:
+                        self._send(validator, message)
+            case effects.PersistBlock(block) if self.is_validator:
+                self._store.append(block)
+                self._store.sync()
+            case effects.StoreExecution():
+                for follower in list(self._waiting_followers):
+                    self.serve(follower, self._waiting_followers.pop(follower))
+            case effects.StoreCommitmentCertificate(certificate):
+                self._store.append(certificate)
+            case effects.LoadForPeer(peer, request):
+                self.post(events.LoadedForPeer(peer, request, load_requested(self._store, request)))
+            case effects.PublishExecutorVotes(votes):
+                self._outbox.publish(votes)
+            case effects.CallExecutionClient(call):
+                network.geth_calls.append((self, call))
+            case effects.BanPeer() | effects.RaiseAlarm():
+                raise RuntimeError(f"node {self.index} reports {effect}")
+
+
+class VoteOutbox:
+    """Models how an executor batches its votes and gossips them. Other executors hear them through a validator."""
+
+    def __init__(self, network: ModelNetwork, owner: Node | None) -> None:
+        self._network = network
+        self._owner = owner
+        self._votes: list[ExecutorVote] = []
+        self._sent_at = -1.0
+
+    def publish(self, votes: Sequence[ExecutorVote]) -> None:
+        if not self._votes:
+            self._network.call_after(gossip.VERDICT_LINGER_SECONDS, self._flush)
+        self._votes += votes
+
+    def _flush(self) -> None:
+        network = self._network
+        event = events.ExecutorVotesReceived(tuple(self._votes))
+        self._votes = []
+        due = max(network.now, self._sent_at + protocols.VERDICT_PUBLISH_SECONDS)
+        if due - network.now > protocols.MAX_GOSSIP_PUBLISH_QUEUE * protocols.VERDICT_PUBLISH_SECONDS:
+            return
+        self._sent_at = due
+        if self._owner is not None:
+            self._owner.unpaid_seconds += GOSSIP_CPU_SECONDS
+        for node in network.nodes:
+            if node is not self._owner:
+                delay = network.delay if node.is_validator else 2 * network.delay + GOSSIP_CPU_SECONDS
+                network.call_at(due + delay, partial(node.receive_gossip, event))
+
+
+class IdleExecutors:
+    """The executors of rollups without items. They share one engine, cost no time and sign the roots that are due."""
+
+    def __init__(self, network: ModelNetwork, identities: Sequence[ExecutorIdentity]) -> None:
+        self._network = network
+        self._config = ReplicaConfig(network.genesis, (), verify_ed25519)
+        self._engine = ExecutionEngine(network.genesis, frozenset(identity.rollup for identity in identities))
+        self._executors = [(identity, VoteOutbox(network, None)) for identity in identities]
+
+    def on_block(self, block: FinalizedBlock) -> None:
+        execute_block(self._config, self._engine, block)
+        for identity, outbox in self._executors:
+            if (roots := find_due_roots(self._engine, identity.rollup)) is not None:
+                message = compute_attestation_signing_bytes(self._network.genesis.hash, roots)
+                vote = ExecutorVote(roots, identity.index, identity.signer.sign(message))
+                self._network.call_after(self._network.delay, partial(outbox.publish, [vote]))
