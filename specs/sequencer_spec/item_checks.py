@@ -358,20 +358,19 @@ def _check_wrapper(bundle: Bundle, genesis: Genesis) -> None:
     embedded = {rollup.id for rollup in genesis.rollups if rollup.vm == EVM_VM and not rollup.executors}
     check(not embedded.issuperset(bundle.rollups), Reason.UNKNOWN_ROLLUP)
     check(sum(leg.gas for leg in bundle.legs) <= wrappers.MAX_WRAPPER_GAS, Reason.OVERSIZE)
-    wrapped, is_plain = wrappers.list_transactions(bundle, genesis), wrappers.get_valid_until(bundle) == 0
-    for _, rollup, leg, _ in wrapped:
-        check(leg.chain_id == genesis.get_rollup(rollup).chain_id, Reason.WRONG_CHAIN)
-        check(leg.sender != wrappers.COURIER, Reason.BAD_SIGNATURE)
-        has_own_fees = genesis.get_rollup(rollup).vm != EVM_VM or (genesis.is_development and rollup in embedded)
-        check(leg.max_fee >= MIN_BASE_FEE or has_own_fees, Reason.UNDERPRICED)
-        check(leg.payer_markers in ([], [(compute_payer_marker(bundle),)]), Reason.BAD_BINDING)
-        check(inbox.FORCED_ONLY_ADDRESS not in dict(leg.access_list), Reason.BAD_BINDING)
-        check(not leg.markers if is_plain else leg.type != 4, Reason.BAD_BINDING)
-    if not is_plain:
-        _check_bound_wrapper(bundle, wrapped, genesis)
-        return
-    first, gas = bundle.legs[0], sum(each.transaction.gas for each in wrapped)
-    check(len(bundle.legs) == 1 and not bundle.deps and first.gas == gas, Reason.MALFORMED)
+    first = bundle.legs[0]
+    if wrappers.is_opaque(bundle, genesis):
+        check(first.gas >= sum(map(wrappers.compute_entry_gas, first.entries)), Reason.MALFORMED)
+    else:
+        wrapped = wrappers.list_transactions(bundle, genesis)
+        for _, rollup, transaction, _ in wrapped:
+            if reason := wrappers.find_defect(transaction, genesis.get_rollup(rollup), bundle, genesis):
+                raise RejectedError(reason)
+        if wrappers.get_valid_until(bundle):
+            _check_bound_wrapper(bundle, wrapped, genesis)
+            return
+        check(first.gas == sum(leg.transaction.gas for leg in wrapped), Reason.MALFORMED)
+    check(len(bundle.legs) == 1 and not bundle.deps, Reason.MALFORMED)
     check((first.signer, first.conditions, first.access) == (bundle.payer, (), None), Reason.MALFORMED)
     check(bundle.decide_within == 0, Reason.BAD_DECIDE_WITHIN)
 

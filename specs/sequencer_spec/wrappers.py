@@ -5,12 +5,15 @@ from typing import NamedTuple
 
 from eth_hash.auto import keccak
 
-from sequencer_spec.encoding import decode, encode
-from sequencer_spec.ethereum import Transaction, decode_transaction, get_address
+from sequencer_spec.encoding import DecodeError, decode, encode
+from sequencer_spec.ethereum import MIN_BASE_FEE, Transaction, decode_transaction, get_address
 from sequencer_spec.evm_mailbox import Message
 from sequencer_spec.hashing import Tag, hash_tagged
 from sequencer_spec.types.bundle import Bundle, Leg, TimeWindow
-from sequencer_spec.types.genesis import EVM_VM, Genesis
+from sequencer_spec.types.encryption import compute_payer_marker
+from sequencer_spec.types.genesis import EVM_VM, Genesis, Rollup
+from sequencer_spec.types.inbox import FORCED_ONLY_ADDRESS
+from sequencer_spec.types.outcome import Reason
 from sequencer_spec.types.primitives import Digest, RollupId
 
 MAX_WRAPPER_GAS = 8_000_000
@@ -36,8 +39,55 @@ def get_valid_until(bundle: Bundle) -> int:
     return max((each.high_ms // 1_000 for each in first.conditions if isinstance(each, TimeWindow)), default=0)
 
 
+def is_opaque(bundle: Bundle, genesis: Genesis) -> bool:
+    """Return whether only executors check the wrapper's entries."""
+    rollup = genesis.get_rollup(next(leg.rollup for leg in bundle.legs if leg.gas))
+    return get_valid_until(bundle) == 0 and bool(rollup.executors) and not rollup.is_secured
+
+
+def compute_entry_gas(entry: bytes) -> int:
+    """Return the least gas that an opaque wrapper declares for an entry."""
+    return max(21_000, 4 * len(entry))
+
+
+def find_defect(transaction: Transaction, rollup: Rollup, bundle: Bundle, genesis: Genesis) -> Reason | None:
+    """Return the reason for which a transaction fails step 3, if it does."""
+    has_own_fees = rollup.vm != EVM_VM or (genesis.is_development and not rollup.executors)
+    is_plain = get_valid_until(bundle) == 0
+    for condition, reason in (
+        (transaction.chain_id == rollup.chain_id, Reason.WRONG_CHAIN),
+        (transaction.sender != COURIER, Reason.BAD_SIGNATURE),
+        (transaction.max_fee >= MIN_BASE_FEE or has_own_fees, Reason.UNDERPRICED),
+        (transaction.payer_markers in ([], [(compute_payer_marker(bundle),)]), Reason.BAD_BINDING),
+        (FORCED_ONLY_ADDRESS not in dict(transaction.access_list), Reason.BAD_BINDING),
+        (not transaction.markers if is_plain else transaction.type != 4, Reason.BAD_BINDING),
+    ):
+        if not condition:
+            return reason
+    return None
+
+
+def _list_opaque_transactions(bundle: Bundle, genesis: Genesis) -> list[WrappedTransaction]:
+    (leg,) = bundle.legs
+    rollup = genesis.get_rollup(leg.rollup)
+    spare_gas = leg.gas - sum(map(compute_entry_gas, leg.entries))
+    found = []
+    for entry in leg.entries:
+        try:
+            transaction = _decode_transaction(entry, rollup.vm == EVM_VM)
+        except DecodeError:
+            continue
+        extra_gas = transaction.gas - compute_entry_gas(entry)
+        if find_defect(transaction, rollup, bundle, genesis) is None and extra_gas <= spare_gas:
+            spare_gas -= extra_gas
+            found.append(WrappedTransaction(0, rollup.id, transaction, []))
+    return found
+
+
 def list_transactions(bundle: Bundle, genesis: Genesis) -> list[WrappedTransaction]:
-    """Decode the entries of the Ethereum legs, or raise `DecodeError`."""
+    """Decode the entries of the Ethereum legs, or raise `DecodeError`. An opaque wrapper skips its bad entries."""
+    if is_opaque(bundle, genesis):
+        return _list_opaque_transactions(bundle, genesis)
     found = []
     for position, leg in enumerate(bundle.legs):
         count = 1 if get_valid_until(bundle) else len(leg.entries)

@@ -39,7 +39,7 @@ from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.evm_bundle import EvmBundle, EvmCondition, EvmConditionKind
 from sequencer.protocol.items.inbox import FORCED_ONLY_ADDRESS
 from sequencer.protocol.items.outcome import Reason, Rejection
-from sequencer.protocol.items.wrapper import read_wrapper
+from sequencer.protocol.items.wrapper import read_transparent_wrapper
 from sequencer.protocol.pricing import Resource
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId
 from sequencer.protocol.results.executed import Decision
@@ -244,7 +244,7 @@ class EvmRunner:
 
         `decide` gets their failure and whether the rollups have room for them, and returns whether the bundle commits.
         """
-        wrapper = read_wrapper(bundle, self.vms)
+        wrapper = read_transparent_wrapper(bundle, self.vms)
         legs, executions = [leg for leg in wrapper.legs if leg.rollup in self.vms], list[Execution]()
         savepoints = {self.vms[leg.rollup]: self.vms[leg.rollup].journal.savepoint() for leg in legs}
         failure = check_deadline(wrapper, self.vms, self.block)

@@ -99,6 +99,11 @@ class Transaction(Struct, frozen=True, kw_only=True):
         return max(self.intrinsic_gas, self.floor_gas)
 
     @property
+    def overhead_bytes(self) -> int:
+        """An upper estimate of the memory that the decoded objects occupy beyond their contents."""
+        return 80 * (18 + 10 * len(self.authorizations) + sum(3 + len(keys) for _, keys in self.access_list))
+
+    @property
     def created_address(self) -> bytes | None:
         """The address of the contract that the transaction creates, if it has no recipient."""
         return None if self.to else keccak(rlp.encode((self.sender, self.nonce)))[-ADDRESS_BYTES:]

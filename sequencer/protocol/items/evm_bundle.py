@@ -248,12 +248,8 @@ class EvmBundle:
     @cached_property
     def decoded_bytes(self) -> int:
         """An upper estimate of the memory that the encoding and the decoded objects occupy (O8)."""
-        objects = 4 * len(self.terms.conditions)
-        for transaction in self.transactions:
-            objects += (
-                18 + 10 * len(transaction.authorizations) + sum(3 + len(keys) for _, keys in transaction.access_list)
-            )
-        return 1_024 + 3 * len(self.item_bytes) + 80 * objects
+        overhead = sum([transaction.overhead_bytes for transaction in self.transactions])
+        return 1_024 + 3 * len(self.item_bytes) + 320 * len(self.terms.conditions) + overhead
 
 
 class ParsedEvmItem(NamedTuple):

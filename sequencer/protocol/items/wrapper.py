@@ -6,11 +6,14 @@ the operation `transact(gas)`, and one transaction followed by the messages that
 
 A *plain wrapper* instead has one leg with many independent transactions, and commits without a verdict. A *mixed
 bundle* is a wrapper with a leg on an embedded EVM rollup.
+
+A plain wrapper on an attested rollup is *opaque*: its stateless checks do not decode the entries, so that other nodes
+spend almost nothing on them. The entries can therefore be anything, and only `read_wrapper` says which of them count.
 """
 
 from __future__ import annotations
 
-from collections.abc import Container, Mapping, Sequence
+from collections.abc import Container, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from sequencer.protocol.chain.genesis import ItemRules
@@ -42,6 +45,8 @@ from sequencer.protocol.primitives import Address, Digest, RollupId
 
 MAX_WRAPPER_GAS = 8_000_000
 """Limit on the gas that one wrapper declares. It fits in every block of an execution client."""
+MIN_ENTRY_GAS = 21_000
+MIN_GAS_PER_ENTRY_BYTE = 4
 MAX_VALID_UNTIL = U64_MAX // 1_000 - 1
 COURIER_KEY = keccak(b"sequencer courier")
 """A private key that is public, so that all executors sign identical deliveries to an execution client (A38)."""
@@ -128,8 +133,68 @@ def make_legs(
     return tuple(legs)
 
 
-def read_wrapper(bundle: Bundle, rollups: Container[RollupId]) -> Wrapper:
-    """Decode a wrapper that has passed its checks. Only the transactions on `rollups` get their signers."""
+def get_valid_until(bundle: Bundle) -> int:
+    """Return the last timestamp, in seconds, at which a wrapper's legs may run, or 0 if it is plain."""
+    first = next(leg for leg in bundle.legs if leg.gas)
+    return max((window.high_ms // 1_000 for window in first.conditions if isinstance(window, TimeWindow)), default=0)
+
+
+def is_opaque(bundle: Bundle, rules: ItemRules) -> bool:
+    """Return whether a wrapper is plain, and its first Ethereum leg is on an attested rollup."""
+    rollup = next(leg.rollup for leg in bundle.legs if leg.gas)
+    return rollup in rules.executor_sets and rollup not in rules.securities and not get_valid_until(bundle)
+
+
+def compute_entry_gas(entry: bytes) -> int:
+    """Return the gas that pays for checking an entry of an opaque wrapper. No valid transaction has a lower limit."""
+    return max(MIN_ENTRY_GAS, MIN_GAS_PER_ENTRY_BYTE * len(entry))
+
+
+def read_wrapper(bundle: Bundle, rules: ItemRules, rollups: Container[RollupId] = ()) -> Wrapper:
+    """Return the transactions of a wrapper that has passed its checks, without the entries that executors skip.
+
+    At least the transactions on `rollups` get their signers.
+    """
+    if not is_opaque(bundle, rules):
+        return read_transparent_wrapper(bundle, rollups)
+    rollup = bundle.legs[0].rollup
+    transactions = _select_transactions(bundle, rules)
+    if rollup in rollups:
+        transactions = map(recover_authorities, transactions)
+    return Wrapper(tuple(EthereumLeg(0, rollup, transaction) for transaction in transactions), valid_until=0)
+
+
+def _select_transactions(bundle: Bundle, rules: ItemRules) -> Iterator[Transaction]:
+    """Yield the entries of an opaque wrapper that pass the stateless checks and fit into its declared gas."""
+    (leg,) = bundle.legs
+    marker = compute_payer_marker(bundle)
+    spare_gas = leg.gas - sum(map(compute_entry_gas, leg.entries))
+    for entry in leg.entries:
+        try:
+            transaction = decode_entry(entry, leg.rollup, rules)
+        except InvalidTransactionError:
+            continue
+        # Nothing else keeps the leg of a bundle from running alone.
+        # mutant: opaque_entry_unchecked
+        if check_transaction_rules(transaction, leg.rollup, is_plain=True, rules=rules, marker=marker):
+            continue
+        extra_gas = transaction.gas - compute_entry_gas(entry)
+        # mutant: declared_gas_exceeded
+        if extra_gas > spare_gas:
+            continue
+        spare_gas -= extra_gas
+        yield transaction
+
+
+def decode_entry(entry: bytes, rollup: RollupId, rules: ItemRules) -> Transaction:
+    """Decode an untrusted transaction for a rollup and recover its sender, or raise `InvalidTransactionError`."""
+    transaction = recover_sender(parse_transaction(entry, get_fork(rollup, rules)))
+    check_initcode(transaction)
+    return transaction
+
+
+def read_transparent_wrapper(bundle: Bundle, rollups: Container[RollupId]) -> Wrapper:
+    """Like `read_wrapper`, for a wrapper that cannot be opaque because it is not plain or its rollup is secured."""
     wrapper = _decode(bundle, None)
     legs = (
         leg._replace(transaction=recover_authorities(recover_sender(leg.transaction))) if leg.rollup in rollups else leg
@@ -139,12 +204,17 @@ def read_wrapper(bundle: Bundle, rollups: Container[RollupId]) -> Wrapper:
 
 
 def check_wrapper(bundle: Bundle, rules: ItemRules) -> Wrapper | Rejection:
-    """Check a bundle in which exactly the legs on Ethereum rollups declare gas, and there is such a leg."""
+    """Check a bundle in which exactly the legs on Ethereum rollups declare gas, and there is such a leg.
+
+    The result for an opaque wrapper lists no transactions.
+    """
     if all(rules.chain_ids.get(leg.rollup) in rules.evm_rollups for leg in bundle.legs):
         detail = "are all on embedded EVM rollups; send their transactions with seq_sendRawBundle"
         return Rejection(Reason.UNKNOWN_ROLLUP, "item.body.legs", detail)
     if problem := admission.check_gas_cap(sum(bundle.declared_gas.values()), MAX_WRAPPER_GAS, "wrapper"):
         return Rejection(Reason.OVERSIZE, "item.body.legs", problem[1])
+    if is_opaque(bundle, rules):
+        return _check_entry_gas(bundle.legs[0]) or _check_plain(bundle, bundle.legs[0].gas) or Wrapper((), 0)
     try:
         wrapper = _decode(bundle, rules)
     except DecodeError as error:
@@ -154,7 +224,7 @@ def check_wrapper(bundle: Bundle, rules: ItemRules) -> Wrapper | Rejection:
         if rejection := check_transaction_rules(leg.transaction, leg.rollup, wrapper.is_plain, rules, marker):
             return Rejection(rejection.reason, f"item.body.legs[{leg.position}].entries", rejection.detail)
     if wrapper.is_plain:
-        return _check_plain(bundle, wrapper) or wrapper
+        return _check_plain(bundle, sum(leg.transaction.gas for leg in wrapper.legs)) or wrapper
     return _check_messages(wrapper) or _check_bound(bundle, wrapper, rules) or wrapper
 
 
@@ -198,8 +268,7 @@ def check_transaction_rules(
 
 def _decode(bundle: Bundle, rules: ItemRules | None) -> Wrapper:
     """Raise `DecodeError` if an entry is malformed. Without `rules` the bundle is trusted, and no sender is known."""
-    first = next(leg for leg in bundle.legs if leg.gas)
-    valid_until = max((each.high_ms // 1_000 for each in first.conditions if isinstance(each, TimeWindow)), default=0)
+    valid_until = get_valid_until(bundle)
     legs = []
     for position, leg in enumerate(bundle.legs):
         if not leg.gas:
@@ -211,16 +280,24 @@ def _decode(bundle: Bundle, rules: ItemRules | None) -> Wrapper:
                 if rules is None:  # Cancun's limits are the wider ones.
                     transaction = parse_transaction(raw, Fork.OSAKA if raw[0] == SET_CODE else Fork.CANCUN)
                 else:
-                    transaction = recover_sender(parse_transaction(raw, get_fork(leg.rollup, rules)))
-                    check_initcode(transaction)
+                    transaction = decode_entry(raw, leg.rollup, rules)
             except InvalidTransactionError as error:
                 raise DecodeError(path, str(error)) from None
             legs.append(EthereumLeg(position, leg.rollup, transaction, messages))
     return Wrapper(tuple(legs), valid_until)
 
 
-def _check_plain(bundle: Bundle, wrapper: Wrapper) -> Rejection | None:
-    expected = make_plain_leg(bundle.legs[0].rollup, [leg.transaction for leg in wrapper.legs], bundle.payer)
+def _check_entry_gas(leg: Leg) -> Rejection | None:
+    needed = sum(map(compute_entry_gas, leg.entries))
+    if leg.gas >= needed:
+        return None
+    detail = f"declares {leg.gas} gas, but its entries need at least {needed}; declare the sum of their gas limits"
+    return Rejection(Reason.MALFORMED, "item.body.legs[0]", detail)
+
+
+def _check_plain(bundle: Bundle, gas: int) -> Rejection | None:
+    first = bundle.legs[0]
+    expected = Leg(first.rollup, bundle.payer, (), (Operation(TRANSACT, (gas,)),), None, first.entries)
     if bundle.legs != (expected,) or bundle.deps:
         detail = "must be one leg of the payer that declares the gas of its transactions, without deps"
         return Rejection(Reason.MALFORMED, "item.body.legs", detail)

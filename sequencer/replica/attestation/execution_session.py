@@ -233,7 +233,7 @@ class ExecutionSession:
             if item.id not in self._wrappers:
                 record = self._engine.get_pending(item.id)
                 bundle = record.bundle if record is not None and record.bundle else read_bundle(state, number)
-                self._wrappers[item.id] = read_wrapper(bundle, (self._rollup,))
+                self._wrappers[item.id] = read_wrapper(bundle, self._engine.genesis.item_rules, (self._rollup,))
             found.append((item, self._wrappers[item.id]))
         return found
 

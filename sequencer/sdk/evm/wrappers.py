@@ -15,7 +15,7 @@ from sequencer.protocol.ethereum.block import Log
 from sequencer.protocol.ethereum.mailbox import Message, read_sent
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.items.bundle import Bundle, BundleHeader, Leg, OutputReference
-from sequencer.protocol.items.wrapper import compute_extra, make_legs
+from sequencer.protocol.items.wrapper import compute_extra, get_valid_until, make_legs
 from sequencer.protocol.primitives import Address, Digest, Height
 from sequencer.sdk.builder import DEFAULT_DECIDE_WITHIN, BundleBuilder, choose_valid_until, declare_access
 from sequencer.sdk.evm.signing import add_payer_marker, bind_and_sign
@@ -105,6 +105,8 @@ def open_wrapper(encoded: bytes, item: SignedItem) -> Bundle:
     wrapper, raws = decode(encoded, Bundle, "wrapper"), [each.raw for each in item.transactions]
     if item.valid_until:
         is_carried = [leg.entries[0] if leg.gas else None for leg in wrapper.legs] == raws
+        # Anyone can put a leg into a plain wrapper, which commits although executors skip that leg (A36).
+        is_carried = is_carried and get_valid_until(wrapper) == item.valid_until
     else:
         is_carried = bool(wrapper.legs[0].gas) and not wrapper.decide_within and raws[0] in wrapper.legs[0].entries
     if not is_carried:

@@ -11,12 +11,13 @@ from msgspec import structs
 
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.items.bundle import Bundle
-from sequencer.protocol.items.wrapper import Wrapper, read_wrapper
+from sequencer.protocol.items.wrapper import Wrapper
 from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.vm.evm.execution import Execution, Sliced, run_to_end
 from sequencer.vm.evm.legs import check_deadline, check_sender, make_receipt, run_legs, run_wrapper
 from sequencer.vm.evm.vm import EvmVM
+from sequencer.vm.evm.wrapper_cache import WrapperCache
 from sequencer.vm.interface import BlockContext, LegFailure, Outputs
 from sequencer.vm.journal_vm import JournalVM
 from sequencer.vm.versioned_journal import SealedBlock, VersionedJournal
@@ -25,16 +26,19 @@ from sequencer.vm.versioned_journal import SealedBlock, VersionedJournal
 class ExternalEvmVM(JournalVM):
     """Runs wrappers. A bundle's first leg on the rollup stands for all its legs there."""
 
-    def __init__(self, rollup: RollupId, make_vm: Callable[[StateTree], EvmVM], state: StateTree) -> None:
+    def __init__(
+        self, rollup: RollupId, make_vm: Callable[[StateTree], EvmVM], wrappers: WrapperCache, state: StateTree
+    ) -> None:
         self.journal: VersionedJournal = VersionedJournal(state)
         self._rollup, self._make_vm = rollup, make_vm
+        self._wrappers = wrappers
 
     def execute_leg(
         self, bundle: Bundle, index: int, earlier_outputs: Sequence[Outputs | None], block: BlockContext
     ) -> Outputs | LegFailure:
         if any(leg.rollup == self._rollup for leg in bundle.legs[:index]):
             return {}
-        wrapper = read_wrapper(bundle, (self._rollup,))
+        wrapper = self._wrappers.read(bundle)
         if not wrapper.is_plain:
             return run_to_end(self.run_bundle(bundle.id, wrapper, block)) or {}
         for leg in wrapper.legs:

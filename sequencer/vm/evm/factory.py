@@ -11,6 +11,7 @@ from sequencer.vm.evm.engine import Engine
 from sequencer.vm.evm.external import ExternalEvmVM
 from sequencer.vm.evm.upstream import Upstream
 from sequencer.vm.evm.vm import EvmVM, compute_gas_limit
+from sequencer.vm.evm.wrapper_cache import WrapperCache
 from sequencer.vm.interface import VMFactory
 
 
@@ -44,4 +45,4 @@ def make_rollup_factory(
         return make_evm_factory(rollup, genesis, wait_seconds, upstream)
     # Only the replay of a secured rollup's step pauses between slices.
     make_vm = make_evm_factory(rollup, genesis, wait_seconds if rollup.supports.steps else None)
-    return partial(ExternalEvmVM, rollup.id, make_vm)
+    return partial(ExternalEvmVM, rollup.id, make_vm, WrapperCache(rollup.id, genesis.item_rules))

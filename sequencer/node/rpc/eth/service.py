@@ -255,7 +255,7 @@ class EthereumService:
             wrapper_id, status = self._gateway.find(digest)
         trace = await self._node.get_bundle_trace(wrapper_id or digest)
         if trace.bundle is not None and trace.bundle.declared_gas:
-            report = reports.describe_wrapper(digest, trace)
+            report = reports.describe_wrapper(digest, trace, self._node.genesis.item_rules)
             if status is not None and (status, trace.status) != (BundleStatus.PENDING, BundleStatus.COMMITTED):
                 report["status"] = status
             if trace.status is BundleStatus.COMMITTED and self._node.genesis.item_rules.securities:

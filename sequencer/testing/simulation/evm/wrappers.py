@@ -1,15 +1,17 @@
 """Simulated users who send wrappers to the external EVM rollups, and mixed bundles (A36, A48).
 
 Each user signs a few wrappers on the assumption that the earlier ones commit, so an abort also makes later ones fail.
-The reference interpreter supplies the expected results.
+The reference interpreter supplies the expected results. The users are also hostile: they publish a bundle's legs in a
+plain wrapper just before the bundle, and add junk to plain wrappers or declare too little gas for them.
 """
 
 from __future__ import annotations
 
 import random
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from msgspec import structs
 
@@ -54,6 +56,13 @@ class _User:
     pending: list[SignedBundle] = field(default_factory=list)
     nonces: dict[RollupId, int] = field(default_factory=dict)
     """The next nonce on each rollup if the pending wrappers commit."""
+
+
+class _Draft(NamedTuple):
+    kind: str
+    """The name under which its outcome is counted."""
+    legs: tuple[Leg, ...]
+    decide_within: int = 0
 
 
 class WrapperClients(Observer):
@@ -119,25 +128,41 @@ class WrapperClients(Observer):
         sequence = self._reference.sequences.get((user.payer, NONCE_KEY), 0)
         if not any(each.id in self._kinds for each in user.pending) and self._scheduler.now_us <= STOP_US:
             user.nonces = {rollup: self._read_nonce(rollup, get_address(user.key)) for rollup in self._rules.chain_ids}
-            user.pending = [self._sign(user, sequence + offset) for offset in range(self._rng.randint(1, 3))]
+            drafts = [draft for _ in range(self._rng.randint(1, 3)) for draft in self._draw_wrappers(user)]
+            user.pending = [self._sign(user, number, draft) for number, draft in enumerate(drafts, sequence)]
             self._client.send([self._client.describe(signed, is_owed=False) for signed in user.pending])
         self._scheduler.call_after(self._rng.randint(RETRY_US // 3, RETRY_US), self._submit, user)
 
-    def _sign(self, user: _User, sequence: int) -> SignedBundle:
-        rng, within = self._rng, 0
+    def _draw_wrappers(self, user: _User) -> Iterator[_Draft]:
+        rng = self._rng
         if self._external and rng.random() < 0.3:
-            rollup, kind = rng.choice(self._external), "plain_wrappers"
+            rollup = rng.choice(self._external)
             signed = [sign_transaction(self._draw_call(user, rollup), user.key) for _ in range(rng.randint(1, 3))]
-            legs: tuple[Leg, ...] = (make_plain_leg(rollup, signed + signed[:1] * rng.randrange(2), user.payer),)
-        else:
-            legs = self._draw_legs(user)
-            kind = "mixed_bundles" if any(leg.rollup in self._embedded for leg in legs) else "wrappers"
-            if any(leg.rollup in self._rules.executor_sets for leg in legs):
-                within = self._rules.min_decide_within + rng.choice((0, 3, 200))
+            plain = make_plain_leg(rollup, signed + signed[:1] * rng.randrange(2), user.payer)
+            yield _Draft("plain_wrappers", (self._spoil(plain) if rng.random() < 0.5 else plain,))
+            return
+        legs = self._draw_legs(user)
+        for leg in legs:
+            if leg.rollup in self._external and rng.random() < 0.2:
+                yield _Draft("stolen_legs", (structs.replace(leg, conditions=(), entries=leg.entries[:1]),))
+        kind = "mixed_bundles" if any(leg.rollup in self._embedded for leg in legs) else "wrappers"
+        is_external = any(leg.rollup in self._rules.executor_sets for leg in legs)
+        yield _Draft(kind, legs, self._rules.min_decide_within + rng.choice((0, 3, 200)) if is_external else 0)
+
+    def _spoil(self, leg: Leg) -> Leg:
+        """Insert a damaged transaction without declaring gas for it, so that a valid one no longer fits."""
+        rng = self._rng
+        entries = list(leg.entries)
+        junk = rng.choice((entries[0][:-1], entries[0][:-32] + b"\xff" * 32, rng.randbytes(rng.randint(1, 200))))
+        entries.insert(rng.randint(0, len(entries)), junk)
+        return structs.replace(leg, entries=tuple(entries))
+
+    def _sign(self, user: _User, sequence: int, draft: _Draft) -> SignedBundle:
+        kind, legs, within = draft
         bundle = Bundle(self._rules.network_id, user.payer, NONCE_KEY, sequence, 0, FOREVER, within, (), legs)
         self._kinds[bundle.id] = kind
         if within and GETH_ROLLUP in bundle.rollups:
-            read = read_wrapper(bundle, (GETH_ROLLUP,)).legs
+            read = read_wrapper(bundle, self._rules).legs
             self._geth_legs[bundle.id] = [leg.transaction.hash for leg in read if leg.rollup == GETH_ROLLUP]
         return self._workload.sign_bundle(bundle)
 

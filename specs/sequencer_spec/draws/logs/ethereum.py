@@ -57,7 +57,24 @@ def add_plain_wrapper(log: Log) -> None:
     for _ in range(1 if rollup.is_secured else rng.randint(1, 3)):
         transactions.append(_draw_transaction(log, rollup, transactions, is_plain=True))
     payer = rng.choice(USERS)
-    log.add_bundle(log.make_bundle(payer, [replace(make_plain_leg(*transactions, rollup=rollup.id), signer=payer)]))
+    leg = replace(make_plain_leg(*transactions, rollup=rollup.id), signer=payer)
+    if log.errs() if rollup.is_secured else rng.chance(0.5):
+        leg = _spoil(log, leg, transactions[0])
+    log.add_bundle(log.make_bundle(payer, [leg]))
+
+
+def _spoil(log: Log, leg: Leg, transaction: Transaction) -> Leg:
+    """Insert a damaged transaction or the leg of a bundle, and declare more or less gas than that needs (A36)."""
+    rng = log.rng
+    raw = leg.entries[0]
+    position = rng.randint(1, len(raw) - 1)
+    marked = replace(transaction, type=transaction.type or 1, gas=transaction.gas + 4_300)
+    (stolen,) = bind(EvmTerms(1), marked, network_id=log.genesis.network_id)
+    junk = rng.choice((stolen.raw, raw[:position], raw[:position] + rng.randbytes(1) + raw[position + 1 :]))
+    entries = list(leg.entries)
+    entries.insert(rng.randint(0, len(entries)), junk)
+    gas = leg.gas + rng.choice((0, 20_999, 21_000, stolen.gas))
+    return replace(leg, operations=(Operation("transact", (gas,)),), entries=tuple(entries))
 
 
 def add_wrapper(log: Log) -> None:

@@ -248,8 +248,7 @@ def _(b: Blocks) -> None:
     b.add(
         ("without the marker", b.encrypt(wrap(0, None), gas=50_000)),
         ("with too little gas", b.encrypt(wrap(1, 1), gas=49_999)),
-        ("its transaction again in the clear", wrap(2, 1)),
-        expect="BAD_PLAINTEXT:BAD_BINDING BAD_PLAINTEXT:OVERSIZE BAD_BINDING",
+        expect="BAD_PLAINTEXT:BAD_BINDING BAD_PLAINTEXT:OVERSIZE",
     )
     b.add(
         *(("with more gas than the rollup has", b.encrypt(wrap(n, n, 7_000_000), gas=7_000_000)) for n in (2, 3)),

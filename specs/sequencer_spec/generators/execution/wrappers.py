@@ -10,8 +10,8 @@ from eth_hash.auto import keccak
 
 from sequencer_spec.encoding import encode
 from sequencer_spec.ethereum import (
+    CURVE_ORDER,
     MARKER_ADDRESS,
-    MIN_BASE_FEE,
     PAYER_MARKER_ADDRESS,
     EvmTerms,
     Transaction,
@@ -138,25 +138,66 @@ def _(s: Scenario) -> None:
     wrap(s, pay(ONE), pay(TWO), expect="UNKNOWN_ROLLUP")
 
 
-@WRAPPERS.case("the checks of each transaction in a plain wrapper", "A36.2")
+def list_bad_entries(rollup: RollupId) -> list[tuple[str, str, bytes]]:
+    """Return entries that no plain wrapper can run, each after a description and the reason of its failure."""
+    valid = sign_as_sender(pay(rollup))
+    creation = pay(rollup, to=b"", data=bytes(49_153), gas=2_000_000)
+    entries = [
+        ("a truncated transaction", "MALFORMED", valid.raw[:-1]),
+        ("a signature with a high s", "MALFORMED", replace(valid, s=CURVE_ORDER - valid.s, v=1 - valid.v).raw),
+        ("too little intrinsic gas", "MALFORMED", sign_as_sender(pay(rollup, gas=20_999)).raw),
+        ("an initcode of 49,153 bytes", "MALFORMED", sign_as_sender(creation).raw),
+        ("another chain id", "WRONG_CHAIN", sign_as_sender(pay(ONE)).raw),
+        ("no chain id", "WRONG_CHAIN", sign_as_sender(pay(rollup, type=0, chain_id=None)).raw),
+        ("the courier as the sender", "BAD_SIGNATURE", sign_transaction(pay(rollup, 128), COURIER_KEY).raw),
+    ]
+    for name, address in (("bundle", MARKER_ADDRESS), ("payer", PAYER_MARKER_ADDRESS), ("forced", FORCED_ONLY_ADDRESS)):
+        marked = sign_as_sender(pay(rollup, access_list=((address, (fill(1),)),)))
+        entries.append((f"a {name} marker", "BAD_BINDING", marked.raw))
+    return entries
+
+
+def make_opaque_leg(rollup: RollupId, gas: int, *entries: Transaction | bytes) -> Leg:
+    """Return the leg of a plain wrapper with any declared gas and any entries."""
+    raws = [entry if isinstance(entry, bytes) else sign_as_sender(entry).raw for entry in entries]
+    return leg(rollup, op("transact", gas), entries=raws)
+
+
+@WRAPPERS.case("an opaque wrapper commits, and executors skip the entries that fail the checks", "A36.9")
 def _(s: Scenario) -> None:
-    valid = pay(REMOTE)
-    publish(s, valid, pay(REMOTE, gas=7_950_001), expect="OVERSIZE")
-    s.bundle(leg(REMOTE, op("transact", 1), entries=[b"\2"]), expect="MALFORMED")
-    s.bundle(make_plain_leg(make_delegation(authorize(), chain_id=911), rollup=GETH), expect="MALFORMED")
-    publish(s, valid, pay(GETH), expect="WRONG_CHAIN")
-    publish(s, valid, sign_transaction(valid, COURIER_KEY), expect="BAD_SIGNATURE")
-    cheap = {"max_fee": MIN_BASE_FEE - 1, "priority_fee": 0}
-    publish(s, pay(REMOTE, **cheap), expect="UNDERPRICED")
-    for address in (MARKER_ADDRESS, PAYER_MARKER_ADDRESS, FORCED_ONLY_ADDRESS):
-        publish(s, valid, pay(REMOTE, access_list=((address, (fill(1),)),)), expect="BAD_BINDING")
-    s.bundle(make_plain_leg(pay(GETH, **cheap), rollup=GETH))
+    junk = [entry for _, _, entry in list_bad_entries(REMOTE)]
+    s.bundle(make_opaque_leg(REMOTE, 3_000_000, *junk, pay(REMOTE, value=5)))
+    s.bundle(make_opaque_leg(REMOTE, 21_000, b"\2"))
+
+
+@WRAPPERS.case("the leg of a bundle does not run in an opaque wrapper, and its bundle still commits", "A36.9")
+def _(s: Scenario) -> None:
+    legs = bind_legs(s.state.genesis, pay(REMOTE), pay(GETH))
+    s.bundle(replace(legs[0], conditions=()))
+    s.advance()
+    bundle = _add(s, legs)
+    s.yes(bundle, GETH)
+    s.yes(bundle, REMOTE)
+
+
+@WRAPPERS.case("an opaque wrapper declares the entry gas of all its entries", "A36.2")
+def _(s: Scenario) -> None:
+    publish(s, pay(REMOTE), pay(REMOTE, gas=7_950_001), expect="OVERSIZE")
+    s.bundle(make_opaque_leg(REMOTE, 42_003, b"\2", bytes(5_251)), expect="MALFORMED")
+    s.bundle(make_opaque_leg(REMOTE, 42_004, b"\2", bytes(5_251)))
+
+
+@WRAPPERS.case("a transaction is skipped if junk and earlier transactions leave too little declared gas", "A36.10")
+def _(s: Scenario) -> None:
+    for nonce, gas in enumerate((141_999, 142_000)):
+        entries = pay(REMOTE, 9), pay(REMOTE, nonce), pay(REMOTE, nonce, gas=21_000), b"\2"
+        s.bundle(make_opaque_leg(REMOTE, gas, *entries))
 
 
 @WRAPPERS.case("the form of a plain wrapper", "A36.2")
 def _(s: Scenario) -> None:
     plain = make_plain_leg(pay(REMOTE))
-    for changes in ({"signer": BOB}, {"access": ()}, {"operations": (op("transact", 49_999),)}):
+    for changes in ({"signer": BOB}, {"access": ()}, {"operations": (op("transact", 20_999),)}):
         s.bundle(replace(plain, **changes), expect="MALFORMED")
     s.bundle(plain, DECLARED_PUT, expect="MALFORMED")
     s.bundle(plain, deps=[fill(1)], expect="MALFORMED")

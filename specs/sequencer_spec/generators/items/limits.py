@@ -12,7 +12,13 @@ from sequencer_spec.generators import inbox, samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
 from sequencer_spec.generators.encrypted_bundles import make_outer
 from sequencer_spec.generators.execution.scenario import leg, op, ref
-from sequencer_spec.generators.execution.wrappers import bind_legs, make_message, make_plain_leg
+from sequencer_spec.generators.execution.wrappers import (
+    bind_legs,
+    list_bad_entries,
+    make_message,
+    make_opaque_leg,
+    make_plain_leg,
+)
 from sequencer_spec.generators.samples import BOB, fill, make_transaction, sign_as_sender, to_wire
 from sequencer_spec.item_checks import check_forced_item, check_item, check_plaintext
 from sequencer_spec.types.bundle import Bundle, HeightWindow, Leg
@@ -44,6 +50,7 @@ GENESIS = replace(
     ),
 )
 _DEVELOPMENT, _WITH_L1 = replace(GENESIS, is_development=True), inbox.add_l1(GENESIS)
+_SECURED = replace(GENESIS, rollups=(_make_external(REMOTE, "evm", chain_id=902, security=Security.OPTIMISTIC),))
 _DECLARED = leg(ALPHA, access={})
 
 
@@ -117,15 +124,18 @@ def _list_transaction_cases() -> Iterator[Case]:
     for nonce in range(4):  # Both parities occur.
         raw = _raw(type=0, chain_id=0, nonce=nonce)
         yield _case(f"A legacy transaction for chain 0 with nonce {nonce}", "A29.1", "WRONG_CHAIN", _plain(raw))
-    initcode = _raw(to=b"", data=bytes(49_153), gas=2_000_000, chain_id=902)
-    wrapper = _sign(leg(REMOTE, op("transact", 2_000_000), entries=[initcode]))
-    yield _case("A wrapped initcode of 49,153 bytes", "A36.2", "MALFORMED", wrapper)
+    for subject, reason, entry in list_bad_entries(REMOTE):
+        wrapper = _sign(make_opaque_leg(REMOTE, 2_000_000, entry), genesis=_SECURED)
+        yield _case(f"A plain wrapper with {subject} on a secured rollup", "A36.2", reason, wrapper, _SECURED)
+    for gas, expected in ((49_999, "MALFORMED"), (50_000, None), (50_001, "MALFORMED")):
+        wrapper = _sign(make_opaque_leg(REMOTE, gas, _raw(chain_id=902)), genesis=_SECURED)
+        yield _case(f"Declaring {gas:,} for 50,000 gas on a secured rollup", "A36.2", expected, wrapper, _SECURED)
 
 
 def _list_development_cases() -> Iterator[Case]:
     signed, condition = sign_as_sender(make_transaction()), EvmCondition(901, 4, fill(0xFF))
     unprotected, control = _raw(type=0, chain_id=None), encode(EditChain(EVM, gas_limit=2**24))
-    cheap = make_plain_leg(make_transaction(chain_id=902, max_fee=1), rollup=REMOTE)
+    (cheap,) = bind_legs(_DEVELOPMENT, make_transaction(chain_id=902, max_fee=1))
     for subject, reason, item in (
         ("an impersonated sender of 2^160", "MALFORMED", _plain(replace(signed, v=0, r=2**160, s=0).raw)),
         ("a false signature with a small r", "MALFORMED", _plain(replace(signed, v=0, r=5).raw)),

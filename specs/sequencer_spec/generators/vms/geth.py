@@ -83,6 +83,13 @@ def _list_cases() -> Iterator[Case]:
     invalid = pay(GETH, 9, sender="carol", max_fee=1), pay(GETH, 9, max_fee=1), pay(GETH, 9), pay(GETH, 1, value=half)
     plain = wrappers.make_plain_leg(pay(GETH, value=half), *invalid, pay(GETH, 1), rollup=GETH)
     yield _make_case("A plain wrapper skips its invalid transactions", "-", [plain])
+    junk = [entry for _, _, entry in wrappers.list_bad_entries(GETH)]
+    delegation = samples.make_delegation(samples.authorize(), chain_id=900 + GETH)
+    below_floor = pay(GETH, data=b"\0\1" * 10, gas=21_200)
+    opaque = wrappers.make_opaque_leg(GETH, 3_000_000, *junk, delegation, below_floor)
+    yield _make_case("A plain wrapper skips the entries that fail the checks of Cancun", "-", [opaque])
+    opaque = wrappers.make_opaque_leg(GETH, 99_999, pay(GETH), pay(GETH, 1))
+    yield _make_case("A plain wrapper skips a transaction beyond its declared gas", "-", [opaque])
     yield _make_case(
         "A bundle with an invalid transaction adds none",
         "NOT_EOA UNDERPRICED NONCE INSUFFICIENT - -",

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from dataclasses import replace
 
 import pytest
 
@@ -10,15 +11,14 @@ from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.transaction import Transaction, decode_transaction, sign_transaction
 from sequencer.protocol.host import execution_api as api
 from sequencer.protocol.items.attestation import RootAttestation, VerdictAttestation
-from sequencer.protocol.items.item import check_item
-from sequencer.protocol.items.outcome import Reason, Rejection
-from sequencer.protocol.items.wrapper import COURIER, COURIER_KEY, make_plain_leg
+from sequencer.protocol.items.bundle import TRANSACT, Leg, Operation
+from sequencer.protocol.items.wrapper import COURIER, COURIER_KEY
 from sequencer.replica.attestation.execution_session import MAX_HELD_BLOCKS
 from sequencer.testing.byzantine.faulty_executor import falsify
-from tests.support.core.committee import VERIFY, make_payer
-from tests.support.core.evm import ALICE, BOB, CAROL
+from tests.support.core.committee import make_payer
+from tests.support.core.evm import ALICE, BOB, CAROL, sign
 from tests.support.core.executors import GAMMA
-from tests.support.core.geth_rollup import GENESIS, Executor, Network, make
+from tests.support.core.geth_rollup import Executor, Network, make
 
 REVERT = b"\xfd"
 
@@ -167,8 +167,15 @@ def test_A55_neither_fast_blocks_nor_a_halt_shorten_a_deadline(step_ms: int, blo
     assert (network.reasons[bundle.id], network.validator.is_suspended(GAMMA)) == ("TIMEOUT:gamma", True)
 
 
-def test_A36_transaction_from_the_courier_is_rejected() -> None:
-    leg = make_plain_leg(GAMMA, [sign_transaction(make(COURIER), COURIER_KEY)], make_payer(0))
-    checked = check_item(Network().sign(leg, decide_within=0).item_bytes, GENESIS.item_rules, VERIFY)
-    assert isinstance(checked, Rejection)
-    assert checked.reason is Reason.BAD_SIGNATURE
+async def test_A36_geth_never_sees_a_stolen_leg_junk_or_undeclared_gas() -> None:
+    client = NonceClient()
+    network = Network(Executor(client))
+    stolen = Network().bundle(make(ALICE), make(BOB)).bundle.legs[0].entries[0]
+    from_courier = sign_transaction(make(COURIER), COURIER_KEY).raw
+    too_large = sign(make(BOB, gas=1_000_000)).raw
+    valid = sign(make(ALICE, value=1)).raw
+    entries = (stolen, from_courier, b"junk", too_large, valid)
+    leg = Leg(GAMMA, make_payer(0), (), (Operation(TRANSACT, (1_000_000,)),), None, entries)
+    assert await network.settle(network.sign(leg, decide_within=0)) == [""]
+    assert await network.settle(network.sign(replace(leg, entries=(b"junk",)), decide_within=0)) == [""]
+    assert [block.transactions for block in client.blocks] == [(valid,), ()]

@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from collections import OrderedDict, defaultdict
 
+import trio
+
 from sequencer.node.rpc.backend import RpcBackend
 from sequencer.protocol.codec import decode
 from sequencer.protocol.items.evm_bundle import compute_evm_bundle_id
@@ -51,12 +53,14 @@ class WrapperIndex:
             if items := await self._node.get_items(height):
                 for decision in decisions:
                     self._add(items[decision.ordered_index], decision)
+                    await trio.lowlevel.checkpoint()
         self.height = block.header.height
 
     def _add(self, item: bytes, decision: Decision) -> None:
         if peek_bundle_header(item) is None:
             return
-        wrapper = read_wrapper(decode(item, SignedBundle, "item").bundle, ())
+        # Skipped entries are left out, so that a stolen leg in a plain wrapper cannot make its bundle look committed.
+        wrapper = read_wrapper(decode(item, SignedBundle, "item").bundle, self._node.genesis.item_rules)
         hashes = [leg.transaction.hash for leg in wrapper.legs]
         for digest in hashes if wrapper.is_plain else (*hashes, compute_evm_bundle_id(hashes)):
             if digest not in self.wrappers or self.wrappers[digest][1] is not Status.COMMIT:

@@ -11,6 +11,7 @@ from sequencer.api.errors import RpcError, describe_code
 from sequencer.api.results.submissions import BundleStatus
 from sequencer.node.rpc.bundle_trace import BundleTrace
 from sequencer.node.rpc.eth.simulation.external import SourceFinder
+from sequencer.protocol.chain.genesis import ItemRules
 from sequencer.protocol.codec import encode
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.items.evm_bundle import compute_evm_bundle_id
@@ -22,10 +23,10 @@ RECEIPT_SECONDS, RECEIPT_POLL_SECONDS = 2.0, 0.1
 """The client may next read the new state, so a report waits for the blocks of a committed wrapper."""
 
 
-def describe_wrapper(digest: Digest, trace: BundleTrace) -> api.BundleReport:
+def describe_wrapper(digest: Digest, trace: BundleTrace, rules: ItemRules) -> api.BundleReport:
     """Return what the log says about a wrapper. If `digest` is one of its plain transactions, report only on that."""
     assert trace.bundle is not None
-    wrapper, bundle_hash = read_wrapper(trace.bundle, ()), trace.bundle_id
+    wrapper, bundle_hash = read_wrapper(trace.bundle, rules), trace.bundle_id
     legs, hashes = wrapper.legs, [leg.transaction.hash for leg in wrapper.legs]
     if wrapper.is_plain and digest in hashes:
         legs, bundle_hash = (legs[hashes.index(digest)],), digest

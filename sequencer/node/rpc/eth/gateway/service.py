@@ -36,13 +36,10 @@ from sequencer.protocol.errors import DecodeError, LocalError
 from sequencer.protocol.ethereum import admission
 from sequencer.protocol.ethereum.transaction import (
     Transaction,
-    check_initcode,
-    parse_transaction,
-    recover_sender,
 )
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.outcome import Status
-from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS, check_transaction_rules, get_fork, make_plain_leg
+from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS, check_transaction_rules, decode_entry, make_plain_leg
 from sequencer.protocol.primitives import Digest
 from sequencer.vm.steps.function import INVALID_TRANSACTION
 
@@ -141,8 +138,7 @@ class Gateway:
         if len(raw) > (limit := MAX_PAYLOAD_BYTES - ENTRY_HEADER_BYTES):
             raise make_error(f"oversized data: transaction size {len(raw)}, limit {limit}")
         with refuse_invalid():
-            transaction = recover_sender(parse_transaction(raw, get_fork(self.rollup.id, rules)))
-            check_initcode(transaction)
+            transaction = decode_entry(raw, self.rollup.id, rules)
         if rejection := check_transaction_rules(transaction, self.rollup.id, True, rules):
             raise make_error(rejection.detail)
         require(admission.check_gas_cap(transaction.gas, MAX_WRAPPER_GAS))

@@ -32,7 +32,10 @@ def _fill_geth_block(given: Json) -> Json:
     rollup, senders = given["rollup"], given["senders"].items()
     accounts = {from_hex(key): GethAccount(nonce, int(wei), has_code) for key, (nonce, wei, has_code) in senders}
     contents = BlockContents(rollup, accounts, given["base_fee"], given["timestamp"])
-    wrappers = [read_wrapper(decode(from_hex(each), Bundle, "wrappers"), (rollup,)) for each in given["wrappers"]]
+    rules = read_genesis(given).item_rules
+    wrappers = [
+        read_wrapper(decode(from_hex(each), Bundle, "wrappers"), rules, (rollup,)) for each in given["wrappers"]
+    ]
     failures = list(map(contents.add, wrappers))
     receipts = [get_receipt(each.hash) for each in contents.transactions]
     admitted = {index: each for index, each in enumerate(wrappers) if not each.is_plain and not failures[index]}

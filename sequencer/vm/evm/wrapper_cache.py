@@ -1,0 +1,44 @@
+"""Keep decoded wrappers, because an executor runs a pending one for each prediction and again when it is decided."""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+
+from sequencer.protocol.chain.genesis import ItemRules
+from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.wrapper import Wrapper, read_wrapper
+from sequencer.protocol.primitives import Digest, RollupId
+
+MAX_CACHE_BYTES = 8 << 20
+
+
+class WrapperCache:
+    """The most recently used wrappers of one rollup, with the senders of its transactions."""
+
+    def __init__(self, rollup: RollupId, rules: ItemRules) -> None:
+        self._rollup = rollup
+        self._rules = rules
+        self._wrappers: OrderedDict[Digest, Wrapper] = OrderedDict()
+        self._bytes = 0
+
+    def read(self, bundle: Bundle) -> Wrapper:
+        """Return the result of `read_wrapper` for a bundle that has passed its checks."""
+        if bundle.id in self._wrappers:
+            self._wrappers.move_to_end(bundle.id)
+            return self._wrappers[bundle.id]
+        wrapper = read_wrapper(bundle, self._rules, (self._rollup,))
+        self._wrappers[bundle.id] = wrapper
+        self._bytes += _estimate_bytes(wrapper)
+        while self._bytes > MAX_CACHE_BYTES:
+            _, evicted = self._wrappers.popitem(last=False)
+            self._bytes -= _estimate_bytes(evicted)
+        return wrapper
+
+
+def _estimate_bytes(wrapper: Wrapper) -> int:
+    """Return an upper estimate of the memory that a cached wrapper occupies."""
+    size = 512
+    for leg in wrapper.legs:
+        size += 2 * len(leg.transaction.raw) + leg.transaction.overhead_bytes
+        size += sum(512 + len(message.payload) for message in leg.messages)
+    return size

@@ -1,0 +1,169 @@
+"""Attacks on plain wrappers, whose entries only the executors of an attested rollup read (A36)."""
+
+from __future__ import annotations
+
+import tracemalloc
+from unittest.mock import Mock
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from sequencer.protocol.codec import encode
+from sequencer.protocol.crypto.signatures import verify_ed25519
+from sequencer.protocol.errors import VerificationError
+from sequencer.protocol.ethereum.transaction import decode_transaction, parse_transaction
+from sequencer.protocol.items import wrapper
+from sequencer.protocol.items.bundle import TRANSACT, Bundle, Leg, Operation
+from sequencer.protocol.items.item import SignedBundle, check_forced_item
+from sequencer.replica.attestation.speculation import Speculation
+from sequencer.sdk.evm.types import SignedItem
+from sequencer.sdk.evm.wrappers import open_wrapper
+from sequencer.vm.evm import wrapper_cache
+from sequencer_spec import encoding as spec_encoding
+from sequencer_spec.types import bundle as spec_bundle
+from sequencer_spec.types import genesis as spec_genesis
+from sequencer_spec.wrappers import list_transactions
+from tests.support.core import geth_rollup
+from tests.support.core.committee import make_payer
+from tests.support.core.evm import sign as sign_for_geth
+from tests.support.core.executors import GAMMA
+from tests.support.init_network import ATTACKER, FOREVER, HONEST, InitNetwork, sign
+from tests.support.tools import needs_engine
+
+pytestmark = needs_engine
+LEFT = 1
+
+
+class Network(InitNetwork):
+    """An executor of the external EVM rollup, or else a validator."""
+
+    def __init__(self, is_executor: bool = True) -> None:
+        super().__init__("--rollups=left:evm:executors=1", executes=[LEFT] if is_executor else [])
+        (self.payer,) = self.get_seats(LEFT)
+
+    def publish(self, gas: int, *entries: bytes) -> SignedBundle:
+        leg = Leg(LEFT, self.payer.public_key, (), (Operation(TRANSACT, (gas,)),), None, entries)
+        return self.bundle(self.payer, leg)
+
+    def pay(self, sender: bytes = HONEST, **changes: object) -> bytes:
+        return sign(self.transaction(LEFT, sender, **changes)).raw
+
+    def bind(self) -> SignedBundle:
+        return self.wrap(self.payer, self.transaction(LEFT, HONEST), nonce_key=1, decide_within=64)
+
+    def list_executed(self) -> list[bytes]:
+        return [receipt.raw for block in self.block.evm_blocks for receipt in block.transactions]
+
+
+def test_A36_stolen_leg_does_not_run_and_its_bundle_still_commits() -> None:
+    network = Network()
+    bundle = network.bind()
+    (stolen,) = bundle.bundle.legs[0].entries
+    for _ in range(2):
+        assert network.run(network.publish(100_000, stolen)) == ["COMMIT"]
+        assert network.list_executed() == []
+    network.run(bundle)
+    (verdict,) = Speculation(network.engine, LEFT).predict(Mock())
+    network.run(network.certify(verdict))
+    assert network.list_executed() == [stolen]
+
+
+def test_B8_forced_wrapper_skips_a_stolen_leg() -> None:
+    network = Network()
+    rules = network.genesis.item_rules
+    item = network.publish(200_000, *network.bind().bundle.legs[0].entries, network.pay()).item_bytes
+    checked = check_forced_item(item, rules, verify_ed25519)
+    assert isinstance(checked, SignedBundle)
+    assert [leg.transaction.raw for leg in wrapper.read_wrapper(checked.bundle, rules).legs] == [network.pay()]
+
+
+def test_A36_sdk_refuses_a_plain_wrapper_as_the_proof_of_a_bundle() -> None:
+    network = Network()
+    bundle = network.bind().bundle
+    (stolen,) = bundle.legs[0].entries
+    item = SignedItem((decode_transaction(stolen),), FOREVER)
+    assert open_wrapper(encode(bundle), item) == bundle
+    with pytest.raises(VerificationError):
+        open_wrapper(encode(network.publish(100_000, stolen).bundle), item)
+
+
+def test_A36_transaction_beyond_the_declared_gas_is_skipped_and_can_run_later() -> None:
+    network = Network()
+    first = network.pay(ATTACKER)
+    second = network.pay()
+    network.run(network.publish(220_999, b"junk", first, second))
+    assert network.list_executed() == [first]
+    network.run(network.publish(221_000, b"junk", first, second))
+    assert network.list_executed() == [second]
+
+
+@pytest.mark.parametrize(("count", "length", "gas"), [(380, 1, 7_980_000), (1, 60_000, 240_000)])
+def test_A36_junk_needs_declared_gas(count: int, length: int, gas: int) -> None:
+    network = Network()
+    junk = [bytes(length)] * count
+    assert network.run(network.publish(gas - 1, *junk)) == ["MALFORMED"]
+    assert network.run(network.publish(gas, *junk)) == ["COMMIT"]
+
+
+@pytest.fixture
+def parser(monkeypatch: pytest.MonkeyPatch) -> Mock:
+    """Counts the transactions that are parsed out of wrappers."""
+    counting = Mock(wraps=parse_transaction)
+    monkeypatch.setattr(wrapper, "parse_transaction", counting)
+    return counting
+
+
+def test_A36_only_an_executor_parses_entries_and_commitments_agree(parser: Mock) -> None:
+    validator = Network(is_executor=False)
+    executor = Network()
+    item = validator.publish(200_000, b"junk", validator.pay())
+    validator.run(item)
+    assert parser.call_count == 0
+    executor.run(item)
+    assert parser.call_count == 2
+    assert validator.block.commitment == executor.block.commitment
+
+
+def test_executor_parses_a_wrapper_once_for_all_its_runs(parser: Mock) -> None:
+    network = Network()
+    network.run(network.bind())
+    parser.reset_mock()
+    for _ in range(3):
+        (verdict,) = Speculation(network.engine, LEFT).predict(Mock())
+    network.run(network.certify(verdict))
+    assert len(network.list_executed()) == parser.call_count == 1
+
+
+def test_I11_cache_of_wrappers_stays_within_its_bytes(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(wrapper_cache, "MAX_CACHE_BYTES", 200_000)
+    network = Network()
+    entry = network.pay(gas=1_000_000, access_list=((HONEST, (bytes(32),)),) * 100)
+    bundles = [network.publish(1_000_000, entry).bundle for _ in range(30)]
+    cache = wrapper_cache.WrapperCache(LEFT, network.genesis.item_rules)
+    tracemalloc.start()
+    try:
+        assert all(cache.read(bundle).legs for bundle in bundles)
+        used, _ = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert used <= wrapper_cache.MAX_CACHE_BYTES
+
+
+SPEC_GENESIS = spec_encoding.decode(encode(geth_rollup.GENESIS), spec_genesis.Genesis)
+SAMPLES = [sign_for_geth(geth_rollup.make(type=kind, max_priority_fee_per_gas=10**10)).raw for kind in range(3)]
+EDITS = st.tuples(st.sampled_from(SAMPLES), st.integers(0, 120), st.binary(max_size=2))
+
+
+@given(st.lists(EDITS, min_size=1, max_size=4), st.integers(0, 320_000))
+def test_A36_node_and_specification_skip_the_same_damaged_entries(
+    edits: list[tuple[bytes, int, bytes]], spare_gas: int
+) -> None:
+    entries = tuple(raw[:position] + patch + raw[position + len(patch) :] for raw, position, patch in edits)
+    gas = 21_000 * len(entries) + spare_gas
+    leg = Leg(GAMMA, make_payer(0), (), (Operation(TRANSACT, (gas,)),), None, entries)
+    bundle = Bundle(geth_rollup.GENESIS.network_id, leg.signer, 0, 0, 0, FOREVER, 0, (), (leg,))
+    kept = [leg.transaction for leg in wrapper.read_wrapper(bundle, geth_rollup.GENESIS.item_rules).legs]
+    expected = list_transactions(spec_encoding.decode(encode(bundle), spec_bundle.Bundle), SPEC_GENESIS)
+    assert [transaction.raw for transaction in kept] == [leg.transaction.raw for leg in expected]
+    assert sum(transaction.gas for transaction in kept) + 21_000 * (len(entries) - len(kept)) <= gas
