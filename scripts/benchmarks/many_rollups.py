@@ -49,8 +49,9 @@ from sequencer.replica.config import ReplicaConfig
 from sequencer.sdk.builder import Account
 from sequencer.testing.bench import erc20, external
 from sequencer.testing.bench.chart import COLOURS, draw_series
+from sequencer.testing.bench.idle_rollups import add_idle_rollups, generate_funded_network, list_busy_rollups
 from sequencer.testing.bench.network import VERIFICATIONS_PER_SAMPLE, measure_verify_us
-from sequencer.testing.devnet.network import DevnetConfig, generate_network
+from sequencer.testing.devnet.network import DevnetConfig
 from sequencer.testing.devnet.traffic.legs import Legs
 from sequencer.testing.devnet.traffic.signer import Payer, Signer
 from sequencer.testing.load.traffic import LoadTx, Traffic
@@ -166,24 +167,20 @@ class _BuiltinTraffic:
 
 def _prepare(setup: Setup) -> tuple[NetworkSpec, Traffic]:
     """Return a network in which only the busy rollups have the load's accounts, and the load."""
-    entries = LOADS[setup.load].split(",")
-    busy_count = len(entries)
-    entries += [f"idle{number}:{IDLE_KINDS[setup.idle]}" for number in range(setup.rollups - busy_count)]
-    entries = [entry.replace("executors=1", f"executors={setup.executors}") for entry in entries]
+    idle_count = setup.rollups - len(LOADS[setup.load].split(","))
+    rollups = add_idle_rollups(LOADS[setup.load], idle_count, IDLE_KINDS[setup.idle])
+    config = DevnetConfig(setup.validators, rollups.replace("executors=1", f"executors={setup.executors}"), seed=1)
     keys = [random.Random(number).randbytes(32) for number in range(setup.accounts)]
     accounts = [Account(key) for key in keys]
 
-    network = generate_network(DevnetConfig(setup.validators, ",".join(entries), seed=1))
-    busy_config = DevnetConfig(setup.validators, ",".join(entries[:busy_count]), seed=1)
-    funded = generate_network(busy_config, [account.address for account in accounts]).genesis
-    busy = funded.rollups
+    network = generate_funded_network(config, [account.address for account in accounts])
+    busy = list_busy_rollups(network.genesis)
     is_ethereum = busy[0].supports.ethereum
     if is_ethereum:
         busy = tuple(erc20.fund(rollup, [get_address(key) for key in keys]) for rollup in busy)
     genesis = replace(
         network.genesis,
-        rollups=busy + network.genesis.rollups[busy_count:],
-        fee_balances=tuple(sorted((dict(network.genesis.fee_balances) | dict(funded.fee_balances)).items())),
+        rollups=busy + network.genesis.rollups[len(busy) :],
         time_ms=1_000 * int(time.time()),
     )
     traffic = external.WrapperTraffic(genesis, busy, keys) if is_ethereum else _BuiltinTraffic(genesis, busy, accounts)
@@ -219,7 +216,7 @@ class _Run:
             rollup = spec.genesis.get_rollup_by_name(executor.config.rollup)
             signer = Ed25519Signer(executor.keys.executor)
             identity = ExecutorIdentity(rollup.id, rollup.executor_set.public_keys.index(signer.public_key), signer)
-            if rollup.name.startswith("idle"):
+            if rollup not in list_busy_rollups(spec.genesis):
                 idle.append(identity)
             else:
                 self._network.add_node(ReplicaConfig(spec.genesis, (), verify_ed25519, executor=identity))
@@ -289,6 +286,8 @@ class _Run:
             usages = [replace(node.usage) for node in network.nodes]
             await network.run_until(lambda: not self._undecided or network.now >= self._end + DRAIN_SECONDS)
             nursery.cancel_scope.cancel()
+        for node in network.nodes:
+            node.close()
         return self._summarize(counts, usages, statistics.fmean(verify_us))
 
     def _summarize(self, counts: Counter[str], usages: Sequence[Usage], verify_us: float) -> Result:

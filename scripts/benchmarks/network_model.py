@@ -43,7 +43,7 @@ from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.recovery import execute_block
 from sequencer.replica.replica import Replica
 from sequencer.replica.sync.servers import make_response
-from sequencer.testing.simulation.runtime.store import SimulatedStore
+from sequencer.testing.simulation.runtime.store import StoreHarness
 from sequencer.vm.geth.vm import get_block_gas_limit
 
 SYNC_SECONDS = 0.001
@@ -54,6 +54,13 @@ GOSSIP_CPU_SECONDS = 0.000_7
 LOAD_REPORT_SECONDS = 0.25
 START_SECONDS = 1.0
 """Calls to geth take no time before this moment, so that its start is not measured."""
+SERVED_WRITES = (
+    effects.PersistBlock,
+    effects.StoreExecution,
+    effects.StoreCommitmentCertificate,
+    effects.PersistEpochChange,
+)
+"""No node restarts, so a validator stores only what its peers can ask for."""
 MAX_QUEUED_JOBS = 64
 """A node with a longer queue drops gossip, as a real one does when it cannot keep up."""
 
@@ -123,7 +130,7 @@ class Node:
         self.unpaid_seconds = 0.0
         """The model's charges for sending and syncing, which lengthen the next job."""
         self._network = network
-        self._store = SimulatedStore()
+        self._store = StoreHarness(network.genesis)
         self._outbox = VoteOutbox(network, self)
         self._jobs: deque[tuple[events.Event | effects.CheckItems, float]] = deque()
         self._is_busy = False
@@ -135,6 +142,7 @@ class Node:
 
     async def start(self, nursery: trio.Nursery, directory: Path) -> None:
         """Start the replica and, if it needs one, a geth that stores its data under `directory`."""
+        self._store.start()
         if self.replica.geth is not None:
             await self._start_geth(nursery, directory / str(self.index))
         self._finish_job(self.replica.start(self._network.instant))
@@ -142,6 +150,9 @@ class Node:
         for peer in self._network.validators:
             if peer is not self:
                 self.post(events.PeerConnected(peer.index))
+
+    def close(self) -> None:
+        self._store.close()
 
     async def _start_geth(self, nursery: trio.Nursery, directory: Path) -> None:
         assert self.replica.config.executor is not None
@@ -241,7 +252,7 @@ class Node:
 
     def serve(self, follower: Node, request: StoreRequest) -> None:
         """Model `FollowerServer`, which holds a request until it has a new block and pauses after each response."""
-        response = make_response(load_requested(self._store, request))
+        response = make_response(load_requested(self._store.opened, request))
         if isinstance(response, SyncResponse) and not response.blocks:
             self._waiting_followers[follower] = request
             return
@@ -253,6 +264,8 @@ class Node:
     def _release(self, effect: effects.Effect) -> None:
         network = self._network
         network.observe(self, effect)
+        if self.is_validator and isinstance(effect, SERVED_WRITES):
+            self._store.opened.perform([effect])
         match effect:
             case effects.Send(peer, message):
                 self._send(network.validators[peer], message)
@@ -260,16 +273,11 @@ class Node:
                 for validator in network.validators:
                     if validator is not self:
                         self._send(validator, message)
-            case effects.PersistBlock(block) if self.is_validator:
-                self._store.append(block)
-                self._store.sync()
             case effects.StoreExecution():
                 for follower in list(self._waiting_followers):
                     self.serve(follower, self._waiting_followers.pop(follower))
-            case effects.StoreCommitmentCertificate(certificate):
-                self._store.append(certificate)
             case effects.LoadForPeer(peer, request):
-                self.post(events.LoadedForPeer(peer, request, load_requested(self._store, request)))
+                self.post(events.LoadedForPeer(peer, request, load_requested(self._store.opened, request)))
             case effects.PublishExecutorVotes(votes):
                 self._outbox.publish(votes)
             case effects.CallExecutionClient(call):

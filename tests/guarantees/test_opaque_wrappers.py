@@ -40,7 +40,7 @@ class Network(InitNetwork):
 
     def __init__(self, is_executor: bool = True) -> None:
         super().__init__("--rollups=left:evm:executors=1", executes=[LEFT] if is_executor else [])
-        (self.payer,) = self.get_seats(LEFT)
+        self.payer = self.keys["alice"]
 
     def publish(self, gas: int, *entries: bytes) -> SignedBundle:
         leg = Leg(LEFT, self.payer.public_key, (), (Operation(TRANSACT, (gas,)),), None, entries)

@@ -147,11 +147,12 @@ def bench(
             "external-bundle",
             "geth-erc20",
             "geth-bundle",
+            "ordering",
         ],
         Option(
             metavar="NAME",
             help="transfer, bundle, data, erc20 or encrypted. On external Ethereum rollups: "
-            "external-erc20, external-bundle, geth-erc20 or geth-bundle.",
+            "external-erc20, external-bundle, geth-erc20, geth-bundle or ordering.",
         ),
     ] = "transfer",
     rate: Annotated[
@@ -163,6 +164,9 @@ def bench(
     seconds: Annotated[float, Option(metavar="N", help="Duration of the run, or of each step of a sweep.")] = 10,
     accounts: Annotated[int, Option(metavar="N", help="Number of accounts that send and receive.")] = 10_000,
     validators: Annotated[int, Option(metavar="N", help="Number of validators.")] = 4,
+    idle_executors: Annotated[
+        int, Option(metavar="N", min=0, max=254, help="Also run N external rollups that get no transactions.")
+    ] = 0,
     sweep: Annotated[bool, Option("--sweep", help="Search for the peak rate, starting at --rate.")] = False,
     chart: Annotated[
         Path | None, Option(metavar="FILE", help="File for the sweep's chart (default bench-WORKLOAD.svg).")
@@ -192,14 +196,14 @@ def bench(
     }
     if workload == "encrypted":
         reject_options("cannot be used with --workload encrypted", sweep=sweep or None, chart=chart)
-        with bench_network("transfer", accounts, validators) as network:
+        with bench_network("transfer", accounts, validators, idle_executors=idle_executors) as network:
             comparison = compare_latency(network, phase)
         print_result(settings | comparison.to_json(), as_json)
         _require_clean([comparison.plain, comparison.encrypted])
         return
     if not sweep:
         reject_options("requires --sweep", chart=chart)
-        with bench_network(workload, accounts, validators) as network:
+        with bench_network(workload, accounts, validators, idle_executors=idle_executors) as network:
             report = network.run(phase, on_second=None if as_json else _print_progress)
         print_result(settings | report.to_json(), as_json)
         _require_clean(report.phases)
@@ -211,7 +215,7 @@ def bench(
     if chart.is_dir():
         raise CommandError(f"--chart: {chart} is a directory; name a file, such as {chart / 'bench.svg'}")
     steps = []
-    with bench_network(workload, accounts, validators) as network:
+    with bench_network(workload, accounts, validators, idle_executors=idle_executors) as network:
         for step in run_sweep(network.run, phase):
             steps.append(step)
             if as_json:

@@ -26,6 +26,11 @@ SINK = (0x51A4).to_bytes(20)
 ABORT_PERIOD = 20
 MAX_FEE_PER_GAS = 10**12
 """The transactions are signed in advance, and must stay valid while the base fee rises."""
+ORDERING_ROLLUPS = ",".join(
+    f"chain{number}:evm:executors=1:gas_per_second={MAX_GAS_PER_SECOND}" for number in range(128)
+)
+"""Together they admit about 100,000 ERC-20 transfers per second."""
+ORDERING_WRAPPER_SIZE = 100
 
 
 def describe_rollups(vm: str, count: int) -> str:
@@ -42,6 +47,37 @@ def prepare(config: DevnetConfig, keys: Sequence[bytes]) -> tuple[NetworkSpec, T
     rollups = tuple(erc20.fund(rollup, addresses) for rollup in network.genesis.rollups)
     genesis = replace(network.genesis, rollups=rollups)
     return replace(network, genesis=genesis), WrapperTraffic(genesis, rollups, keys)
+
+
+def prepare_ordering(config: DevnetConfig, keys: Sequence[bytes]) -> tuple[NetworkSpec, Traffic]:
+    """Return a network in which these keys hold fee units, and plain wrappers that are ordered but never executed."""
+    network = generate_network(config, funded=[Account(key).address for key in keys])
+    return network, OrderingTraffic(network.genesis, keys)
+
+
+class OrderingTraffic:
+    """The rollups take turns to get a plain wrapper.
+
+    All wrappers of a rollup carry the same transactions, because signing new ones would take longer than the run.
+    Validators do not read them, so this does not change their cost.
+    """
+
+    def __init__(self, genesis: Genesis, keys: Sequence[bytes]) -> None:
+        self._rollups = genesis.rollups
+        self._keys = keys
+        self._signer = Signer(genesis)
+        sender = EthereumSender(keys[0], MAX_FEE_PER_GAS)
+        self._transactions = {
+            rollup.id: [sender.sign_plain(erc20.make_transfer(rollup, SINK, 1)) for _ in range(ORDERING_WRAPPER_SIZE)]
+            for rollup in genesis.rollups
+        }
+
+    def make(self, number: int, max_weight: int) -> LoadTx:
+        sequence, index = divmod(number, len(self._keys))
+        rollup = self._rollups[number % len(self._rollups)]
+        transactions = self._transactions[rollup.id][:max_weight]
+        wrapper = self._signer.wrap_plain(rollup, transactions, Payer(Account(self._keys[index]), 0, sequence))
+        return LoadTx.from_signed(number, wrapper, len(transactions))
 
 
 class WrapperTraffic:

@@ -11,7 +11,7 @@ import sys
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import astuple, dataclass
+from dataclasses import astuple, dataclass, replace
 from functools import cache
 from pathlib import Path
 from typing import NoReturn
@@ -32,6 +32,7 @@ from sequencer.sdk.transport import Endpoint
 from sequencer.testing.bench.bare_vm import BareVm
 from sequencer.testing.bench.erc20 import TOKEN_ADDRESS
 from sequencer.testing.bench.external import SINK
+from sequencer.testing.bench.idle_rollups import add_idle_rollups
 from sequencer.testing.bench.workloads import WORKLOADS
 from sequencer.testing.devnet.directory import RunOptions, create
 from sequencer.testing.devnet.errors import DevnetError
@@ -225,15 +226,23 @@ def _without_full_collections() -> Iterator[None]:
 
 @contextmanager
 def bench_network(
-    workload: str = "transfer", accounts: int = DEFAULT_ACCOUNTS, validators: int = 4
+    workload: str = "transfer", accounts: int = DEFAULT_ACCOUNTS, validators: int = 4, *, idle_executors: int = 0
 ) -> Iterator[BenchNetwork]:
-    """Start a fully connected network in a temporary directory, and remove it on exit. Use outside `trio.run`."""
+    """Start a fully connected network in a temporary directory, and remove it on exit. Use outside `trio.run`.
+
+    Each of the `idle_executors` runs an external rollup of its own, which gets no transactions.
+    """
     chosen = WORKLOADS[workload]
     if not 2 <= accounts <= chosen.max_accounts:
         raise LocalError(f"--accounts: expected 2..{chosen.max_accounts}, got {accounts}")
-    config = DevnetConfig(validators, chosen.rollups, seed=None)
+    if idle_executors and not chosen.allows_idle_rollups:
+        raise LocalError("--idle-executors: needs the workload transfer, bundle, data or encrypted")
+    rollups = add_idle_rollups(chosen.rollups, idle_executors, "transfer:executors=1")
+    config = DevnetConfig(validators, rollups, seed=None)
     keys = [secrets.token_bytes(32) for _ in range(accounts)]
     network, traffic = chosen.prepare(config, keys)
+    if not chosen.runs_executors:
+        network = replace(network, executors=())
     options = RunOptions(port=0, durability="fsync", is_gossip_enabled=True, disabled_lanes=(), allowed_peer_ids=())
     with temporary_directory() as directory:
         homes = create(directory, config, options, network)
@@ -244,7 +253,8 @@ def bench_network(
             trio.run(wait_until_ready, nodes, validators - 1)
             trio.run(_wait_for_geth, nodes[validators:])
             generator = LoadGenerator(traffic, ACCEPT_SECONDS)
-            yield BenchNetwork(genesis, nodes[:validators], generator, keys, bare_vm, nodes[validators:])
+            busy_executors = nodes[validators : len(nodes) - idle_executors]
+            yield BenchNetwork(genesis, nodes[:validators], generator, keys, bare_vm, busy_executors)
         finally:
             trio.run(stop_nodes, nodes)
 

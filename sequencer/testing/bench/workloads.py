@@ -10,7 +10,8 @@ from sequencer.node.genesis.network import NetworkSpec
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.sdk.builder import Account
 from sequencer.testing.bench import erc20, external
-from sequencer.testing.devnet.network import DevnetConfig, generate_network
+from sequencer.testing.bench.idle_rollups import generate_funded_network, list_busy_rollups
+from sequencer.testing.devnet.network import DevnetConfig
 from sequencer.testing.devnet.traffic.legs import Legs
 from sequencer.testing.devnet.traffic.signer import Payer, Signer
 from sequencer.testing.load.traffic import LoadTx, Traffic
@@ -22,13 +23,13 @@ MAX_ENTRIES_PER_TX = 120
 
 def _prepare_builtin(config: DevnetConfig, keys: Sequence[bytes]) -> tuple[NetworkSpec, Traffic]:
     accounts = [Account(key) for key in keys]
-    network = generate_network(config, funded=[account.address for account in accounts])
+    network = generate_funded_network(config, [account.address for account in accounts])
     return network, BenchTraffic(network.genesis, accounts)
 
 
 @dataclass(frozen=True, slots=True)
 class Workload:
-    """A set of rollups. Each transaction has one leg on every rollup."""
+    """A set of rollups. Except in `ordering`, each transaction has one leg on every rollup."""
 
     rollups: str
     unit: str
@@ -36,6 +37,11 @@ class Workload:
     prepare: Callable[[DevnetConfig, Sequence[bytes]], tuple[NetworkSpec, Traffic]] = _prepare_builtin
     """Returns a network that funds the accounts with these private keys, and their transactions."""
     max_accounts: int = MAX_ACCOUNTS
+    runs_executors: bool = True
+
+    @property
+    def allows_idle_rollups(self) -> bool:
+        return self.prepare is _prepare_builtin
 
 
 WORKLOADS = {
@@ -43,6 +49,9 @@ WORKLOADS = {
     "bundle": Workload("alpha:transfer,beta:transfer", "Two-leg bundles", 500),
     "data": Workload("alpha:data", "512-byte entries", 5_000),
     "erc20": Workload("evm-a:evm", "ERC-20 transfers", 200, erc20.prepare, erc20.MAX_ACCOUNTS),
+    "ordering": Workload(
+        external.ORDERING_ROLLUPS, "Plain transactions", 10_000, external.prepare_ordering, runs_executors=False
+    ),
     **{
         f"{name}-{kind}": Workload(
             external.describe_rollups(vm, count), unit, rate, external.prepare, erc20.MAX_ACCOUNTS
@@ -58,13 +67,14 @@ class BenchTraffic:
 
     def __init__(self, genesis: Genesis, accounts: Sequence[Account]) -> None:
         self._legs, self._signer = Legs(genesis), Signer(genesis)
+        self._rollups = list_busy_rollups(genesis)
         self._accounts = accounts
         self._random = random.Random(0)
 
     def make(self, number: int, max_weight: int) -> LoadTx:
         sequence, index = divmod(number, len(self._accounts))
         payer, drafts, entries = self._accounts[index], [], []
-        for rollup in self._legs.rollups:
+        for rollup in self._rollups:
             recipient = payer
             if rollup.supports.entries:
                 entries = [self._random.randbytes(ENTRY_BYTES) for _ in range(min(max_weight, MAX_ENTRIES_PER_TX))]

@@ -32,7 +32,7 @@ def _fill_geth_block(given: Json) -> Json:
     rollup, senders = given["rollup"], given["senders"].items()
     accounts = {from_hex(key): GethAccount(nonce, int(wei), has_code) for key, (nonce, wei, has_code) in senders}
     contents = BlockContents(rollup, accounts, given["base_fee"], given["timestamp"])
-    rules = read_genesis(given).item_rules
+    rules = Genesis.from_bytes(from_hex(given["genesis"])).item_rules
     wrappers = [
         read_wrapper(decode(from_hex(each), Bundle, "wrappers"), rules, (rollup,)) for each in given["wrappers"]
     ]
