@@ -163,7 +163,7 @@ class Node:
         process = GethProcess(nursery, directory, geth_genesis, geth)
         await process.start()
         log = structlog.wrap_logger(structlog.ReturnLogger())
-        self._client = ExecutionClient(geth, rollup.chain_id, payloads, process, None, log)
+        self._client = ExecutionClient(geth, rollup.chain_id, payloads, process, _refuse_download, log)
         pid = int((directory / "pid").read_text())
         self._geth_clock = ~pid << 3 | 2  # This is what clock_getcpuclockid returns on Linux.
 
@@ -284,6 +284,10 @@ class Node:
                 network.geth_calls.append((self, call))
             case effects.BanPeer() | effects.RaiseAlarm():
                 raise RuntimeError(f"node {self.index} reports {effect}")
+
+
+async def _refuse_download(number: int, block_hash: bytes) -> None:
+    raise RuntimeError(f"a geth has fallen behind block {number}, and the model has no downloads; lower the rate")
 
 
 class VoteOutbox:

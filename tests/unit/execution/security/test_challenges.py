@@ -343,7 +343,7 @@ def test_W13_watcher_that_lags_far_behind_still_challenges_but_does_not_flood_it
     log.attest(falsify(true, "root"))
     published: list[bytes] = []
     for lag in range(250, 50, -1):
-        exchange.on_executed(log.add(), ())
+        exchange.on_executed(log.add())
         effects = exchange.poll(lag, at(10**6), is_lag_known=True)
         published += [item for each in effects if isinstance(each, PublishItems) for item in each.items]
     assert [each.reason for each in log.run(*published)] == [""]
