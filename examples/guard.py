@@ -59,7 +59,8 @@ async def pay(session: ExampleSession, pair: tuple[str, str], minimum: int) -> B
     builder.add_leg(pair[1], alice, [read])
     capable = [each for each in session.client.genesis.rollups if require.name in find_standard_operations(each)]
     builder.add_leg(capable[-1].name, alice, [require])
-    return await session.send(builder)
+    # Only a node that executes the last rollup can tell the sum that was too low.
+    return await session.send(builder, url=session.executors.get(capable[-1].name))
 
 
 def main(url: str, is_json: bool = False, executors: Mapping[str, str] | None = None) -> int:

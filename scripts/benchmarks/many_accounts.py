@@ -35,7 +35,10 @@ from sequencer.testing.load.generator import LoadGenerator, Phase
 from sequencer.testing.load.traffic import LoadTx
 
 WARM_UP_SECONDS = 5
-CONFIG = DevnetConfig(1, "alpha:transfer", seed=None, parameters=(f"system_state_quota={4 << 30}",))
+CONFIG = DevnetConfig(
+    1, "alpha:transfer", seed=None, parameters=(f"system_state_quota={4 << 30}", "max_price_exponent=0")
+)
+"""Prices are fixed, because the sequence numbers of so many new senders would raise that of state."""
 OPTIONS = RunOptions(port=0, durability="fsync", is_gossip_enabled=True, disabled_lanes=(), allowed_peer_ids=())
 
 
@@ -79,8 +82,8 @@ def measure(home: Home, generator: LoadGenerator, warm_up: Phase, phase: Phase) 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--accounts", type=int, default=1_000_000)
-    parser.add_argument("--rate", type=float, default=1_000, help="transfers per second")
-    parser.add_argument("--seconds", type=float, default=20)
+    parser.add_argument("--rate", type=float, default=500, help="transfers per second")
+    parser.add_argument("--seconds", type=float, default=30)
     parser.add_argument("--cache-mib", type=int, nargs="+", default=[32], help="sizes of the cache to compare")
     options = parser.parse_args()
     warm_up = Phase(options.rate, WARM_UP_SECONDS)

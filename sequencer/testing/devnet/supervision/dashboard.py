@@ -73,6 +73,7 @@ class Dashboard:
         genesis = homes[0].genesis
         self._children, self._list_faults = children, list_faults
         self._evm_paths = [EVM_PATH_PREFIX + each.name for each in genesis.rollups if each.supports.evm_bundles]
+        self._has_controls = genesis.is_development and bool(self._evm_paths)
         self._samples = SampleSender(genesis)
         self._gossiping_executors = {
             home.config.name for home in homes if home.config.executor.rollup and home.config.p2p.gossip
@@ -159,9 +160,15 @@ class Dashboard:
         """Return the URL of an executor, from which a bundle travels by gossip, or else those of all running nodes."""
         running = self._list_running()
         for child in running:
-            if child.name in self._gossiping_executors and await _is_connected(child):
+            if child.name in self._gossiping_executors and await _is_connected(child) and await self._is_automining():
                 return [child.rpc]
         return [child.rpc for child in running]
+
+    async def _is_automining(self) -> bool:
+        """Return false if Ethereum transactions would wait on the executor, where the user's `evm_mine` misses them."""
+        if not self._has_controls:
+            return True
+        return bool(await self._forward("anvil_getAutomine", [], self._evm_paths[0], NODE_TIMEOUT_SECONDS))
 
     def _list_running(self) -> list[NodeProcess]:
         """Return the running nodes with the preferred one first, or raise `RpcError` if there is none."""

@@ -9,6 +9,8 @@ import { describeStake } from "./staking.js";
 export const SLOW_SECONDS = 5;
 /** Healthy nodes differ by a few blocks, because their answers are not simultaneous. */
 const MAX_LAG_BLOCKS = 5;
+/** An executor whose rollup is idle receives its blocks in groups. */
+const MAX_EXECUTOR_LAG_BLOCKS = 32;
 const MAX_CANDIDATES = 16;
 
 /** The peer name of a validator that joined after the genesis ends in #ID. */
@@ -33,7 +35,8 @@ function listNodes({ status, committee, stakes, cluster }) {
 function assess({ name, state, status, is_user_node: isUserNode }, member, observer, highest) {
   if (state && state !== "running") return [state, state];
   if (status) {
-    if (highest - status.height > MAX_LAG_BLOCKS) return ["slow", `${formatNumber(highest - status.height)} blocks behind`];
+    const maxLag = status.executes ? MAX_EXECUTOR_LAG_BLOCKS : MAX_LAG_BLOCKS;
+    if (highest - status.height > maxLag) return ["slow", `${formatNumber(highest - status.height)} blocks behind`];
     if ("stalled" in status.problems) return ["unhealthy", "stalled"];
     return Object.keys(status.problems).length ? ["unhealthy", "unhealthy"] : ["healthy", "running"];
   }
