@@ -51,6 +51,7 @@ class TokenTests:
         self._connection, self._path, self._balance = connection, path, 0
         self._gas = count(100_000)  # anvil can lose a transaction that has the hash of one that was just reverted.
         self._sender = self._call("eth_accounts")[0]
+        self._first_nonce = int(self._call("eth_getTransactionCount", self._sender, "latest"), 16)
         slot = erc20.get_balance_slot(bytes.fromhex(self._sender[2:]))
         self._call("anvil_setCode", TOKEN, f"0x{load_contract('Token').deployed_bytecode.hex()}")
         self._call("anvil_setStorageAt", TOKEN, hex(slot), f"0x{erc20.BALANCE:064x}")
@@ -64,7 +65,11 @@ class TokenTests:
         return response["result"]
 
     def transfer(self) -> None:
-        digest = self._call("eth_sendTransaction", TRANSFER | {"from": self._sender, "gas": hex(next(self._gas))})
+        # anvil serves a receipt before it removes the transaction from its pool. Just after a revert, it would choose
+        # the nonce that follows that stale entry, and then drop the new transaction as invalid.
+        nonce = self._first_nonce + self._balance
+        fields = {"from": self._sender, "nonce": hex(nonce), "gas": hex(next(self._gas))}
+        digest = self._call("eth_sendTransaction", TRANSFER | fields)
         deadline = time.monotonic() + TIMEOUT_SECONDS
         while not (receipt := self._call("eth_getTransactionReceipt", digest)) and time.monotonic() < deadline:
             time.sleep(POLL_SECONDS)
