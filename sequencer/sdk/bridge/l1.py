@@ -35,6 +35,8 @@ MAX_RESPONSE_BYTES = 16 << 20
 MAX_MESSAGE_LENGTH = 300
 HEAD_ATTEMPTS = 16
 """How often a head below a known block counts as lag. After that, the chain has really become shorter."""
+ARITHMETIC_PANIC = f"0x4e487b71{0x11:064x}"
+"""The revert data of an overflow or underflow in Solidity."""
 
 _T = TypeVar("_T")
 _RATE_LIMIT = re.compile(r"rate.?limit|too many requests|request (rate|count|limit)|per second|capacity|quota|http 429")
@@ -68,6 +70,10 @@ def get_cause(error: SequencerError) -> str:
 def classify_failure(error: SequencerError) -> Failure:
     """Classify an error of `L1Client.call`. Providers share few codes: -32005 is both a rate and a range limit."""
     text = get_cause(error)
+    if isinstance(error, ResponseError) and error.data.get("data") == ARITHMETIC_PANIC:
+        # While anvil mines a block, it can run a call on the new state with the previous block's timestamp. The time
+        # since the contract's last inbox entry is then negative.
+        return Failure.UNAVAILABLE
     if isinstance(error, ResponseError) and (error.code == 3 or "revert" in text):
         return Failure.REVERTED  # This comes first because a contract's reason can have any words.
     if _RATE_LIMIT.search(text) or (isinstance(error, ResponseError) and error.code == 429):

@@ -227,3 +227,13 @@ def test_validators_have_distinct_turns_and_each_goes_first_in_some_epoch() -> N
 def test_revert_whose_reason_resembles_a_rate_limit_is_a_revert(code: int) -> None:
     error = ResponseError(code, "http://l1: eth_call: execution reverted: over capacity", {})
     assert classify_failure(error) is Failure.REVERTED
+
+
+async def test_underflow_of_a_call_that_anvil_ran_while_mining_is_retried(
+    monkeypatch: pytest.MonkeyPatch, autojump_clock: MockClock
+) -> None:
+    panic = ResponseError(3, "execution reverted", {"data": "0x4e487b71" + "11".zfill(64)})
+    answers = ["0x1", panic, "0x5208"]
+    serve(monkeypatch, lambda *_: answers.pop(0))
+    async with L1Client("http://a") as l1:
+        assert await l1.call("eth_estimateGas", []) == "0x5208"
