@@ -15,6 +15,7 @@ DOCUMENTS = GUIDES | {"README": ROOT / "README.md"}
 
 EXEMPTIONS = {
     ("benchmarking", "The interpreter"): "It downloads a Python and replaces the environment, as .ci/run does.",
+    ("data-rollups", "go install"): "It downloads and compiles abci-cli, as .ci/run does.",
     ("external-executors", "go install"): "It downloads geth and compiles it for minutes, as .ci/run does.",
     ("operations", "Running as a service"): "It needs root and systemd, and changes the machine.",
     ("operations", "Containers"): "It needs a Docker engine and Docker Hub. See scripts/check_containers.py.",

@@ -47,6 +47,7 @@ def example(
             "frontrun",
             "fraud",
             "validity",
+            "kvstore",
         ],
         Argument(metavar="NAME", help="Example to run."),
     ],
@@ -78,6 +79,7 @@ def example(
     frontrun       A validator sandwiches plain swaps, but not encrypted ones (starts its own devnet)
     fraud          A fraud proof stops a theft by most of a rollup's executors (starts its own devnet and anvil)
     validity       One proof makes two rollups final (starts its own devnet, and compiles the prover)
+    kvstore        CometBFT's unmodified kvstore runs on a data rollup (starts its own devnet, and needs abci-cli)
     """
     # A wheel holds the examples as data. Their directory goes first, because py-libp2p installs a package `examples`.
     packaged = Path(__file__).parent / "data"
@@ -86,7 +88,7 @@ def example(
         reject_options("applies only to the example frontrun", swaps=swaps)
     if name != "mixed":
         reject_options("applies only to the example mixed", geth=geth or None)
-    if name in ("fork", "mixed", "staking", "bridge", "frontrun", "fraud", "validity"):
+    if name in ("fork", "mixed", "staking", "bridge", "frontrun", "fraud", "validity", "kvstore"):
         reject_options("cannot be used with an example that starts its own devnet", rpc=url)
         options = {"uses_geth": True} if geth else {} if swaps is None else {"swaps": swaps}
         raise Exit(import_module(f"examples.{name}").main(as_json, **options))

@@ -57,7 +57,7 @@ def test_commands_of_the_guides_to_bundles_and_accounts_succeed(terminal: Termin
 
 
 @pytest.mark.slow
-@pytest.mark.guide("data-rollups")
+@pytest.mark.guide("data-rollups", "Publish and follow")
 def test_follower_prints_the_published_entries(terminal: Terminal) -> None:
     terminal.run("sequencer devnet", "--validators 1")
     terminal.run("bundle publish")
