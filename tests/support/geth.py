@@ -7,8 +7,9 @@ import shutil
 
 import pytest
 
-from sequencer.node.executor.geth import INSTALL_COMMAND
+from sequencer.node.executor.geth import make_install_command
 
 needs_geth = pytest.mark.skipif(
-    shutil.which("geth") is None and not os.environ.get("CI"), reason=f"geth is not on PATH; run `{INSTALL_COMMAND}`"
+    shutil.which("geth") is None and not os.environ.get("CI"),
+    reason=f"geth is not on PATH; run `{make_install_command()}`",
 )

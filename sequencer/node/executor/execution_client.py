@@ -12,12 +12,11 @@ from structlog.typing import FilteringBoundLogger
 
 from sequencer.api.encoding import read_hex, to_hex
 from sequencer.node.executor.geth import (
-    GETH_VERSION,
-    INSTALL_COMMAND,
     ZERO_ADDRESS,
     ZERO_HASH,
     Geth,
     format_call,
+    make_install_command,
     read_result,
 )
 from sequencer.node.executor.geth_process import GethProcess
@@ -145,9 +144,11 @@ class ExecutionClient:
             raise LocalError(f"geth refuses the JWT secret; {remedy}") from None
         except ResponseError:
             raise LocalError("executor.engine_url has no Engine API; set it to geth's --authrpc.port") from None
-        if (client["code"], client["version"].partition("-")[0]) != ("GE", GETH_VERSION):
-            found = f"{client['name']} {client['version']}"
-            raise LocalError(f"geth is {found}, not geth {GETH_VERSION}; install that with `{INSTALL_COMMAND}`")
+        if client["code"] != "GE":
+            raise LocalError(f"executor.engine_url leads to {client['name']}; only geth is supported")
+        if (version := client["version"].partition("-")[0]) != geth.version:
+            remedy = f"run `{make_install_command(geth.version)}`, or set executor.geth_version to {version}"
+            raise LocalError(f"geth has the version {version}, not {geth.version}; {remedy}")
         (expected,) = await trio.to_thread.run_sync(self._store.list_hashes, 0, 0)
         for endpoint in (geth.engine, geth.rpc):
             calls = [("eth_getBlockByNumber", ["0x0", False]), ("eth_config", list[Any]())]

@@ -19,12 +19,16 @@ from sequencer.sdk.errors import UnreachableError
 from sequencer.sdk.transport import Endpoint, Params, RpcCaller
 
 GETH_VERSION = "1.17.10"
-"""All executors of a rollup must compute the same results, and `testing_buildBlockV1` is not a stable interface."""
-INSTALL_COMMAND = f"go install github.com/ethereum/go-ethereum/cmd/geth@v{GETH_VERSION}"
+"""The version that the tests run, and the default of the setting `executor.geth_version`."""
 BLOCK_TIMEOUT_SECONDS = 120
 RESPONSE_BYTES_PER_GAS = 10
 """A simulated transaction can return two bytes per unit of gas, which take twice as much as hex."""
 ZERO_HASH, ZERO_ADDRESS = to_hex(bytes(32)), to_hex(bytes(20))
+
+
+def make_install_command(version: str = GETH_VERSION) -> str:
+    """Return the shell command that installs a version of geth."""
+    return f"go install github.com/ethereum/go-ethereum/cmd/geth@v{version}"
 
 
 def list_required_flags(gas_limit: int) -> list[str]:
@@ -57,9 +61,11 @@ class Geth(RpcCaller):
     geth caps neither the gas nor the time of a call, which is left to the caller.
     """
 
-    def __init__(self, gas_limit: int) -> None:
+    def __init__(self, gas_limit: int, version: str = GETH_VERSION) -> None:
         self.gas_limit = gas_limit
         """That of every block."""
+        self.version = version
+        """The only version that the executor accepts, so that an unplanned update cannot change its results."""
         self._endpoints: tuple[Endpoint, ...] = ()
 
     async def connect(self, rpc_url: str, engine_url: str, secret: bytes) -> None:

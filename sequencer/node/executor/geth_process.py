@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 import trio
 
-from sequencer.node.executor.geth import INSTALL_COMMAND, Geth, list_required_flags
+from sequencer.node.executor.geth import GETH_VERSION, Geth, list_required_flags, make_install_command
 from sequencer.node.executor.process import ChildProcess
 from sequencer.protocol.errors import LocalError
 
@@ -30,11 +30,11 @@ _LISTENING = re.compile(rb"HTTP server started +endpoint=(\S+) auth=(true|false)
 _KEPT_OUTPUT_BYTES = 64 << 10
 
 
-def find_geth() -> str:
+def find_geth(version: str = GETH_VERSION) -> str:
     """Return the path of geth, or raise `LocalError` with the command that installs it."""
     path = shutil.which("geth")
     if path is None:
-        raise LocalError(f"geth is not on PATH; install it with `{INSTALL_COMMAND}`", check="geth")
+        raise LocalError(f"geth is not on PATH; install it with `{make_install_command(version)}`", check="geth")
     return path
 
 
@@ -104,4 +104,5 @@ class GethProcess:
 
     def _describe_failure(self, output: bytes) -> str:
         last_line = (output.decode(errors="replace").strip().splitlines() or ["no output"])[-1][:200]
-        return f"geth failed to start: {last_line}; see {self._directory}, or install geth with `{INSTALL_COMMAND}`"
+        command = make_install_command(self._geth.version)
+        return f"geth failed to start: {last_line}; see {self._directory}, or install geth with `{command}`"

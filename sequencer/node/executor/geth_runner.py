@@ -12,7 +12,7 @@ from structlog.typing import FilteringBoundLogger
 
 from sequencer.api.methods import GET_GETH_BLOCKS, GethBlocksParams
 from sequencer.node.executor.execution_client import ExecutionClient
-from sequencer.node.executor.geth import Geth
+from sequencer.node.executor.geth import GETH_VERSION, Geth
 from sequencer.node.executor.geth_genesis import compute_first_block_hash, make_geth_genesis
 from sequencer.node.executor.geth_process import GETH_DIRECTORY, GethProcess, find_geth
 from sequencer.node.executor.payload_transfer import PAGE_TIMEOUT_SECONDS, download_payloads
@@ -46,7 +46,7 @@ def check_geth(home: Home) -> Rollup | None:
             raise ConfigError(f"executor.{given[0]}", f"only an executor of the VM {GETH_VM} has geth; remove it")
         return None
     if not given:
-        find_geth()
+        find_geth(settings.geth_version or GETH_VERSION)
     elif missing := [name for name in _SETTINGS if name not in given]:
         raise ConfigError(f"executor.{missing[0]}", f"is required with {given[0]}; set it, or remove both to run geth")
     else:
@@ -75,8 +75,9 @@ async def _request_page(url: str, gas_limit: int, first: int, last: int) -> Sequ
 async def run_geth(home: Home, rollup: Rollup, driver: Driver, log: FilteringBoundLogger) -> AsyncIterator[RunningGeth]:
     """Perform the driver's calls to the geth of a rollup that `check_geth` has returned."""
     genesis, settings = make_geth_genesis(home.genesis, rollup), home.config.executor
+    version = settings.geth_version or GETH_VERSION
     with closing(PayloadStore(home.path / PAYLOADS_FILE, compute_first_block_hash(genesis))) as store:
-        async with Geth(get_block_gas_limit(rollup)) as geth, trio.open_nursery() as nursery:
+        async with Geth(get_block_gas_limit(rollup), version) as geth, trio.open_nursery() as nursery:
             process = None
             if settings.rpc_url:
                 await geth.connect(settings.rpc_url, settings.engine_url, _read_secret(home))

@@ -171,8 +171,12 @@ class ExecutionConfig:
     """The URL of the same geth's Engine API."""
     jwt_secret_file: str = ""
     """The file that geth's --authrpc.jwtsecret names. A relative path starts at the home."""
+    geth_version: str = ""
+    """The version that geth must have, such as "1.17.10". By default it is the one that this release has tested."""
 
     def __post_init__(self) -> None:
+        if self.geth_version and not re.fullmatch(r"\d+\.\d+\.\d+", self.geth_version):
+            raise ValueError('geth_version: expected an empty string or a version such as "1.17.10"')
         if not all(re.fullmatch(r"https?://[^\s/]+(/\S*)?", url) for url in self.peers):
             raise ValueError('peers: expected URLs such as "http://10.0.0.2:8600"')
         if self.behaviour not in ("", *BEHAVIOURS):

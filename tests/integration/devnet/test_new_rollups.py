@@ -13,6 +13,7 @@ import pytest
 
 from sequencer.api.genesis_file import read_genesis
 from sequencer.api.mnemonic import derive_key
+from sequencer.node.executor.geth import GETH_VERSION
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.items.outcome import Status
 from sequencer.sdk import Account, BundleBuilder, SyncClient, operation
@@ -116,6 +117,12 @@ def test_A53_geth_rollup_of_the_guide_registers_and_moves_to_an_operators_geth_a
     wait_for_executor(8700)
     assert float(terminal.follow("Register a rollup").output) == 1
     terminal.stop(executor)
+
+    terminal.run("geth_version", replace={GETH_VERSION: "1.0.0"})
+    executor = terminal.enter("sequencer node --home mychain-0")
+    wait_until(lambda: "geth@v1.0.0" in executor.output, 120, "the refusal of geth's version")
+    terminal.stop(executor)
+    terminal.run("geth_version")
 
     terminal.follow("Use geth", before="--authrpc")
     ports = f"--http.port {terminal.get_port(8545)} --authrpc.port {terminal.get_port(8551)} --port 0"

@@ -19,7 +19,7 @@ from eth_abi.abi import encode
 from msgspec import structs
 
 from sequencer.api.contracts import CREATE2_DEPLOYER, compute_create2_address, load_contract
-from sequencer.node.executor import execution_client, geth_process
+from sequencer.node.executor import geth_process
 from sequencer.node.executor.execution_client import ExecutionClient
 from sequencer.node.executor.geth import Geth, format_call, list_required_flags
 from sequencer.node.executor.geth_genesis import compute_first_block_hash, make_geth_genesis
@@ -225,7 +225,7 @@ async def test_A37_wrong_genesis_version_or_secret_is_named(tmp_path: Path, monk
     async with run_geth(tmp_path / "a") as client:
         monkeypatch.setattr(client.store, "_first_hash", bytes(32))
         assert "sequencer rollup genesis" in await client.get_error(api.OpenGeth())
-        monkeypatch.setattr(execution_client, "GETH_VERSION", "1.0.0")
-        assert "go install" in await client.get_error(api.OpenGeth())
+        monkeypatch.setattr(client.geth, "version", "1.0.0")
+        assert "geth@v1.0.0`, or set executor.geth_version" in await client.get_error(api.OpenGeth())
         await client.geth.connect(client.geth.rpc._base, client.geth.engine._base, bytes(32))
         assert "executor.jwt_secret_file" in await client.get_error(api.OpenGeth())
