@@ -86,7 +86,7 @@ def make_vm_factory(
         factory = definition.make_factory(rollup, genesis)
     elif rollup.plugin is None:
         operations = definition.operations
-        if WITHDRAW in operations and (genesis.l1 is None or not rollup.supports.bridge):
+        if WITHDRAW in operations and (genesis.l1 is None or not rollup.supports.deposits):
             operations = {**operations, WITHDRAW: withdrawal.refuse_withdrawal}
         factory = partial(BuiltinVM, operations, destinations)
     else:

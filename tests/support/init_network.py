@@ -6,7 +6,7 @@ import subprocess
 import sys
 import tempfile
 from collections import Counter
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from functools import cache
 from pathlib import Path
 from typing import Any
@@ -20,6 +20,7 @@ from sequencer.protocol.chain.block import FLAG_CLOSING, BlockHeader
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.crypto.signatures import Ed25519Signer, verify_ed25519
 from sequencer.protocol.ethereum.binding import add_marker, compute_binding
+from sequencer.protocol.ethereum.mailbox import Message
 from sequencer.protocol.ethereum.state import read_account
 from sequencer.protocol.ethereum.transaction import Transaction, get_address, sign_transaction
 from sequencer.protocol.items.attestation import (
@@ -117,12 +118,20 @@ class InitNetwork:
             fields |= {"nonce": nonce, "max_fee_per_gas": base_fee + tip, "max_priority_fee_per_gas": tip}
         return Transaction(chain_id=self.genesis.get_rollup(rollup).chain_id, sender=sender, **fields | changes)
 
-    def wrap(self, payer: Ed25519Signer, *parts: Leg | Transaction, **changes: Any) -> SignedBundle:
+    def wrap(
+        self,
+        payer: Ed25519Signer,
+        *parts: Leg | Transaction,
+        messages: Mapping[int, Sequence[Message]] = {},
+        **changes: Any,
+    ) -> SignedBundle:
         """Bind and sign the Ethereum transactions among the parts, and return their wrapper."""
         transactions = [each for each in parts if isinstance(each, Transaction)]
         binding = compute_binding(self.genesis.network_id, FOREVER, compute_extra(parts), transactions)
         signed = [each if isinstance(each, Leg) else sign(add_marker(each, binding)) for each in parts]
-        return self.bundle(payer, *make_legs(signed, {}, payer.public_key, FOREVER, self.genesis.item_rules), **changes)
+        return self.bundle(
+            payer, *make_legs(signed, messages, payer.public_key, FOREVER, self.genesis.item_rules), **changes
+        )
 
     def certify(self, attestation: Attestation, *seats: Ed25519Signer) -> bytes:
         """Return the item of a certificate, which by default all executors from the genesis sign."""

@@ -74,7 +74,9 @@ app = typer.Typer(help="Move ether to and from the L1, and force transactions.")
 
 @app.command()
 def deposit(
-    rollup: Annotated[str, Argument(metavar="ROLLUP", help="An embedded or secured rollup with balances or an EVM.")],
+    rollup: Annotated[
+        str, Argument(metavar="ROLLUP", help="An Ethereum rollup, or an embedded or secured one with balances.")
+    ],
     amount: Annotated[str, Argument(metavar="AMOUNT", help=_AMOUNT_HELP)],
     to: Annotated[
         str | None,
@@ -92,9 +94,11 @@ def deposit(
     """Send ether from the L1 to a rollup.
 
     If --to names a key that has no exit address yet, the sender's address is registered as that first.
+
+    A deposit for a geth or attested EVM rollup costs 0.001 ether more, for the gas of a second step after the L1's
+    finality. If that takes longer than --wait, the exit code is 3, and the same command finishes the deposit later.
     """
     from sequencer.cli.sending.wallet import open_wallet
-    from sequencer.protocol.ethereum.transaction import get_address
 
     gwei = parse_gwei("AMOUNT", amount)
 
@@ -103,9 +107,12 @@ def deposit(
         if wait:
             await bridge.check_trust()
         if to is None or is_ethereum_address(to):
-            if not bridge.client.genesis.get_rollup_by_name(rollup).chain_id:
+            target = bridge.client.genesis.get_rollup_by_name(rollup)
+            if not target.chain_id:
                 raise CommandError(f"--to: {rollup} needs an account such as alice, or an address of 64 hex digits")
-            record = await bridge.deposit(key, rollup, get_address(key) if to is None else bytes.fromhex(to[2:]), gwei)
+            record = await bridge.deposit(key, rollup, _choose_payee(to, key), gwei, wait)
+            if target.supports.vault:
+                return {"status": "committed", **_describe_entry(bridge, record)}
         else:
             wallet = await open_wallet(bridge.client, [to], read_passphrase(passphrase_file))
             if to not in wallet.accounts and await bridge.get_exit(wallet.get_address(to)) is None:
@@ -402,11 +409,15 @@ def _describe_payment(payee: bytes, gwei: int) -> dict[str, object]:
     return {"status": "paid" if gwei else "nothing_due", "payee": "0x" + payee.hex(), "ether": format_ether(gwei)}
 
 
+def _describe_entry(bridge: Bridge, record: InboxRecord) -> dict[str, object]:
+    return {"id": "0x" + bridge.get_entry_id(record).hex(), "inbox_index": record.position}
+
+
 async def _follow_entry(bridge: Bridge, record: InboxRecord, seconds: float) -> dict[str, object]:
     from sequencer.protocol.items.outcome import Status
     from sequencer.sdk.errors import DroppedError, NotFinalError
 
-    result: dict[str, object] = {"id": "0x" + bridge.get_entry_id(record).hex(), "inbox_index": record.position}
+    result = _describe_entry(bridge, record)
     print_diagnostic(f"queued as inbox entry {record.position}; it runs once its L1 block is finalized")
     try:
         receipt = await bridge.wait_for_entry(record, seconds)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import shutil
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 
 import trio
@@ -52,7 +53,7 @@ def deploy_network(
 
     transaction = trio.run(prepare)
     config = L1Config(transaction.chain_id or 0, transaction.created_address or b"")
-    result = write(name_contract(network, config, recovery_address))
+    result = write(replace(network, genesis=name_contract(network.genesis, config, recovery_address)))
     with guard_payment(directory / JOURNAL_FILE, as_json) as journal:
         try:
             trio.run(_send, urls, key, transaction, journal)

@@ -54,7 +54,8 @@ def register(
         int, Option(metavar="N", min=0, max=MAX_CALL_GROUP, help="An open call group for an embedded EVM rollup.")
     ] = 0,
     fund: Annotated[
-        str | None, Option(metavar="ADDRESS", help="The Ethereum address that gets all of the rollup's ether.")
+        str | None,
+        Option(metavar="ADDRESS", help="Give all of the rollup's ether to this address. It then has no bridge."),
     ] = None,
     recovery_address: Annotated[
         str | None, Option(metavar="ADDRESS", help="L1 address that gets the rollup's deposits after a freeze.")
@@ -75,6 +76,8 @@ def register(
     from sequencer.node.genesis.rollups import DEFAULT_GAS_PER_SECOND, DEFAULT_STATE_QUOTA
     from sequencer.protocol.chain.directory import QUOTA_UNIT, RollupRequest
     from sequencer.protocol.codec import convert
+    from sequencer.protocol.ethereum.vault import VAULT_ADDRESS
+    from sequencer.sdk.bridge.vault import find_escrow_chain
     from sequencer.sdk.builder import BundleBuilder
     from sequencer.vm.discovery import describe_plugin
 
@@ -100,10 +103,13 @@ def register(
         from msgspec.structs import replace
 
         client, payer = wallet.client, get_signer(wallet, key)
-        if supports.ethereum and fund is None and not (supports.bridge and client.genesis.l1):
+        funded_address = draft.funded_address
+        if fund is None and supports.vault and find_escrow_chain(client.genesis):
+            funded_address = VAULT_ADDRESS
+        if supports.ethereum and not funded_address and not (supports.deposits and client.genesis.l1):
             raise CommandError(f"--vm {vm} needs --fund ADDRESS, because nobody could pay for gas otherwise")
         seats = (*[payer.address] * executors, *map(wallet.get_address, seat or ()))
-        request = convert(replace(draft, seats=seats), RollupRequest, "rollup")
+        request = convert(replace(draft, seats=seats, funded_address=funded_address), RollupRequest, "rollup")
         result = await send_operation(client, BundleBuilder(client.genesis).add_rollup(payer, request), payer)
         if result["status"] == "committed":
             result["rent"] = request.compute_rent(client.genesis.parameters)

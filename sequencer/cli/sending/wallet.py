@@ -28,10 +28,11 @@ from sequencer.api.discovery import get_discovery_path
 from sequencer.api.encoding import Amount, to_hex, to_json
 from sequencer.api.errors import ErrorCode
 from sequencer.api.keys import read_passphrase
+from sequencer.api.results.state import DevAccount
 from sequencer.api.results.submissions import TransactionInfo, TransactionStatus
 from sequencer.api.transactions import RawTransaction, make_transaction_object, read_bundle, read_item
 from sequencer.cli import keyring
-from sequencer.cli.common import CommandError, resolve_url
+from sequencer.cli.common import CommandError, find_devnet, resolve_url
 from sequencer.protocol.codec import U64_MAX, decode
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import DecodeError
@@ -306,14 +307,24 @@ def run_with_wallet(
     return trio.run(run)
 
 
-async def open_wallet(client: Client, keys: Sequence[str], passphrase: bytes | None) -> Wallet:
-    """Return a wallet with `keys` and the node's devnet accounts. The client must have a genesis."""
+async def _fetch_dev_accounts(client: Client) -> Sequence[DevAccount]:
+    """Only a devnet's own nodes serve its accounts, so ask the latest devnet if the client's node has joined that."""
     try:
-        served = await client.get_dev_accounts()
+        return await client.get_dev_accounts()
     except ResponseError as error:
         if error.code != ErrorCode.METHOD_NOT_FOUND:
             raise
-        served = []  # Only devnet nodes serve accounts.
+    devnet = find_devnet()
+    if devnet.get("network_id") == f"0x{client.genesis.network_id.hex()}":
+        with suppress(ClientError):
+            async with Client(devnet["rpc"], client.genesis) as devnet_client:
+                return await devnet_client.get_dev_accounts()
+    return []
+
+
+async def open_wallet(client: Client, keys: Sequence[str], passphrase: bytes | None) -> Wallet:
+    """Return a wallet with `keys` and the node's devnet accounts. The client must have a genesis."""
+    served = await _fetch_dev_accounts(client)
     # A node must not be able to redirect a payment by redefining an address or one of the user's keys.
     accounts = {
         entry.name: Account(entry.seed, entry.name)

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 from msgspec import structs
 
-from sequencer.node.genesis.network import NetworkSpec
+from sequencer.node.genesis.vaults import install_vaults
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.l1 import L1Config
 from sequencer.protocol.errors import LocalError
@@ -33,7 +31,7 @@ def check_settlement(genesis: Genesis, freeze_delay_seconds: int | None) -> None
     verify_genesis_assets(settled)
 
 
-def name_contract(network: NetworkSpec, config: L1Config, recovery_address: bytes) -> NetworkSpec:
-    """Return the network with a genesis that settles on this contract."""
-    rollups = tuple(structs.replace(rollup, recovery_address=recovery_address) for rollup in network.genesis.rollups)
-    return replace(network, genesis=structs.replace(network.genesis, rollups=rollups, l1=config))
+def name_contract(genesis: Genesis, config: L1Config, recovery_address: bytes, max_backed_wei: int = 0) -> Genesis:
+    """Return a genesis that settles on this contract. `install_vaults` explains `max_backed_wei`."""
+    rollups = tuple(structs.replace(rollup, recovery_address=recovery_address) for rollup in genesis.rollups)
+    return install_vaults(structs.replace(genesis, rollups=rollups, l1=config), max_backed_wei)

@@ -66,7 +66,7 @@ EVM_PLACES = 16
 MIN_RESERVED_BYTES = 256 << 20
 """What an embedded rollup reserves at least. This bounds their number, as each has an entry in every block."""
 FUNDED_WEI = 10**27
-"""The balance of an Ethereum rollup's funded address. That ether is the rollup's own currency."""
+"""The balance of a funded address. Unless that is the vault (A57), it is the rollup's own currency."""
 DERIVED_CHAIN_IDS = range(2**32, 2**52 - 20)
 """Public chains rarely use these ids, and MetaMask refuses higher ones."""
 NO_KEY = bytes(32)

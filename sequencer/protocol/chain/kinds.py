@@ -71,7 +71,7 @@ class Kind:
     registration: bool = False
     """It can join a running network (A51)."""
     bridge: bool = False
-    """It can hold L1 ether, if its VM has balances (B6, W14)."""
+    """It can hold L1 ether, if its VM has balances (B6, W14, A57)."""
     calls: bool = False
     """Its contracts can call those of other rollups (A45)."""
     controls: bool = False
@@ -118,6 +118,16 @@ class Kind:
     def gateway(self) -> bool:
         """Whether its executors accept Ethereum transactions and send them in wrappers (A36)."""
         return self.ethereum and self.attestations
+
+    @property
+    def vault(self) -> bool:
+        """Whether its L1 ether comes and goes through a contract on an embedded EVM rollup (A57)."""
+        return self.gateway and not self.steps
+
+    @property
+    def deposits(self) -> bool:
+        """Whether the inbox credits it directly, and its own withdrawals become claims (B5, B6)."""
+        return self.bridge and not self.vault
 
     @property
     def fraud_proofs(self) -> bool:
@@ -175,8 +185,8 @@ KINDS = (
     Kind("data", (DATA_VM,), None, registration=True),
     Kind("attested built-in", OPERATION_VMS, Security.ATTESTED, registration=True),
     Kind("attested plug-in", (PLUGIN,), Security.ATTESTED, registration=True),
-    Kind("attested EVM", (EVM_VM,), Security.ATTESTED, registration=True),
-    Kind("geth", (GETH_VM,), Security.ATTESTED, registration=True),
+    Kind("attested EVM", (EVM_VM,), Security.ATTESTED, registration=True, bridge=True),
+    Kind("geth", (GETH_VM,), Security.ATTESTED, registration=True, bridge=True),
     Kind("optimistic built-in", OPERATION_VMS, Security.OPTIMISTIC, registration=True, bridge=True, escapes=True),
     Kind("optimistic plug-in", (PLUGIN,), Security.OPTIMISTIC, bridge=True, escapes=True),
     Kind("optimistic EVM", (EVM_VM,), Security.OPTIMISTIC, registration=True, bridge=True, escapes=True),

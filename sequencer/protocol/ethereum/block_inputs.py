@@ -25,9 +25,13 @@ class Linkage(NamedTuple):
     chain_ids: frozenset[int]
 
 
-_Encoded: TypeAlias = tuple[
-    dict[int, list[tuple[bytes, bytes]]], dict[bytes, Messages], dict[bytes, bool], list[int], Linkage | None
-]
+class _Encoded(NamedTuple):
+    deposits: dict[int, list[tuple[bytes, bytes]]]
+    messages: dict[bytes, Messages]
+    aborted: dict[bytes, bool]
+    steps: list[int]
+    linkage: Linkage | None
+    advanced: frozenset[bytes] = frozenset()
 
 
 @dataclass(slots=True)
@@ -44,22 +48,26 @@ class BlockInputs:
     """The position of each deposit and leg among those of all chains at this height. System transactions have none."""
     linkage: Linkage | None = None
     """None unless this chain made or received a cross-chain call."""
+    advanced: set[bytes] = field(default_factory=set)
+    """The hashes of the legs whose senders got an advance from the vault (A57)."""
 
     def to_bytes(self) -> bytes:
         """Return a local encoding, which is not canonical."""
         deposits = {index: [(to, wei.to_bytes(32)) for to, wei in each] for index, each in self.deposits.items()}
-        return msgspec.msgpack.encode((deposits, self.messages, self.aborted, self.steps, self.linkage))
+        return msgspec.msgpack.encode(
+            (deposits, self.messages, self.aborted, self.steps, self.linkage, sorted(self.advanced))
+        )
 
     @classmethod
     def from_bytes(cls, data: bytes) -> BlockInputs:
         """Decode the result of `to_bytes`, or raise `msgspec.DecodeError`."""
-        encoded, messages, aborted, steps, linkage = msgspec.msgpack.decode(data, type=_Encoded)
+        encoded, messages, aborted, steps, linkage, advanced = msgspec.msgpack.decode(data, type=_Encoded)
         deposits = {index: [(to, int.from_bytes(wei)) for to, wei in each] for index, each in encoded.items()}
-        return cls(deposits, messages, aborted, steps, linkage)
+        return cls(deposits, messages, aborted, steps, linkage, set(advanced))
 
     def measure(self) -> int:
         """Return an upper estimate of the memory in bytes."""
-        entries = sum(map(len, self.deposits.values())) + len(self.messages) + len(self.aborted)
+        entries = sum(map(len, self.deposits.values())) + len(self.messages) + len(self.aborted) + len(self.advanced)
         payloads = (payload for messages in self.messages.values() for _, payload in messages.values())
         fixed = ENTRY_BYTES * (entries + bool(self.linkage)) + STEP_BYTES * len(self.steps)
         return fixed + sum(ENTRY_BYTES + len(payload) for payload in payloads)

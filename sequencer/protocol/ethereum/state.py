@@ -12,7 +12,7 @@ these keys like those of any other rollup.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from itertools import count, takewhile
 from typing import NamedTuple, Protocol
 
@@ -114,6 +114,12 @@ def read_account(state: State, address: bytes) -> Account:
     """Return an account."""
     value = read_bytes(state, make_account_key(address))
     return Account(int.from_bytes(value[:8]), int.from_bytes(value[8:40]), value[40:]) if value else EMPTY_ACCOUNT
+
+
+def sum_balances(entries: Iterable[tuple[str, int | bytes]]) -> int:
+    """Return the wei of all accounts among the entries of a state."""
+    state = dict(entries)
+    return sum(read_account(state, bytes.fromhex(key[2:])).balance for key in state if key.startswith("a/"))
 
 
 def read_storage(state: State, address: bytes, slot: int) -> int:

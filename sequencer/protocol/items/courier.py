@@ -10,6 +10,8 @@ from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS, Message
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.items.wrapper import COURIER, PERMIT_GAS, compute_delivery_gas
 
+ADVANCE_GAS = 21_000
+
 _DELIVER, _PERMIT = keccak(b"deliver(bytes32,bytes)")[:4], keccak(b"permit(uint256)")[:4]
 
 
@@ -18,6 +20,11 @@ def make_delivery(key: bytes, message: Message) -> Transaction:
     payload = message.payload
     data = _DELIVER + key + (64).to_bytes(32) + len(payload).to_bytes(32) + payload + bytes(-len(payload) % 32)
     return Transaction(sender=COURIER, to=MAILBOX_ADDRESS, gas=compute_delivery_gas(message), data=data)
+
+
+def make_advance(recipient: bytes, wei: int) -> Transaction:
+    """Return the transaction that pays a leg's advance (A57). It cannot fail, because a sender has no code."""
+    return Transaction(sender=COURIER, to=recipient, gas=ADVANCE_GAS, value=wei)
 
 
 def make_permit(count: int) -> Transaction:

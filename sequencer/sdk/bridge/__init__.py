@@ -8,6 +8,7 @@ Example:
         await bridge.collect(key, payee)
 
 `l1` calls the endpoints, `scanner` reads the inbox from their logs, and `transactions` sends a payment at most once.
+`vault` carries ether to and from attested Ethereum rollups.
 A *journal* holds the signed transactions of one operation, so that the operation can be repeated after a crash.
 """
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import aclosing, contextmanager, nullcontext, suppress
 from typing import Self, TypeAlias
@@ -16,7 +17,7 @@ from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import LocalError, SequencerError
 from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES, decode_transaction, get_address
 from sequencer.protocol.items.bundle import MAX_NONCE_KEY
-from sequencer.protocol.items.inbox import FORCED_ONLY_HEIGHT, ForcedItem, compute_entry_id
+from sequencer.protocol.items.inbox import FORCED_ONLY_HEIGHT, INBOX_COUNT_KEY, ForcedItem, compute_entry_id
 from sequencer.protocol.items.item import SignedBundle, check_forced_item, check_item, compute_item_id
 from sequencer.protocol.items.outcome import Rejection, Status
 from sequencer.protocol.light import VerifiedReceipt
@@ -26,10 +27,18 @@ from sequencer.sdk.bridge.contract import InboxRecord, SettlementContract
 from sequencer.sdk.bridge.journal import PaymentJournal, Signed
 from sequencer.sdk.bridge.l1 import L1Client, L1Error, Poller
 from sequencer.sdk.bridge.transactions import UnconfirmedError
+from sequencer.sdk.bridge.vault import GAS_ALLOWANCE_GWEI, VaultClient
 from sequencer.sdk.builder import Account, BundleBuilder, make_unique, sign_bundle, with_suggested_price
 from sequencer.sdk.client import Client
 from sequencer.sdk.epoch_sync import get_time_ms
-from sequencer.sdk.errors import ClientError, DroppedError, RejectedError, ResponseError, UnreachableError
+from sequencer.sdk.errors import (
+    ClientError,
+    DroppedError,
+    NotFinalError,
+    RejectedError,
+    ResponseError,
+    UnreachableError,
+)
 from sequencer.sdk.evm import EvmClient, RevertedError, SignedItem
 from sequencer.vm.registry import has_balances
 
@@ -75,23 +84,61 @@ class Bridge:
             await self.client.sync_epochs()
         self.client.light.check_trust(get_time_ms())
 
-    async def deposit(self, key: bytes, rollup: str, recipient: Account | bytes, gwei: int) -> InboxRecord:
+    async def deposit(
+        self, key: bytes, rollup: str, recipient: Account | bytes, gwei: int, seconds: float = math.inf
+    ) -> InboxRecord:
         """Send ether to a rollup (B5). Pass the result to `wait_for_entry`.
 
         An `Account` without an exit address first registers the sender's, so that it can exit if the network dies. The
         ether of a plain address without one would go to the rollup's recovery address instead.
 
+        A deposit for an attested Ethereum rollup first reaches the sender's account on the escrow chain, together with
+        `GAS_ALLOWANCE_GWEI`. This call waits up to `seconds` for that, and then transfers it to the recipient (A57).
+
         Raises:
             LocalError: The rollup cannot credit such an address.
+            NotFinalError: The ether has not reached the attested rollup. Repeat the call with the same journal.
         """
         target = self._get_rollup(rollup)
         address = recipient.address if isinstance(recipient, Account) else recipient
         if len(address) != (size := ADDRESS_BYTES if target.supports.ethereum else 32):
             raise LocalError(f"recipient: an address on {rollup} has {size} bytes, not {len(address)}")
+        if target.supports.vault:
+            return await self._deposit_through_vault(key, target, address, gwei, seconds)
         if isinstance(recipient, Account) and await self.get_exit(address) is None:
             await self.contract.prepare_deposit(key, target.id, address, gwei)  # Registering may cost a fee.
             await self.set_exit(key, recipient, get_address(key))
         return await self.contract.deposit(key, target.id, address, gwei)
+
+    async def _deposit_through_vault(
+        self, key: bytes, rollup: Rollup, recipient: bytes, gwei: int, seconds: float
+    ) -> InboxRecord:
+        vault = VaultClient.for_rollup(self.client, rollup, self.journal)
+        if not 0 < gwei < 2**64 - GAS_ALLOWANCE_GWEI or not any(recipient):
+            raise LocalError("a deposit needs a positive amount below 2^64 gwei, and a recipient that is not zero")
+        await self.check_trust()
+        await vault.check_executor()
+        record = await self.contract.deposit(
+            key,
+            vault.escrow.id,
+            get_address(key),
+            gwei + GAS_ALLOWANCE_GWEI,
+            step=f"deposit/{rollup.id}/{recipient.hex()}/{gwei}",
+        )
+        await self._wait_until_executed(record, seconds)
+        await vault.deposit(key, recipient, gwei, self.get_entry_id(record))
+        return record
+
+    async def _wait_until_executed(self, record: InboxRecord, seconds: float) -> None:
+        """Wait until an inbox entry has run. Unlike `wait_for_entry`, this works after its receipt is pruned."""
+        poller = Poller()
+        while True:
+            count = (await self.client.get_state_proof("state", rollup=SYSTEM_NAME, key=INBOX_COUNT_KEY)).value
+            if isinstance(count, int) and count > record.position:
+                return
+            if poller.elapsed >= seconds:
+                raise NotFinalError(self.get_entry_id(record), "is a deposit that runs once its L1 block is finalized")
+            await poller.sleep()
 
     async def get_exit(self, address: Address) -> bytes | None:
         """Return the proven exit address of an account, if it has one."""
@@ -189,6 +236,8 @@ class Bridge:
                 raise L1Error(
                     "the settlement contract is frozen, so a withdrawal would be void; exit instead", "Frozen"
                 )
+        if target.supports.vault and not isinstance(owner, Account):
+            return await VaultClient.for_rollup(self.client, target, journal).withdraw(owner, payee, gwei, step)
         try:
             if isinstance(owner, Account):
                 receipt = await self._withdraw_asset(journal, step, owner, rollup, payee, gwei, escape)

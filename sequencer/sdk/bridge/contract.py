@@ -211,10 +211,16 @@ class SettlementContract:
         data = encode_call("deposit(uint32,bytes32,uint64)", rollup, recipient.rjust(32, b"\0"), gwei)
         return await self._prepare(key, data, gwei * WEI_PER_GWEI + fee)
 
-    async def deposit(self, key: bytes, rollup: RollupId, recipient: bytes, gwei: int) -> InboxRecord:
-        """Deposit ether for a 20-byte or 32-byte address (B5). `Bridge.deposit` also registers an exit address."""
+    async def deposit(
+        self, key: bytes, rollup: RollupId, recipient: bytes, gwei: int, *, step: str = ""
+    ) -> InboxRecord:
+        """Deposit ether for a 20-byte or 32-byte address (B5). `Bridge.deposit` also registers an exit address.
+
+        `step` names the deposit in the journal, if its other arguments do not identify it.
+        """
         prepare = partial(self.prepare_deposit, key, rollup, recipient, gwei)
-        return _read_record((await self._run(key, f"deposit/{rollup}/{recipient.hex()}/{gwei}", prepare)).logs[0])
+        step = step or f"deposit/{rollup}/{recipient.hex()}/{gwei}"
+        return _read_record((await self._run(key, step, prepare)).logs[0])
 
     async def force(self, key: bytes, item: bytes) -> InboxRecord:
         """Queue an encoded item (B8). The fee is lost if the item is invalid, which `Bridge.force` checks."""

@@ -19,6 +19,7 @@ class Signed(NamedTuple):
 
     id: bytes
     data: bytes
+    """Its encoding, or for a transfer through the vault, the id under which it can be signed again."""
 
 
 class PaymentJournal:
@@ -77,6 +78,13 @@ class PaymentJournal:
         self._save({**self._steps, step: [*self._steps.get(step, ()), signed]})
         self._announced.add(signed.id)
         self._announce(signed.id, False)
+
+    def replace(self, step: str, signed: Signed) -> None:
+        """Like `add`, but forget the step's earlier transactions."""
+        self._save({**self._steps, step: [signed]})
+        if signed.id not in self._announced:
+            self._announced.add(signed.id)
+            self._announce(signed.id, False)
 
     async def remember(self, step: str, sign: Callable[[], Awaitable[Signed]]) -> bytes:
         """Return the transaction of a step, after calling `sign` and recording the result if there is none yet."""

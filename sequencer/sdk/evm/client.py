@@ -569,7 +569,9 @@ class EvmClient(AsyncResource):
 
     async def make_withdrawal(self, rollup: str | int, gwei: int, *, key: bytes, payee: bytes | None = None) -> Call:
         """Return the call that `withdraw` sends."""
-        self.get_rollup(rollup).require("bridge")
+        if self.get_rollup(rollup).supports.vault:
+            problem = "a withdrawal from an attested rollup is a bundle; use `Bridge.start_withdrawal`"
+            raise LocalError(f"rollup: {problem}", check="rollup.bridge")
         if not self.client.genesis.l1:
             raise LocalError("rollup: a withdrawal needs an L1, which this network does not have")
         if await self.request(rollup, "eth_getCode", "0x" + WITHDRAWALS_ADDRESS.hex(), "latest") == "0x":

@@ -1,7 +1,7 @@
 """Deposit, withdraw and force items through the bridge SDK and the devnet's L1 provider.
 
 The workload uses the account `hot` and a new Ethereum key. It gives up an operation that fails, because faults are
-active. `SettlementAudit` judges what reached the contract.
+active. `SettlementAudit` judges what reached the contract, and `BackingAudit` what passed through the vault.
 """
 
 from __future__ import annotations
@@ -23,6 +23,7 @@ from sequencer.protocol.errors import SequencerError
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.items.bundle import MAX_NONCE_KEY
 from sequencer.sdk.bridge import Bridge, L1Client, SettlementContract
+from sequencer.sdk.bridge.vault import list_backed_rollups
 from sequencer.sdk.builder import Account, BundleBuilder
 from sequencer.sdk.client import Client
 from sequencer.sdk.evm import EvmClient
@@ -49,7 +50,8 @@ class BridgeWorkload:
         (entry,) = (each for each in ready["accounts"] if each["name"] == HOT_ACCOUNT)
         self._account = Account(read_key(Path(entry["key_file"])))
         embedded = [rollup for rollup in genesis.rollups if not rollup.supports.attestations]
-        self.rollups = [rollup for rollup in embedded if rollup.supports.evm_bundles or has_balances(rollup)]
+        self.rollups = list_backed_rollups(genesis)
+        self.rollups += [rollup for rollup in embedded if rollup.supports.evm_bundles or has_balances(rollup)]
         call(ready["l1"]["rpc"], "anvil_setBalance", to_hex(self.payee), hex(L1_BALANCE_WEI))
 
     def run(self, draining: threading.Event, stopped: threading.Event) -> None:
@@ -84,14 +86,16 @@ class BridgeWorkload:
         await trio.sleep(PAUSE_SECONDS)
 
     async def _deposit(self, bridge: Bridge, rollup: Rollup) -> None:
-        recipient = self.payee if rollup.supports.evm_bundles else self._account.address
+        recipient = self.payee if rollup.supports.ethereum else self._account.address
         await bridge.wait_for_entry(await bridge.deposit(self._key, rollup.name, recipient, DEPOSIT_GWEI))
 
     async def _withdraw(self, bridge: Bridge, rollup: Rollup) -> None:
-        owner = self._key if rollup.supports.evm_bundles else self._account
+        owner = self._key if rollup.supports.ethereum else self._account
         await bridge.start_withdrawal(owner, rollup.name, self.payee, _draw_gwei())
 
     async def _force_withdrawal(self, bridge: Bridge, rollup: Rollup) -> None:
+        if rollup.supports.vault:
+            return  # Its withdrawal is a mixed bundle, which cannot be forced (A36).
         if await bridge.contract.read("depositFee()(uint256)") > await bridge.contract.read("BASE_PRICE()(uint256)"):
             return  # A long run would otherwise raise the contract's price without bound.
         if rollup.supports.evm_bundles:

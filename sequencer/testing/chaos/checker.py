@@ -18,7 +18,8 @@ The checker verifies five invariants on all honest nodes:
 
 With an L1, the supply of ether must equal the contract's deposits, and the contract must anchor the nodes' results and
 pay no more than was withdrawn. After healing, every inbox entry must run, every ended epoch must be anchored, and the
-checker's anchored withdrawals must be paid. Nodes that are added during the run are checked from the next wait on.
+checker's anchored withdrawals must be paid. The vault must back the ether of attested Ethereum rollups exactly.
+Nodes that are added during the run are checked from the next wait on.
 
 Every block is compared, whereas the state is sampled about once a second and read from every node at the end. On an
 external Ethereum rollup, conservation covers only the checker's own accounts, and the executors must agree on the block
@@ -46,6 +47,7 @@ from sequencer.protocol.ethereum.block import MIN_BASE_FEE, Header
 from sequencer.protocol.items.inbox import ETHER, INBOX_COUNT_KEY
 from sequencer.protocol.items.outcome import Status
 from sequencer.sdk.client import Client
+from sequencer.testing.chaos.backing import BackingAudit
 from sequencer.testing.chaos.bridge_workload import BridgeWorkload
 from sequencer.testing.chaos.committees import CommitteeHistory
 from sequencer.testing.chaos.explanation import explain
@@ -135,6 +137,7 @@ class Checker:
         genesis, l1 = self.workload.genesis, ready.get("l1")
         self.settlement = SettlementAudit(genesis, l1["rpc"]) if l1 else None
         self.bridge = BridgeWorkload(ready, genesis, list(self._urls.values())) if l1 and l1["pid"] else None
+        self.backing = BackingAudit(genesis) if self.bridge else None
         self._errors: dict[str, str] = {}
         """Why the blocks of a node could not be read, which explains a lack of progress."""
         self._is_pruned = False
@@ -226,6 +229,7 @@ class Checker:
         self.inject(self._devnet.heal)
         self.wait_for_commits()
         self.wait_for_nodes()
+        self._check_backing()
 
     def inject(self, action: Callable[[], object]) -> None:
         """Call `action`, which may restart nodes, unless there has been a violation.
@@ -313,7 +317,8 @@ class Checker:
     def count_events(self) -> dict[str, int]:
         """Count the epochs crossed, the changes of the committee and, with an L1, the operations of the bridge."""
         with self._lock:
-            return self.committees.count_changes() | (self.settlement.count_operations() if self.settlement else {})
+            counts = self.committees.count_changes() | (self.settlement.count_operations() if self.settlement else {})
+            return counts | (self.backing.count_transfers() if self.backing else {})
 
     def count_outcomes(self) -> Counter[str]:
         """Count the bundles as "committed", "pending" or by the cause of their abort, such as "TIMEOUT"."""
@@ -322,6 +327,25 @@ class Checker:
             "pending" if each is None else "committed" if each.is_committed else each.reason.split(":")[0]
             for each in decisions
         )
+
+    def _check_backing(self) -> None:
+        """Wait until the vaults agree. A transfer in flight makes them differ briefly, and an error for good."""
+        if (audit := self.backing) is None:
+            return
+        executors = {rollup: self._urls[nodes[0]] for rollup, nodes in self._executors.items()}
+        problems: list[tuple[Invariant, str]] = []
+
+        def is_backed() -> bool:
+            try:
+                differences = audit.find_differences(self._urls[self._validators[0]], executors)
+                problems[:] = [("conservation", difference) for difference in differences]
+            except CallError as error:
+                problems[:] = [("progress", f"the vaults were unreadable: {error}")]
+            return not problems
+
+        if not self._wait(is_backed) and not self.violations:
+            for invariant, detail in problems:
+                self._fail(invariant, detail)
 
     def _check_processes(self) -> None:
         """Only the scenario's thread may call this, because a node is briefly dead without a fault during a restart."""
@@ -351,6 +375,7 @@ class Checker:
                 else:
                     self._fail("progress", f"no validator accepts {bundle}")
         self.wait_for_settlement()
+        self._check_backing()
         self._require(lambda: trio.run(self._find_unverified), "a light client could not verify the commit of")
         self.wait_for_nodes()
         # The turns rotate through the nodes, so these read the final state of every one.

@@ -145,7 +145,7 @@ def _make_state(
     if not rollup.supports.ethereum:
         holders = funded if load_vm(rollup.vm).describe().has_balances else ()
         return {make_balance_key(LOAD_ASSET, address): SERVICE_BALANCE for address in holders}
-    entries = {} if config.l1 and rollup.supports.bridge else config.accounts.make_entries()
+    entries = {} if config.l1 and rollup.supports.deposits else config.accounts.make_entries()
     if config.is_development:
         entries |= make_development_contracts()
     if rollup.supports.controls and (config.base_fee, config.code_size_limit) != (None, None):

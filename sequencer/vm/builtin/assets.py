@@ -9,7 +9,7 @@ from __future__ import annotations
 from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.errors import LocalError
-from sequencer.protocol.ethereum.state import read_account
+from sequencer.protocol.ethereum.state import sum_balances
 from sequencer.protocol.items.assets import (
     BALANCE_PREFIX,
     POOL_PREFIX,
@@ -23,10 +23,9 @@ from sequencer.vm.builtin.context import MAX_ASSET_LENGTH
 
 
 def _holds_ether(rollup: Rollup) -> bool:
-    if not (rollup.supports.ethereum and rollup.supports.bridge):
+    if not (rollup.supports.ethereum and rollup.supports.deposits):
         return sum_assets(rollup.state)[ETHER] > 0
-    state = dict(rollup.state)
-    return any(read_account(state, bytes.fromhex(key[2:])).balance for key in state if key.startswith("a/"))
+    return sum_balances(rollup.state) > 0
 
 
 def verify_genesis_assets(genesis: Genesis) -> None:

@@ -59,6 +59,7 @@ def run_wrapper(
         if (vm := vms.get(leg.rollup)) is not None:
             yield
             inbox = mailbox.open if leg is wrapper.legs[-1] else {**mailbox.open, **PERMIT}
+            vm.pay_advance(leg.transaction)
             problem = check_sender(vm, leg.transaction)
             problem = problem or (yield from _run_leg(vm, leg.transaction, inbox, block, executions, find_chain))
             if problem := problem or check_sent(leg, _list_logs(executions[-1])):

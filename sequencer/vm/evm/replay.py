@@ -100,6 +100,8 @@ class Replay:
 
     def _execute(self, leg: Leg, transaction: Transaction, tracer: Tracer | None) -> Sliced[Execution]:
         vm, environment, _, inputs = leg.chain
+        if transaction.hash in inputs.advanced:
+            vm.pay_advance(transaction)
         transient = Mailbox(inputs.messages.get(transaction.hash)).make_transient_storage()
         return vm.execute_transaction(transaction, environment, transient, tracer, self._find_chain)
 

@@ -24,6 +24,7 @@ from sequencer.protocol.ethereum.console import ConsoleRecorder
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.ethereum.trie import compute_list_root
+from sequencer.protocol.ethereum.vault import VAULT_ADDRESS, can_advance, read_advance
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.inbox import MAX_FORCED_GAS, MAX_RANGE_FORCED_ITEMS
 from sequencer.protocol.parameters import Parameters
@@ -180,10 +181,31 @@ class EvmVM(JournalVM):
             account = layout.Account(nonce + nonces, balance + wei, code_hash)
             self.journal.set(layout.make_account_key(address), account.to_bytes())
 
+    def pay_advance(self, transaction: Transaction) -> None:
+        """Move the advance that a leg of a wrapper asks for, if any, from the vault to its sender (A57).
+
+        The caller must undo this unless the leg succeeds.
+        """
+        wei = read_advance(transaction.to, transaction.data)
+        if not wei:
+            return
+        vault = layout.read_account(self.state, VAULT_ADDRESS)
+        if not can_advance(wei, vault_balance=vault.balance, vault_has_code=vault.code_hash != layout.EMPTY_CODE_HASH):
+            return
+        if layout.read_account(self.state, transaction.sender).balance + wei >= 2**256:
+            return  # Only a test control or a challenger's state can have such a balance.
+        self._add_balance(VAULT_ADDRESS, -wei)
+        self._add_balance(transaction.sender, wei)
+        self.inputs.advanced.add(transaction.hash)
+
+    def _add_balance(self, address: bytes, wei: int) -> None:
+        account = layout.read_account(self.state, address)
+        self.journal.set(layout.make_account_key(address), account._replace(balance=account.balance + wei).to_bytes())
+
     def deposit(self, address: bytes, wei: int) -> int:
         """Credit ether from the L1 without running code, as EIP-4895 does, and return the state's growth (B5)."""
-        savepoint, account = self.journal.savepoint(), layout.read_account(self.state, address)
-        self.journal.set(layout.make_account_key(address), account._replace(balance=account.balance + wei).to_bytes())
+        savepoint = self.journal.savepoint()
+        self._add_balance(address, wei)
         self.inputs.deposits.setdefault(len(self._transactions), []).append((address, wei))
         return self.journal.get_growth_since(savepoint)
 

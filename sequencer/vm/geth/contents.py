@@ -15,8 +15,9 @@ from sequencer.protocol.ethereum import admission
 from sequencer.protocol.ethereum.admission import Problem
 from sequencer.protocol.ethereum.mailbox import read_taken
 from sequencer.protocol.ethereum.transaction import Transaction, sign_transaction
+from sequencer.protocol.ethereum.vault import VAULT_ADDRESS, can_advance, read_advance
 from sequencer.protocol.host.execution_api import GethAccount, GethReceipt
-from sequencer.protocol.items.courier import make_delivery, make_permit
+from sequencer.protocol.items.courier import make_advance, make_delivery, make_permit
 from sequencer.protocol.items.wrapper import COURIER, COURIER_KEY, EthereumLeg, Wrapper
 from sequencer.protocol.primitives import RollupId
 from sequencer.vm.evm.legs import (
@@ -36,6 +37,8 @@ def list_senders(wrapper: Wrapper, rollup: RollupId) -> Iterator[bytes]:
     yield from (leg.transaction.sender for leg in wrapper.legs if leg.rollup == rollup)
     if any(leg.messages for leg in wrapper.legs):
         yield COURIER
+    if not wrapper.is_plain and any(read_advance(leg.transaction.to, leg.transaction.data) for leg in wrapper.legs):
+        yield from (COURIER, VAULT_ADDRESS)
 
 
 class BlockContents:
@@ -66,6 +69,9 @@ class BlockContents:
                 transaction = sign_transaction(unsigned, COURIER_KEY)
             if problem := self._admit(transaction, accounts):
                 return make_failure(self._rollup, leg.position, problem)
+            if transaction.sender == COURIER and transaction.value:
+                recipient = accounts[transaction.to]
+                accounts[transaction.to] = recipient._replace(balance=recipient.balance + transaction.value)
             transactions.append(transaction)
         self._accounts.update(accounts)
         self.transactions += transactions
@@ -77,9 +83,18 @@ class BlockContents:
         for leg in wrapper.legs:
             if leg.rollup == self._rollup:
                 permits = [make_permit(len(leg.messages))] if leg.messages else []
-                yield from ((leg, each) for each in (*deliveries, *permits, leg.transaction))
+                advances = self._list_advances(leg.transaction)
+                yield from ((leg, step) for step in (*deliveries, *permits, *advances, leg.transaction))
                 deliveries = []
             deliveries += [make_delivery(*each) for each in leg.list_keyed_messages() if each[1].chain_id == chain_id]
+
+    def _list_advances(self, transaction: Transaction) -> list[Transaction]:
+        """Return the courier's payment of the advance that a leg gets, if it gets one (A57)."""
+        if wei := read_advance(transaction.to, transaction.data):
+            vault = self._accounts[VAULT_ADDRESS]
+            if can_advance(wei, vault_balance=vault.balance, vault_has_code=vault.has_code):
+                return [make_advance(transaction.sender, wei)]
+        return []
 
     def _admit(self, transaction: Transaction, accounts: dict[bytes, GethAccount]) -> Problem | None:
         nonce, balance, has_code = accounts[transaction.sender]

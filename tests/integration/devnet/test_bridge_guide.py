@@ -8,8 +8,10 @@ import pytest
 
 from sequencer.api.mnemonic import derive_key
 from sequencer.protocol.ethereum.transaction import get_address
+from sequencer.testing.devnet.api import wait_until
 from sequencer.testing.devnet.l1.anvil import Anvil
 from tests.support.cli import JsonCli
+from tests.support.geth import needs_geth
 from tests.support.terminal import Terminal
 from tests.support.tools import needs_engine, needs_foundry
 
@@ -51,6 +53,17 @@ def test_B10_commands_deposit_withdraw_force_and_exit_from_a_home_and_a_proof_fi
     cli("proof", "get", "solvency", "--address", payee, "--asset", "eth", "--out", "proof", *source)
     cli("fault", "kill", "val3")
     assert cli("bridge", "exit", "--to", payee, "--proof", "proof")["ether"] == "20000"
+
+
+@needs_geth
+@pytest.mark.guide("bridge", "Bridge to your own chain")
+def test_A57_new_account_on_a_registered_geth_rollup_receives_swaps_and_withdraws(terminal: Terminal) -> None:
+    terminal.run("sequencer devnet", replace={"--epoch-seconds 5": "--epoch-seconds 2"})
+    terminal.run("rollup register")
+    terminal.run("set-executor", f"--listen {terminal.get_address(8700)}")
+    terminal.follow(before="withdraw --to")
+    wait_until(lambda: terminal.run("withdraw --to")["status"] == "paid", 120, "the payment")
+    assert float(terminal.enter(f"cast balance $NEW --ether --rpc-url {terminal.devnet['l1']['rpc']}").output) == 1
 
 
 @pytest.mark.guide("bridge", "Use an existing chain", "Relay checkpoints")

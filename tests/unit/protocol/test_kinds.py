@@ -13,10 +13,12 @@ from sequencer.api.mnemonic import derive_key
 from sequencer.cli.main import main
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.node.genesis.rollups import RollupConfig
+from sequencer.node.genesis.vaults import install_vaults
 from sequencer.protocol.chain.directory import QUOTA_UNIT, Listing, RollupRequest, make_listing_key
 from sequencer.protocol.chain.kinds import KINDS, PLUGIN, REFUSALS, VM_NAMES, Feature, Kind, Security
 from sequencer.protocol.codec import decode
 from sequencer.protocol.errors import DecodeError, LocalError
+from sequencer.protocol.ethereum.state import sum_balances
 from sequencer.protocol.items.bundle import Bundle, Leg
 from sequencer.protocol.items.control import EditChain, make_control_leg
 from sequencer.protocol.items.encrypted_bundle import make_encrypted_bundle
@@ -28,6 +30,7 @@ from sequencer.protocol.items.wrapper import make_plain_leg
 from sequencer.protocol.share_allocation import allocate_shares
 from sequencer.sdk import Account, BundleBuilder
 from sequencer.sdk.bridge import Bridge
+from sequencer.sdk.bridge.vault import list_backed_rollups
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
 from sequencer.testing.devnet.traffic.legs import Legs, make_creations
 from sequencer.testing.devnet.traffic.signer import EthereumSender, Payer, Signer
@@ -117,6 +120,8 @@ def try_bridge(example: str) -> bool:
         Bridge(Mock(genesis=network.genesis), Mock())._get_rollup(network.rollup.name)
     except LocalError:
         return False
+    if network.rollup.supports.vault:  # tests/guarantees/test_vault.py makes the transfers.
+        return bool(list_backed_rollups(install_vaults(network.genesis, sum_balances(network.rollup.state))))
     deposit = Deposit(b"\x11" * 20, network.rollup.id, network.sender.address.rjust(32, b"\0"), 5)
     return network.commits(certify_range(network.genesis, make_next_range(network.engine, deposit), signers=[0]))
 

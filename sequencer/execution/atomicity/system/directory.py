@@ -107,7 +107,7 @@ class _Operations:
             raise Revert("NOT_ALLOWED", "an account that the genesis allows to register", f"0x{payer.hex()}")
         if request.call_group and request.call_group not in rules.call_groups:
             raise Revert("NOT_ALLOWED", "no call group, or one that the genesis has opened", str(request.call_group))
-        if request.funded_address and supports.bridge and self._genesis.l1 is not None:
+        if request.funded_address and supports.deposits and self._genesis.l1 is not None:
             raise Revert("NOT_ALLOWED", "no funded address, because ether comes from the L1", "a funded address")
         if supports.steps and not rules.gas_per_second:
             raise Revert("NOT_ALLOWED", "an attested rollup, because the genesis provides no gas", supports.name)

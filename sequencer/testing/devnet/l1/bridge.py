@@ -5,7 +5,7 @@ from __future__ import annotations
 import socket
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 import trio
@@ -22,13 +22,16 @@ from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.l1 import L1Config
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.errors import LocalError, SequencerError
+from sequencer.protocol.ethereum.state import list_account_entries, sum_balances
 from sequencer.protocol.ethereum.transaction import Transaction, get_address, sign_transaction
+from sequencer.protocol.ethereum.vault import VAULT_ADDRESS
 from sequencer.protocol.items.inbox import WEI_PER_GWEI
 from sequencer.protocol.primitives import RollupId
 from sequencer.sdk.bridge.contract import DEFAULT_FREEZE_DELAY_SECONDS, SettlementContract
 from sequencer.sdk.bridge.l1 import L1Client, L1Error
 from sequencer.sdk.bridge.relayer import DEFAULT_REPLACE_SECONDS, Relayer, describe_report
 from sequencer.sdk.bridge.transactions import broadcast, wait_for_receipt
+from sequencer.sdk.bridge.vault import find_escrow_chain, list_backed_rollups, read_initial_backing
 from sequencer.sdk.client import Client
 from sequencer.testing.devnet.accounts import FundedAccounts
 from sequencer.testing.devnet.errors import DevnetError
@@ -107,8 +110,11 @@ async def settle_devnet(
     )
     async with L1Client(access.url) as l1:
         contract = await SettlementContract.deploy(l1, access.key, validators, delay)
-        network = name_contract(network, contract.config, get_address(access.key))
-        deposits = [
+        genesis = network.genesis if access.pid is not None else _lower_attested_balances(network.genesis, accounts)
+        genesis = name_contract(genesis, contract.config, get_address(access.key), sum(accounts.balances.values()))
+        network = replace(network, genesis=genesis)
+        deposits = list(_list_backing_deposits(genesis))
+        deposits += [
             (rollup, recipient, EXTERNAL_DEPOSIT_GWEI if access.pid is None else gwei)
             for rollup, recipient, gwei in _list_deposits(network, accounts)
         ]
@@ -127,11 +133,32 @@ async def settle_devnet(
     return network
 
 
+def _lower_attested_balances(genesis: Genesis, accounts: FundedAccounts) -> Genesis:
+    """Give the funded accounts of attested Ethereum rollups only what the devnet deposits on an existing chain."""
+    if not any(rollup.supports.evm_bundles for rollup in genesis.rollups):
+        return genesis
+    rollups = []
+    for rollup in genesis.rollups:
+        state = dict(rollup.state)
+        if rollup.supports.vault and sum_balances(rollup.state) <= sum(accounts.balances.values()):
+            for address in accounts.balances:
+                state.update(list_account_entries(address, EXTERNAL_DEPOSIT_GWEI * WEI_PER_GWEI))
+        rollups.append(structs.replace(rollup, state=tuple(sorted(state.items()))))
+    return structs.replace(genesis, rollups=tuple(rollups))
+
+
+def _list_backing_deposits(genesis: Genesis) -> Iterator[tuple[RollupId, bytes, int]]:
+    """Yield the deposits for the vault that back the funded accounts of attested Ethereum rollups (A57)."""
+    if (escrow := find_escrow_chain(genesis)) is not None:
+        for rollup in list_backed_rollups(genesis):
+            yield escrow.id, VAULT_ADDRESS, -(-read_initial_backing(escrow, rollup) // WEI_PER_GWEI)
+
+
 def _list_deposits(network: NetworkSpec, accounts: FundedAccounts) -> Iterator[tuple[RollupId, bytes, int]]:
     """Yield the rollup, the recipient and the gwei of each deposit."""
     users = {account.address: ACCOUNT_BALANCE for account in network.accounts if account.name in USER_ACCOUNTS}
     for rollup in network.genesis.rollups:
-        if rollup.supports.bridge and (rollup.supports.evm_state or has_balances(rollup)):
+        if rollup.supports.deposits and (rollup.supports.evm_state or has_balances(rollup)):
             balances = accounts.balances if rollup.supports.evm_state else users
             yield from ((rollup.id, address, wei // WEI_PER_GWEI) for address, wei in balances.items() if wei)
 

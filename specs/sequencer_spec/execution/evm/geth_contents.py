@@ -9,6 +9,7 @@ from eth_hash.auto import keccak
 
 from sequencer_spec.ethereum import Transaction, sign_transaction
 from sequencer_spec.evm_mailbox import MAILBOX_ADDRESS, Log, list_events
+from sequencer_spec.execution.evm.vault import VAULT_ADDRESS, get_requested_advance
 from sequencer_spec.types.genesis import Rollup
 from sequencer_spec.wrappers import COURIER, COURIER_KEY, PERMIT_GAS, WrappedTransaction, compute_delivery_gas
 
@@ -59,6 +60,7 @@ def admit_wrapper(block: OpenBlock, legs: Sequence[WrappedTransaction], valid_un
 def _admit(block: OpenBlock, transaction: Transaction) -> str:
     sender = block.senders[transaction.sender]
     earlier = [each for each in block.transactions if each.sender == transaction.sender]
+    advances = sum(paid.value for paid in block.transactions if (paid.sender, paid.to) == (COURIER, transaction.sender))
     if transaction.sender == COURIER:
         transaction = sign_transaction(replace(transaction, nonce=sender.nonce + len(earlier)), COURIER_KEY)
     for code, is_refused in (
@@ -67,7 +69,7 @@ def _admit(block: OpenBlock, transaction: Transaction) -> str:
         ("NONCE", transaction.nonce != sender.nonce + len(earlier)),
         (
             "INSUFFICIENT",
-            sender.balance < sum(each.gas * each.max_fee + each.value for each in (*earlier, transaction)),
+            sender.balance + advances < sum(each.gas * each.max_fee + each.value for each in (*earlier, transaction)),
         ),
     ):
         if is_refused:
@@ -85,6 +87,10 @@ def _list_transactions(block: OpenBlock, legs: Sequence[WrappedTransaction]) -> 
             if messages:
                 data = keccak(b"permit(uint256)")[:4] + len(messages).to_bytes(32)
                 due.append(replace(courier, gas=PERMIT_GAS, data=data))
+            if wei := get_requested_advance(transaction):
+                vault = block.senders[VAULT_ADDRESS]
+                if vault.has_code and vault.balance >= wei:
+                    due.append(replace(courier, gas=21_000, to=transaction.sender, value=wei))
             yield from ((position, each) for each in (*due, transaction))
             due = []
         for key, message in messages:

@@ -9,8 +9,9 @@ from typing import NamedTuple
 from sequencer_spec.ethereum import Transaction
 from sequencer_spec.evm_blocks import Receipt
 from sequencer_spec.evm_mailbox import find_live_failure, list_events
-from sequencer_spec.execution.evm.rollup import EvmRollup, seal_block
+from sequencer_spec.execution.evm.rollup import EMPTY_CODE_HASH, EvmRollup, add_balance, seal_block
 from sequencer_spec.execution.evm.transactions import Execution, can_send, charge_aborted_leg, run_transaction
+from sequencer_spec.execution.evm.vault import VAULT_ADDRESS, get_requested_advance
 from sequencer_spec.execution.state import ChainState
 from sequencer_spec.execution.vm import State
 from sequencer_spec.types.bundle import Bundle
@@ -75,6 +76,7 @@ def run_wrapper(
     for leg in legs:
         path = f"legs[{leg.position}]"
         if leg.rollup in evms:
+            pay_advance(evms[leg.rollup], leg.transaction)
             if code := check_wrapped_sender(evms[leg.rollup], leg.transaction):
                 return executions, Failure(leg.rollup, f"{code}@{path}")
             execution = run_transaction(evms[leg.rollup], leg.transaction, state.environment.run_code)
@@ -88,6 +90,16 @@ def run_wrapper(
             if message.chain_id in destinations:
                 untaken[key] = Failure(destinations[message.chain_id], f"UNTAKEN_MESSAGE@{path}")
     return executions, next(iter(untaken.values()), None)
+
+
+def pay_advance(evm: EvmRollup, leg: Transaction) -> None:
+    """Move the advance that a leg asks for from the vault to its sender (A57)."""
+    if wei := get_requested_advance(leg):
+        vault = evm.get_account(VAULT_ADDRESS)
+        is_granted = vault.code_hash != EMPTY_CODE_HASH and vault.balance >= wei
+        if is_granted and evm.get_account(leg.sender).balance + wei < 2**256:
+            add_balance(evm, VAULT_ADDRESS, -wei)
+            add_balance(evm, leg.sender, wei)
 
 
 def check_wrapped_sender(evm: EvmRollup, leg: Transaction) -> str:

@@ -21,6 +21,7 @@ from sequencer_spec.ethereum import (
 from sequencer_spec.evm_calls import CALLS_ADDRESS
 from sequencer_spec.evm_mailbox import MAILBOX_ADDRESS, Message
 from sequencer_spec.execution.evm.rollup import Account
+from sequencer_spec.execution.evm.vault import RELEASE_SELECTOR, VAULT_ADDRESS
 from sequencer_spec.execution.vm import measure
 from sequencer_spec.generators.evm_programs import MARKER_CONTRACT, PROGRAMS, encode_crossing, encode_send, encode_take
 from sequencer_spec.generators.execution.network import ALICE, ALPHA, BOB, DELTA, FEED, make_genesis
@@ -41,15 +42,21 @@ from sequencer_spec.wrappers import COURIER_KEY, compute_extra
 
 ONE, TWO, REMOTE, GETH = 8, 9, 10, 11
 """Two embedded EVM rollups in a call group, an external one, and a geth rollup. Their chain ids are 900 more."""
+RELEASE_GAS = 50_000
+RELEASE_COST = RELEASE_GAS * MIN_BASE_FEE
 DECLARED_PUT = leg(ALPHA, op("set", "kv/a", 1), access={"kv/a": WRITE})
 
 
-def make_ethereum_genesis(is_full: bool = False, has_l1: bool = False, **parameters: Any) -> Genesis:
+def make_ethereum_genesis(
+    is_full: bool = False, has_l1: bool = False, has_vault: bool = False, **parameters: Any
+) -> Genesis:
     """Add the Ethereum rollups, on which Alice is rich and Carol has code. With `is_full`, they have no room."""
     alice, carol = (make_transaction(name).sender for name in ("alice", "carol"))
     state = {f"a/{alice.hex()}": Account(0, 10**18).to_bytes()}
     for address, code in {**PROGRAMS, carol: b"\0"}.items():
         state |= {f"a/{address.hex()}": Account(1, 0, keccak(code)).to_bytes(), f"c/{keccak(code).hex()}/0": code}
+    if has_vault:  # Nodes do not interpret its code, so any program that succeeds can stand for it.
+        state[f"a/{VAULT_ADDRESS.hex()}"] = Account(1, RELEASE_COST, keccak(PROGRAMS[MAILBOX_ADDRESS])).to_bytes()
     entries, quota = tuple(sorted(state.items())), measure(dict(state)) + 10**6 * (not is_full)
     rollups = [
         Rollup(key, name, "evm", RollupKind.EMBEDDED, () if has_l1 else entries, (), 900 + key, None, b"", quota, 1)
@@ -65,6 +72,21 @@ def make_ethereum_genesis(is_full: bool = False, has_l1: bool = False, **paramet
 def pay(rollup: RollupId, nonce: int = 0, **changes: Any) -> Transaction:
     """Return an unsigned ether transfer of Alice."""
     return make_transaction(**{"chain_id": 900 + rollup, "nonce": nonce, **changes})
+
+
+def release(rollup: RollupId, advance: int) -> Transaction:
+    """Return a call with which Bob, who has no ether, asks the vault for an advance. It needs `RELEASE_COST`."""
+    data = RELEASE_SELECTOR + advance.to_bytes(32) + bytes(96)
+    return pay(
+        rollup,
+        sender="bob",
+        to=VAULT_ADDRESS,
+        data=data,
+        value=0,
+        gas=RELEASE_GAS,
+        max_fee=MIN_BASE_FEE,
+        priority_fee=0,
+    )
 
 
 def _revert(rollup: RollupId, nonce: int = 0) -> Transaction:
@@ -394,3 +416,18 @@ def _(s: Scenario) -> None:
 def _(s: Scenario) -> None:
     wrap(s, pay(ONE), pay(REMOTE), within=6, expect="TIMEOUT:remote", at=7)
     s.advance(6)
+
+
+@WRAPPERS.case("a leg gets an advance that the vault covers, and an abort undoes it", "A57.1 A57.2", has_vault=True)
+def _(s: Scenario) -> None:
+    for advance in (RELEASE_COST - 1, RELEASE_COST + 1):
+        wrap(s, release(ONE, advance), put(ALPHA), expect="NO:one:INSUFFICIENT@legs[0]")
+    wrap(s, release(ONE, RELEASE_COST), _revert(TWO), put(ALPHA), expect="NO:two:REVERT@legs[1]")
+    publish(s, release(REMOTE, RELEASE_COST))
+    s.yes(wrap(s, release(ONE, RELEASE_COST), release(REMOTE, RELEASE_COST)), REMOTE)
+
+
+@WRAPPERS.case("a vault without code grants no advance", "A57.1")
+def _(s: Scenario) -> None:
+    donation = pay(ONE, to=VAULT_ADDRESS, value=RELEASE_COST)
+    wrap(s, donation, release(ONE, RELEASE_COST), put(ALPHA), expect="NO:one:INSUFFICIENT@legs[1]")

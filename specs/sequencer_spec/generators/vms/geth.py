@@ -8,6 +8,7 @@ from sequencer_spec.encoding import decode
 from sequencer_spec.ethereum import MIN_BASE_FEE, Transaction
 from sequencer_spec.evm_mailbox import MAILBOX_ADDRESS, Log
 from sequencer_spec.execution.evm.geth_contents import OpenBlock, Sender, Simulated, admit_wrapper, judge_bundle
+from sequencer_spec.execution.evm.vault import VAULT_ADDRESS
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
 from sequencer_spec.generators.execution import wrappers
@@ -56,13 +57,13 @@ def _simulate(transaction: Transaction) -> Json:
     return {"is_success": to not in (_REVERT, _HALT), "output": to_hex(data) if to == _REVERT else None, "logs": logs}
 
 
-def _make_case(name: str, codes: str, *wrapped: Sequence[Leg]) -> Case:
+def _make_case(name: str, codes: str, *wrapped: Sequence[Leg], vault: Sender | None = None) -> Case:
     """`codes` has the code of each wrapper's NO, or a hyphen."""
     bundles = [samples.make_bundle(*legs) for legs in wrapped]
     legs = [leg for each in bundles for leg in list_transactions(each, _GENESIS) if leg.rollup == GETH]
     alice, carol = (to_hex(samples.make_transaction(each).sender) for each in ("alice", "carol"))
     funds = str(10**18)
-    given = {
+    given: Json = {
         "genesis": samples.to_wire(_GENESIS),
         "rollup": GETH,
         "timestamp": 1_000,
@@ -71,8 +72,13 @@ def _make_case(name: str, codes: str, *wrapped: Sequence[Leg]) -> Case:
         "wrappers": [*map(samples.to_wire, bundles)],
         "results": {to_hex(leg.transaction.hash): _simulate(leg.transaction) for leg in legs},
     }
+    rules = "A38.2" if "NONCE" in codes else "A38"
+    if vault is not None:
+        rules = "A57.1 A57.3"
+        given["senders"][to_hex(VAULT_ADDRESS)] = [vault.nonce, str(vault.balance), vault.has_code]
+        given["senders"][to_hex(samples.make_transaction("bob").sender)] = [0, "0", False]
     assert [each.partition("@")[0] or "-" for each in _run(given)["reasons"]] == codes.split(), name
-    return Case(name, "A38.2" if "NONCE" in codes else "A38", given, bool(codes.strip("- ")))
+    return Case(name, rules, given, bool(codes.strip("- ")))
 
 
 def _list_cases() -> Iterator[Case]:
@@ -104,6 +110,16 @@ def _list_cases() -> Iterator[Case]:
         other, take, send_message(GETH, outward, 1), pay(GETH, 2), other, messages={0: [inward], 2: [outward]}
     )
     yield _make_case("The courier delivers and permits the declared messages", "-", exchange)
+    cost = wrappers.RELEASE_COST
+    yield _make_case(
+        "The courier pays an advance that the vault covers, but not in a plain wrapper",
+        "- INSUFFICIENT INSUFFICIENT -",
+        [wrappers.make_plain_leg(wrappers.release(GETH, cost), rollup=GETH)],
+        *(wrap(other, wrappers.release(GETH, advance)) for advance in (cost - 1, cost + 1, cost)),
+        vault=Sender(1, cost, True),
+    )
+    request = wrap(other, wrappers.release(GETH, cost))
+    yield _make_case("A vault without code grants no advance", "INSUFFICIENT", request, vault=Sender(0, cost, False))
     for name, code, transaction in (
         ("reverts", "REVERT", pay(GETH, to=_REVERT)),
         ("halts", "HALT", pay(GETH, to=_HALT)),

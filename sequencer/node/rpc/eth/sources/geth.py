@@ -30,6 +30,8 @@ from sequencer.protocol.ethereum import admission
 from sequencer.protocol.ethereum.admission import Problem
 from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS
 from sequencer.protocol.ethereum.state import EMPTY_CODE_HASH, Account
+from sequencer.protocol.ethereum.vault import VAULT_ADDRESS, can_advance, read_advance
+from sequencer.protocol.items.courier import ADVANCE_GAS
 from sequencer.protocol.items.wrapper import COURIER, MAX_WRAPPER_GAS
 from sequencer.protocol.primitives import Digest
 from sequencer.sdk.abi import encode_call
@@ -172,6 +174,15 @@ class GethSource(ForwardedSource):
                     delivered.add(key)
                     data = encode_call("deliver(bytes32,bytes)", key, payload)
                     calls.append({"from": COURIER, "to": MAILBOX_ADDRESS, "input": data})
+            if advance := await self._find_advance(step.call):
+                calls.append(
+                    {
+                        "from": COURIER,
+                        "to": step.call.sender or bytes(20),
+                        "value": hex(advance),
+                        "gas": hex(ADVANCE_GAS),
+                    }
+                )
             gas = min(step.call.gas or MAX_WRAPPER_GAS, MAX_WRAPPER_GAS)
             calls.append(format_call(structs.replace(step.call, gas=gas)))
         # geth derives the address of a new contract from the account's nonce, so each sender starts at its first one.
@@ -186,6 +197,14 @@ class GethSource(ForwardedSource):
         results = from_json(simulated["calls"], list[_CallResult], "result")
         return _describe(next((each for each in results if each.error), results[-1]))
 
+    async def _find_advance(self, call: api.CallObject) -> int:
+        """Return the wei that the courier would pay a leg's sender before the leg (A57)."""
+        if wei := read_advance(call.to or b"", call.input or call.data or b""):
+            vault = await self.read_account(VAULT_ADDRESS)
+            if can_advance(wei, vault_balance=vault.balance, vault_has_code=vault.code_hash != EMPTY_CODE_HASH):
+                return wei
+        return 0
+
     async def _check_admission(self, steps: Sequence[api.LegStep]) -> Problem | None:
         """Apply the checks with which a block admits transactions. They read the accounts at the parent (A38)."""
         accounts, costs = dict[bytes, Account](), Counter[bytes]()
@@ -195,6 +214,7 @@ class GethSource(ForwardedSource):
             nonce, balance, code_hash = account = accounts.get(sender) or await self.read_account(sender)
             accounts[sender] = account._replace(nonce=nonce + 1)
             costs[sender] += (call.gas or 0) * (call.max_fee_per_gas or 0) + (call.value or 0)
+            costs[sender] -= await self._find_advance(call)
             problem = None
             if not step.is_admitted:
                 problem = (

@@ -94,6 +94,7 @@ class LocalSource:
             for index, step in enumerate(steps):
                 vm, environment = chains.get(step.call.chain_id or 0) or chains[self.rollup.chain_id]
                 transaction = read_call(step.call, vm.state, vm.base_fee, self._chain.max_gas, f"$.steps[{index}].call")
+                vm.pay_advance(transaction)
                 check_call(transaction, vm)
                 if step.is_admitted:
                     skip_to_nonce(vm, transaction)

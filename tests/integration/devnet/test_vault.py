@@ -1,0 +1,158 @@
+"""Deposits and withdrawals of a geth and an attested EVM rollup, with real processes on one devnet (A57)."""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+
+import pytest
+
+from examples.bridge import ONE_ETHER, WAIT_SECONDS, connect
+from sequencer.api.encoding import to_hex
+from sequencer.api.genesis_file import read_genesis
+from sequencer.api.mnemonic import derive_key
+from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS
+from sequencer.protocol.ethereum.transaction import get_address
+from sequencer.protocol.ethereum.vault import LOCK_SIGNATURE, RELEASE_SIGNATURE, VAULT_ADDRESS
+from sequencer.protocol.items.inbox import WEI_PER_GWEI
+from sequencer.sdk import Account
+from sequencer.sdk.abi import encode_call
+from sequencer.sdk.bridge import PaymentJournal
+from sequencer.sdk.bridge.vault import GAS_ALLOWANCE_GWEI, LEG_GAS
+from sequencer.sdk.evm import Call, EvmClient, SignedItem
+from sequencer.testing.chaos.backing import BackingAudit
+from sequencer.testing.devnet.api import Devnet, wait_until
+from sequencer.testing.rpc import CallError, call
+from tests.support.cli import JsonCli
+from tests.support.geth import needs_geth
+from tests.support.tools import TOOL_PATH, needs_engine, needs_foundry
+
+pytestmark = [needs_engine, needs_foundry, needs_geth, pytest.mark.slow, pytest.mark.timeout(300)]
+
+ROLLUPS = ("on-geth", "on-evm")
+
+
+class Interruption(Exception):
+    """Ends an operation as a crash would."""
+
+
+@pytest.fixture(scope="module")
+def devnet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Devnet]:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("PATH", TOOL_PATH)
+        patch.setenv("XDG_RUNTIME_DIR", str(tmp_path_factory.mktemp("vault")))
+        patch.setenv("XDG_STATE_HOME", str(tmp_path_factory.mktemp("state")))
+        rollups = "escrow:evm,on-geth:geth:executors=1,on-evm:evm:executors=1"
+        with Devnet(1, rollups, options=["--l1", "anvil", "--epoch-seconds", "2"]) as running:
+            yield running
+
+
+def find_differences(devnet: Devnet) -> list[str]:
+    audit = BackingAudit(read_genesis(Path(devnet.ready["genesis"])))
+    executors = {node["rollup"]: node["rpc"] for node in devnet.ready["executors"]}
+    return list(audit.find_differences(devnet.get_url("val0"), executors))
+
+
+def wait_for_exact_backing(devnet: Devnet) -> None:
+    def is_exact() -> bool:
+        with suppress(CallError):
+            return not find_differences(devnet)
+        return False
+
+    wait_until(is_exact, WAIT_SECONDS, "an exact backing")
+
+
+async def interrupt_around_submission(operation: Callable[[], Awaitable[object]]) -> None:
+    """Interrupt an operation before it sends its bundle, and again while that bundle is in flight."""
+
+    async def interrupt(client: EvmClient, item: SignedItem) -> None:
+        raise Interruption
+
+    for method in ("submit", "wait"):
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(EvmClient, method, interrupt)
+            with pytest.raises(Interruption):
+                await operation()
+
+
+@pytest.mark.parametrize("rollup", ROLLUPS)
+async def test_A57_interrupted_transfers_of_accounts_without_gas_happen_once(devnet: Devnet, rollup: str) -> None:
+    payer_key = secrets.token_bytes(32)
+    owner_key = secrets.token_bytes(32)
+    owner = get_address(owner_key)
+    async with connect(devnet, "val0") as bridge:
+        evm = EvmClient(bridge.client)
+        await bridge.contract.l1.call("anvil_setBalance", [get_address(payer_key), hex(10**20)])
+        await bridge.contract.l1.call("evm_mine", [])
+        bridge.contract.journal = PaymentJournal()
+        deposited = (await bridge.contract.get_status()).deposited
+
+        deposit = partial(bridge.deposit, payer_key, rollup, owner, 5 * ONE_ETHER)
+        await interrupt_around_submission(deposit)
+        assert await deposit() == await deposit()
+        assert (await bridge.contract.get_status()).deposited == deposited + 5 * ONE_ETHER + GAS_ALLOWANCE_GWEI
+        wait_for_exact_backing(devnet)
+        assert await evm.get_balance(rollup, owner) == 5 * ONE_ETHER * WEI_PER_GWEI
+
+        withdraw = partial(bridge.start_withdrawal, owner_key, rollup, owner, ONE_ETHER)
+        await interrupt_around_submission(withdraw)
+        await withdraw()
+        await withdraw()
+        bridge.journal.clear()  # The next withdrawal is a new one.
+        await bridge.wait_until_anchored(await withdraw(), WAIT_SECONDS)
+        assert await bridge.collect(payer_key, owner) == 2 * ONE_ETHER
+
+        for log in await evm.request("escrow", "eth_getLogs", {"address": VAULT_ADDRESS, "fromBlock": "0x0"}):
+            trace = await evm.request(
+                "escrow", "debug_traceTransaction", log["transactionHash"], {"tracer": "callTracer"}
+            )
+            assert "error" not in trace
+    wait_for_exact_backing(devnet)
+
+
+def test_A57_command_resumes_a_deposit_for_a_contract_after_the_l1s_finality(
+    devnet: Devnet, capsys: pytest.CaptureFixture[str]
+) -> None:
+    cli = JsonCli(capsys)
+    url = devnet.get_url("val0")
+    options = ("--to", to_hex(MAILBOX_ADDRESS), "--rpc", url, "--l1", devnet.ready["l1"]["rpc"])
+    l1_url = devnet.ready["l1"]["rpc"]
+    call(l1_url, "evm_setAutomine", True)  # The deposit is mined, but no further block finalizes it.
+    try:
+        (sent,) = cli("bridge", "deposit", "on-geth", "7gwei", *options, "--wait", 0, code=3)["transactions"]
+    finally:
+        call(l1_url, "evm_setIntervalMining", 1)
+    assert cli("bridge", "deposit", "on-geth", "7gwei", *options)["transactions"][0] == sent
+    assert int(call(f"{url}/evm/on-geth", "eth_getBalance", to_hex(MAILBOX_ADDRESS), "latest"), 16) == 7 * WEI_PER_GWEI
+
+
+@pytest.mark.parametrize("rollup", ROLLUPS)
+async def test_A57_executors_refuse_an_advance_that_the_escrow_chain_has_not_locked(
+    devnet: Devnet, rollup: str
+) -> None:
+    key = derive_key(3)
+    sender = get_address(key)
+    (other,) = set(ROLLUPS) - {rollup}
+    async with EvmClient(devnet.get_url("val0")) as evm:
+        payer = Account((await evm.client.get_dev_accounts())[0].seed)
+        balance = await evm.get_balance(rollup, sender)
+        for source, value in (("escrow", 99), (other, 100)):
+            lock = encode_call(LOCK_SIGNATURE, 100, evm.get_rollup(rollup).chain_id, sender, bytes(32))
+            release = encode_call(RELEASE_SIGNATURE, 100, evm.get_rollup(source).chain_id, sender, bytes(32))
+            legs = [
+                Call(source, VAULT_ADDRESS, lock, key=key, value=value, gas=LEG_GAS),
+                Call(rollup, VAULT_ADDRESS, release, key=key, gas=LEG_GAS),
+            ]
+            item = await evm.sign_wrapper(legs, payer)
+            await evm.submit(item)
+            assert ":REVERT@" in (await evm.wait(item)).reason
+        assert await evm.get_balance(rollup, sender) == balance
+
+
+def test_A57_audit_reports_ether_without_backing(devnet: Devnet, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("sequencer.testing.chaos.backing.COURIER_BALANCE", 2**200 + 1)
+    (difference,) = find_differences(devnet)
+    assert difference.startswith("on-geth ")
