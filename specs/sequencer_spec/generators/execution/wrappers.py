@@ -12,6 +12,7 @@ from sequencer_spec.encoding import encode
 from sequencer_spec.ethereum import (
     CURVE_ORDER,
     MARKER_ADDRESS,
+    MIN_BASE_FEE,
     PAYER_MARKER_ADDRESS,
     EvmTerms,
     Transaction,
