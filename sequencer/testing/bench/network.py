@@ -9,7 +9,7 @@ import secrets
 import statistics
 import sys
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import astuple, dataclass, replace
 from functools import cache
@@ -226,11 +226,17 @@ def _without_full_collections() -> Iterator[None]:
 
 @contextmanager
 def bench_network(
-    workload: str = "transfer", accounts: int = DEFAULT_ACCOUNTS, validators: int = 4, *, idle_executors: int = 0
+    workload: str = "transfer",
+    accounts: int = DEFAULT_ACCOUNTS,
+    validators: int = 4,
+    *,
+    idle_executors: int = 0,
+    run_node: Callable[[Path], int] | None = None,
 ) -> Iterator[BenchNetwork]:
     """Start a fully connected network in a temporary directory, and remove it on exit. Use outside `trio.run`.
 
-    Each of the `idle_executors` runs an external rollup of its own, which gets no transactions.
+    Each of the `idle_executors` runs an external rollup of its own, which gets no transactions. `run_node`
+    replaces `exec_node` in the process of each node.
     """
     chosen = WORKLOADS[workload]
     if not 2 <= accounts <= chosen.max_accounts:
@@ -247,7 +253,7 @@ def bench_network(
     with temporary_directory() as directory:
         homes = create(directory, config, options, network)
         genesis = network.genesis
-        nodes = [fork_node(home.config.name, home.path, exec_node) for home in homes]
+        nodes = [fork_node(home.config.name, home.path, run_node or exec_node) for home in homes]
         try:
             bare_vm = BareVm(genesis, traffic) if genesis.item_rules.evm_rollups else None
             trio.run(wait_until_ready, nodes, validators - 1)

@@ -26,7 +26,7 @@ MAX_RATE = 1_000_000
 MAX_COUNT = 50_000_000
 """Limit on rate times seconds, because the tracker stores about 200 bytes per transaction."""
 TICK_SECONDS = 0.01
-"""The shortest sleep. At high rates, the transactions that became due meanwhile are sent together."""
+"""The shortest interval between sends. At high rates, the transactions that became due meanwhile are sent together."""
 CONNECT_SECONDS = 0.3
 """The schedule starts after this delay, so that the SDK can connect first."""
 FINAL_SECONDS = 30.0
@@ -103,12 +103,16 @@ class LoadGenerator:
 
     async def _run_phase(self, sender: Sender, phase: Phase, report: LoadReport, on_second: ProgressCallback) -> None:
         count, max_weight = phase.count, phase.max_tx_weight
-        second, woke_at = 0, -math.inf
+        second = 0
+        tick_at = -math.inf
+        woke_at = -math.inf
         while report.sent < count:
             due_at = report.started_at + report.sent / phase.rate
             # A generator that has fallen behind also yields once per tick, so that it keeps reading responses.
             if due_at > woke_at or trio.current_time() > woke_at + TICK_SECONDS:
-                await trio.sleep_until(max(due_at, woke_at + TICK_SECONDS))
+                # Ticks follow the schedule. Counted from each late wake-up, they would drift and delay every send.
+                tick_at = max(due_at, tick_at + TICK_SECONDS)
+                await trio.sleep_until(tick_at)
                 woke_at = trio.current_time()
                 if on_second and woke_at - report.started_at >= second + 1:
                     second = int(woke_at - report.started_at)
