@@ -75,6 +75,8 @@ class Completion(Struct, frozen=True):
     reason: str
     """The abort reason, a node's rejection `Reason`, "DEADLINE", "PREDECESSOR" or "CLOSED". Empty for a commit."""
     height: Height | None
+    accepted_at: float | None = None
+    """When a node first reported taking it, in seconds of `anyio.current_time`, or None if none has."""
 
 
 @dataclass(slots=True, eq=False)
@@ -86,6 +88,7 @@ class _Transaction:
     nonce_key: _NonceKey
     queued_at: float
     plaintext_id: Digest | None
+    accepted_at: float | None = None
     is_exposed: bool = False
     is_in_flight: bool = False
     is_ordered: bool = False
@@ -234,6 +237,8 @@ class SendQueue:
                 transaction.rejection = reasons[position]
             else:
                 transaction.is_exposed = True
+                if transaction.accepted_at is None:
+                    transaction.accepted_at = now
         for nonce_key in dict.fromkeys(transaction.nonce_key for transaction in batch):
             self._schedule(nonce_key)
         for transaction in reversed(retried):
@@ -401,7 +406,9 @@ class SendQueue:
     ) -> None:
         if self._is_open(transaction):
             self._remove(transaction)
-            self._on_done(Completion(transaction.id, transaction.tag, fate, status, reason, height))
+            self._on_done(
+                Completion(transaction.id, transaction.tag, fate, status, reason, height, transaction.accepted_at)
+            )
 
     def _is_open(self, transaction: _Transaction) -> bool:
         return self._open.get(transaction.id) is transaction

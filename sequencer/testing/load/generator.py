@@ -130,6 +130,8 @@ class LoadGenerator:
     def _on_done(self, completion: Completion) -> None:
         if completion.fate is Fate.REJECTED:
             self._on_rejected(completion.tag, completion.reason)
+        elif completion.fate is Fate.FINAL and completion.accepted_at is not None:
+            self.tracker.add_time_since_acceptance(completion.tag, trio.current_time() - completion.accepted_at)
 
     def _on_rejected(self, tx: LoadTx, reason: str) -> None:
         self.tracker.on_rejected(tx, reason)

@@ -39,6 +39,8 @@ class LoadReport:
     duplicates: int = 0
     latencies_ms: Counter[float] = field(default_factory=Counter)
     """A histogram with a resolution of 0.1 ms."""
+    accepted_latencies_ms: Counter[float] = field(default_factory=Counter)
+    """The same from the time at which a node took each transaction, which excludes the client's retries."""
     mismatches: list[str] = field(default_factory=list)
     """Descriptions of the first few transactions whose outcome was unexpected or could not be checked."""
 
@@ -68,12 +70,7 @@ class LoadReport:
 
     def get_latency_ms(self, percentile: int) -> float | None:
         """Return a nearest-rank percentile over all final transactions, or None if there are none."""
-        rank = self.latencies_ms.total() * percentile / 100
-        for latency, count in sorted(self.latencies_ms.items()):
-            rank -= count
-            if rank <= 0:
-                return latency
-        return None
+        return _find_percentile(self.latencies_ms, percentile)
 
     def add_mismatch(self, tx_id: Digest, problem: str) -> None:
         if len(self.mismatches) < MAX_MISMATCHES:
@@ -90,9 +87,19 @@ class LoadReport:
             "final_per_s": self.final_per_s,
             "p50_ms": self.get_latency_ms(50),
             "p99_ms": self.get_latency_ms(99),
+            "accepted_p50_ms": _find_percentile(self.accepted_latencies_ms, 50),
             "duplicates_pct": self.duplicates_pct,
             "rejections": dict(self.rejections),
         }
+
+
+def _find_percentile(histogram: Counter[float], percentile: int) -> float | None:
+    rank = histogram.total() * percentile / 100
+    for latency, count in sorted(histogram.items()):
+        rank -= count
+        if rank <= 0:
+            return latency
+    return None
 
 
 class _Record(Struct, gc=False):
@@ -125,6 +132,10 @@ class TxTracker:
         record = self._records[tx.id]
         record.is_rejected = True
         record.report.rejections[reason] += tx.weight
+
+    def add_time_since_acceptance(self, tx: LoadTx, seconds: float) -> None:
+        """Record how long a final transaction took after a node had accepted it."""
+        self._records[tx.id].report.accepted_latencies_ms[round(1_000 * seconds, 1)] += tx.weight
 
     def on_block(self, block: FinalBlock, now: float) -> None:
         """Record the outcomes and duplicates in a verified block."""
