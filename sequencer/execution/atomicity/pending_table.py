@@ -153,6 +153,9 @@ class RollupBacklog:
         return None
 
 
+_EMPTY_BACKLOG = RollupBacklog(is_external=False)
+
+
 class PendingTable:
     """All items that are unresolved on at least one rollup, indexed by id, rollup, deadline and dep."""
 
@@ -295,6 +298,40 @@ class PendingTable:
                 detail = f"rollup {rollup} has reached the pending limit '{limit}'; retry later"
                 return Rejection(Reason.PENDING_FULL, "item.body", detail)
         return None
+
+    def count_free_slots(self, bundle: Bundle, rollup: RollupId) -> int:
+        """Return how many bundles like this one, which needs a verdict, the rollup's limits still admit (O12).
+
+        This errs upwards if their dependency edges would run out, because those depend on their keys.
+        """
+        parameters = self._config.parameters
+        max_items = parameters.max_pending_items_per_rollup
+        backlog = self.rollups.created.get(rollup, _EMPTY_BACKLOG)
+        # Each pair has what is left of one limit, and how much of it one such bundle takes.
+        limits = [(max_items - backlog.item_count, 1), (EDGES_PER_SLOT * max_items - backlog.edge_count, 1)]
+        if len(bundle.rollups) > 1:
+            free_slots = parameters.max_joint_bundles_per_rollup - backlog.joint_count
+            limits.append((free_slots, 1))
+            partners = [other for other in bundle.rollups if other != rollup and self._config.is_external.get(other)]
+            if partners:
+                taken = backlog.joint_count_by_partner[partners[0] if len(partners) == 1 else MULTIPLE_PARTNERS]
+                limits.append((PARTNER_SHARE * free_slots - taken, PARTNER_SHARE + 1))
+        if bundle.work > WORK_PER_SLOT:
+            limits.append((WORK_PER_SLOT * max_items - backlog.work, bundle.work))
+        if rollup in self._config.evm_rollups:
+            limits.append((parameters.evm_gas_burst - backlog.work * GAS_PER_WORK, bundle.work * GAS_PER_WORK))
+        if bundle.excess_bytes:
+            limits.append((EXCESS_BYTES_PER_SLOT * max_items - backlog.excess_bytes, bundle.excess_bytes))
+        return max(0, min(-(-left // usage) for left, usage in limits))
+
+    def is_quarter_full(self, rollup: RollupId) -> bool:
+        """Return whether the rollup's items take at least a quarter of one of its limits."""
+        parameters = self._config.parameters
+        backlog = self.rollups.created.get(rollup, _EMPTY_BACKLOG)
+        if rollup in self._config.evm_rollups and 4 * backlog.work * GAS_PER_WORK >= parameters.evm_gas_burst:
+            return True
+        slots = count_slots(backlog.item_count, backlog.joint_count, backlog.work, backlog.excess_bytes, parameters)
+        return 4 * slots >= parameters.max_pending_items_per_rollup
 
     def add(self, item: PendingItem) -> None:
         """Add an item that is later in the log than all others. Only a restored item can already be decided."""

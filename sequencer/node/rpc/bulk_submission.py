@@ -109,5 +109,5 @@ def _make_response(request: SubmitRequest, results: Sequence[SubmissionResult]) 
             codes.append(SubmitCode.REJECTED)
             detail = rejection.detail[:MAX_DETAIL_CHARACTERS]
             rejections.append(ItemRejection(position, rejection.reason.value, rejection.path, detail))
-    retry_after_ms = results[-1].retry_after_ms if results else 0  # Overload rejects a suffix of the request.
+    retry_after_ms = max((result.retry_after_ms for result in results), default=0)
     return SubmitResponse(request.id, bytes(codes), tuple(rejections), retry_after_ms)

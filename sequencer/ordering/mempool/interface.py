@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Protocol, TypeAlias
 
 from sequencer.ordering.mempool.gas_pacing import GasState
+from sequencer.ordering.mempool.slot_pacing import SlotState
 from sequencer.protocol.host.effects import (
     OutputQueue,
     PublishItems,
@@ -25,7 +26,7 @@ AddToLane: TypeAlias = Callable[[Digest, bytes, Instant], bool]
 """Queues (item id, item bytes, now) for the next batch and returns False if the lane is full."""
 
 
-class AccountState(AdmissionState, GasState, Protocol):
+class AccountState(AdmissionState, GasState, SlotState, Protocol):
     """The part of the latest executed state that admission reads."""
 
     @property

@@ -30,6 +30,7 @@ from sequencer.ordering.mempool.ranking import compute_nonce_key_rank
 from sequencer.ordering.mempool.replacement import check_replacement
 from sequencer.ordering.mempool.responses import MAX_PENDING_REQUESTS, PendingResponses
 from sequencer.ordering.mempool.screening import ScreenedItems
+from sequencer.ordering.mempool.slot_pacing import MAX_SLOT_MISSES, SlotPacer
 from sequencer.ordering.mempool.tables import (
     MAX_DROPPED_TXS,
     MAX_GOSSIP_RECORDS,
@@ -53,7 +54,7 @@ from sequencer.protocol.host.effects import (
 from sequencer.protocol.items.bundle import BundleHeader
 from sequencer.protocol.items.encrypted_bundle import MAX_ENCRYPTED_PER_BLOCK
 from sequencer.protocol.items.evm_bundle import EvmBundle
-from sequencer.protocol.items.item import CheckedItem, ClientItem, compute_item_id
+from sequencer.protocol.items.item import CheckedItem, ClientItem, SignedBundle, compute_item_id
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import (
@@ -121,7 +122,8 @@ class Mempool:
         """Nonce keys waiting for lane capacity, in service order."""
         self._certified_height = 0
         self._pacer = GasPacer(committee_size, accounts)
-        self._queues = TransactionQueues(self._pacer)
+        self._slot_pacer = SlotPacer(committee_size, accounts)
+        self._queues = TransactionQueues(self._pacer, self._slot_pacer, self.client_window)
         self._entries, self._nonce_keys = self._queues.entries, self._queues.nonce_keys
         self._reservations = FeeReservations(parameters)
         self._by_time = TimerQueue()
@@ -129,6 +131,8 @@ class Mempool:
         self._by_timestamp = TimerQueue()
         self._decryption_pacer = DecryptionPacer(committee_size)
         self._responses = PendingResponses()
+        self.unreachable: frozenset[ValidatorIndex] = frozenset()
+        """The validators to which this one has no link. It does not wait for their turns (O7)."""
         self.dropped = DroppedTxs()
         self.gossip_log = GossipLog()
         self.evm_index = EvmIndex()
@@ -288,13 +292,13 @@ class Mempool:
             if not isinstance(signed, ClientItem) or signed.id in self._entries:
                 continue
             entry = self._make_entry(signed, now, is_gossiped=False)
+            entry.was_accepted = not is_batched
+            if is_batched:
+                entry.stage = EntryStage.BATCHED
             queues = self._get_queues(entry)
             if self._check(entry, queues) is None and not (
                 self._queues.is_full_for(entry) and self._make_room(entry, queues)
             ):
-                entry.was_accepted = not is_batched
-                if is_batched:
-                    entry.stage = EntryStage.BATCHED
                 self._insert(entry, queues, now)
 
     @property
@@ -323,7 +327,8 @@ class Mempool:
             height: The block's height.
             now: The current time.
             consumers: The bundle that consumed each (nonce key, sequence number) in the block.
-            over_capacity: Bundles rejected by a rollup's pending limit. They are dropped and may be resubmitted.
+            over_capacity: Bundles rejected by a rollup's pending limit. Those that need a verdict wait for a slot,
+                and the others are dropped.
         """
         self._executed_ms = now.mono_ms
         keys = dict.fromkeys(key for key in touched if key in self._nonce_keys)
@@ -366,6 +371,7 @@ class Mempool:
     def _serve_paced(self, now: Instant) -> None:
         """Give the nonce keys that wait for a pacer their turns."""
         self._pacer.serve(lambda key: self._promote(key, now), self._decryption_pacer.admits)
+        self._slot_pacer.serve(lambda key: self._promote(key, now))
         for key in list(self._queues.awaiting_decryption):
             if not self._decryption_pacer.admits():
                 break
@@ -425,6 +431,8 @@ class Mempool:
         self._decryption_pacer.rebind(committee_size, encrypted_per_block)
         self._committee_size = self._pacer.committee_size = committee_size
         self._pacer.state = accounts
+        self._slot_pacer.committee_size = committee_size
+        self._slot_pacer.state = accounts
         self._own_index, self._accounts, self._add_to_lane = own_index, accounts, add_to_lane
 
     def resume(self, now: Instant) -> None:
@@ -442,7 +450,10 @@ class Mempool:
     def _requeue(self, entry: MempoolEntry, is_over_capacity: bool) -> None:
         """Requeue a transaction that was ordered but not consumed, or drop it if it is inadmissible (A4, A6)."""
         has_timed_out = self._has_expired(entry)  # Its timer will drop it.
-        if is_over_capacity or (self._is_inadmissible(entry) and not has_timed_out):
+        if is_over_capacity:
+            entry.slot_misses += 1
+        may_wait_for_slot = entry.slot_pacer is not None and entry.slot_misses < MAX_SLOT_MISSES
+        if (is_over_capacity and not may_wait_for_slot) or (self._is_inadmissible(entry) and not has_timed_out):
             self._evict([entry])
         else:
             self.counters.requeued += 1
@@ -588,18 +599,24 @@ class Mempool:
     def _make_entry(self, signed: ClientItem, now: Instant, is_gossiped: bool) -> MempoolEntry:
         delay_ms = 0
         if is_gossiped and self._own_index is not None:
-            rank = compute_nonce_key_rank(signed.nonces[0][0], self._own_index, self._committee_size)
+            rank = compute_nonce_key_rank(signed.nonces[0][0], self._own_index, self._committee_size, self.unreachable)
             delay_ms = rank * self._parameters.rank_delay_ms
         gossip_ms = None
         if self._is_gossip_enabled and (not is_gossiped or self._add_to_lane is None):
             is_urgent = self._own_index is None and not is_gossiped
             gossip_ms = now.mono_ms + (0 if is_urgent else self._parameters.gossip_delay_ms)
-        include_ms = now.mono_ms + delay_ms
-        window = self.gossip_window if is_gossiped else self.client_window
-        pacer = self._pacer if signed.demands else None
-        decryption_pacer = self._decryption_pacer if signed.is_encrypted else None
+        needs_verdict = isinstance(signed, SignedBundle) and signed.bundle.decide_within > 0
         return MempoolEntry(
-            signed, window, now.mono_ms, is_gossiped, include_ms, gossip_ms, pacer, decryption_pacer, delay_ms
+            signed=signed,
+            window=self.gossip_window if is_gossiped else self.client_window,
+            admitted_ms=now.mono_ms,
+            is_gossiped=is_gossiped,
+            include_ms=now.mono_ms + delay_ms,
+            gossip_ms=gossip_ms,
+            pacer=self._pacer if signed.demands else None,
+            decryption_pacer=self._decryption_pacer if signed.is_encrypted else None,
+            slot_pacer=self._slot_pacer if needs_verdict else None,
+            rank_delay_ms=delay_ms,
         )
 
     def _schedule(self, entry: MempoolEntry) -> None:

@@ -14,9 +14,10 @@ from itertools import count, takewhile
 from typing import Any
 
 from sequencer.ordering.mempool.gas_pacing import GasPacer
+from sequencer.ordering.mempool.slot_pacing import SlotPacer
 from sequencer.ordering.mempool.tables import EntryStage, MempoolEntry
 from sequencer.ordering.mempool.unpaid import UnpaidQuotas
-from sequencer.ordering.mempool.window import PayerTotals
+from sequencer.ordering.mempool.window import AdmissionWindow, PayerTotals
 from sequencer.protocol.items.evm_bundle import BudgetId
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.primitives import Digest, Nonce, QueueKey, TableBounds
@@ -116,8 +117,10 @@ def _get_max_successors(entry: MempoolEntry) -> int:
 class TransactionQueues:
     """The queues of all nonce keys. The `find_*` methods select transactions for the caller to remove."""
 
-    def __init__(self, pacer: GasPacer) -> None:
+    def __init__(self, pacer: GasPacer, slot_pacer: SlotPacer, client_window: AdmissionWindow) -> None:
         self._pacer = pacer
+        self._slot_pacer = slot_pacer
+        self._client_window = client_window
         self.entries: dict[Digest, MempoolEntry] = {}
         """In order of admission."""
         self.nonce_keys: dict[QueueKey, SequenceQueue] = {}
@@ -171,7 +174,18 @@ class TransactionQueues:
             # Waiting for a pacer does not close the admission window, so nothing else would slow these clients down.
             resource = "gas" if lacks_gas else "decryption"
             return Rejection(Reason.QUEUE_FULL, "item", f"too many transactions wait for {resource}; retry later")
+        if entry.slot_pacer is not None and self._lacks_slots(entry, queues):
+            return Rejection(Reason.QUEUE_FULL, "item", "too many bundles wait for its rollups' executors; retry later")
         return None
+
+    def _lacks_slots(self, entry: MempoolEntry, queues: Mapping[QueueKey, SequenceQueue]) -> bool:
+        """Return whether so many bundles wait for slots that a new one is refused (O12)."""
+        if entry.was_accepted or entry.stage is EntryStage.BATCHED or list_conflicts(entry, queues):
+            return False
+        # Another node has already taken a gossiped bundle from its client, so only memory limits those.
+        if entry.window is self._client_window and self._slot_pacer.is_overloaded(entry.bundle):
+            return True
+        return self._exceeds_share(entry, 1 / 4) and not self._slot_pacer.admits(entry.bundle)
 
     def _get_waiting_share(self, entry: MempoolEntry, queues: Mapping[QueueKey, SequenceQueue]) -> float:
         """Return the part of the mempool that an entry may fill if others already wait for the same capacity."""
@@ -191,6 +205,8 @@ class TransactionQueues:
         if entry.is_gapped or entry.is_duplicate:
             self.unpaid.count(entry, sign)
             return
+        if entry.slot_pacer is not None and entry.window is self._client_window:
+            entry.slot_pacer.add_submitted(entry.bundle, sign)
         for budget in {each.budget for each in entry.signed.demands} if entry.pacer is not None else ():
             self._entries_by_budget[budget] += sign
             self._bytes_by_budget[budget] += sign * entry.size
@@ -294,10 +310,12 @@ class TransactionQueues:
     def _stop_waiting(self, key: QueueKey) -> None:
         self.throttled.pop(key, None)
         self._pacer.stop_waiting(key)
+        self._slot_pacer.waiting.pop(key, None)
         self.awaiting_decryption.pop(key, None)
 
     def _waits_for_capacity(self, key: QueueKey) -> bool:
-        return key in self.throttled or key in self.awaiting_decryption or self._pacer.is_waiting(key)
+        wait_lists = (self.throttled, self.awaiting_decryption, self._slot_pacer.waiting)
+        return any(key in waiting for waiting in wait_lists) or self._pacer.is_waiting(key)
 
     def _rewind(self, entry: MempoolEntry) -> None:
         for key, sequence in entry.nonce_keys.items():
@@ -348,13 +366,16 @@ class TransactionQueues:
     def _wait_for_capacity(self, key: QueueKey, entry: MempoolEntry, has_had_turn: bool) -> bool:
         """Put the nonce key on a wait list unless its next entry may enter the backlog, and return whether it waits."""
         waiting: dict[QueueKey, Any]
-        demand: Any = None  # Only the lists of the gas budgets have values.
+        demand: Any = None  # Only the lists for gas and slots have values.
         if _follows_other_kind(entry, self.nonce_keys) or (
             entry.decryption_pacer and not entry.decryption_pacer.admits()
         ):
             waiting = self.awaiting_decryption
         elif entry.pacer is not None and (demand := self._pacer.find_unmet(entry.signed.demands)):
             waiting = self._pacer.queues[demand.budget].waiting
+        elif entry.slot_pacer is not None and not entry.slot_pacer.admits(entry.bundle):
+            waiting = entry.slot_pacer.waiting
+            demand = entry.bundle
         elif entry.window.admits(entry.payer):
             return False
         else:

@@ -2,19 +2,40 @@
 
 from __future__ import annotations
 
+from collections import deque
+from collections.abc import Container
+
 from sequencer.protocol.crypto.hashing import Tag, hash_tagged
 from sequencer.protocol.primitives import Digest, QueueKey, ValidatorIndex
 
 
-def compute_nonce_key_rank(key: QueueKey, own_index: ValidatorIndex, size: int) -> int:
+def compute_nonce_key_rank(
+    key: QueueKey, own_index: ValidatorIndex, size: int, unreachable: Container[ValidatorIndex] = ()
+) -> int:
     """Return this validator's rank for a nonce key, whose transactions one lane should carry in order."""
-    return compute_rank(hash_tagged(Tag.RANK, key[0], bytes([key[1]])), own_index, size)
+    return compute_rank(hash_tagged(Tag.RANK, key[0], bytes([key[1]])), own_index, size, unreachable=unreachable)
 
 
-def compute_rank(bundle_id: Digest, own_index: ValidatorIndex, size: int) -> int:
-    """Return this validator's pseudorandom rank for an item, from 0 to the committee `size` - 1."""
-    own = _compute_score(bundle_id, own_index)
-    return sum(1 for index in range(size) if _compute_score(bundle_id, index) < own)
+def compute_rank(
+    subject: Digest,
+    own_index: ValidatorIndex,
+    size: int,
+    *,
+    rotation: int = 0,
+    unreachable: Container[ValidatorIndex] = (),
+) -> int:
+    """Return how many validators have their turn for an item before this one.
+
+    Args:
+        subject: The digest that determines the pseudorandom order.
+        own_index: This validator's index.
+        size: The size of the committee.
+        rotation: How many validators move from the front of the order to its end.
+        unreachable: Validators that do not count, because they are probably down.
+    """
+    order = deque(sorted(range(size), key=lambda index: _compute_score(subject, index)))
+    order.rotate(-rotation)
+    return [index for index in order if index == own_index or index not in unreachable].index(own_index)
 
 
 def _compute_score(bundle_id: Digest, index: ValidatorIndex) -> bytes:

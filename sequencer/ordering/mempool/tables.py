@@ -17,8 +17,10 @@ from typing import Literal, NamedTuple
 
 from sequencer.ordering.mempool.decryption_pacing import DecryptionPacer
 from sequencer.ordering.mempool.gas_pacing import GasPacer
+from sequencer.ordering.mempool.slot_pacing import SlotPacer
 from sequencer.ordering.mempool.window import AdmissionWindow, compute_weight
-from sequencer.protocol.items.item import CheckedItem, ClientItem
+from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.item import CheckedItem, ClientItem, SignedBundle
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import Address, Digest, Height, Nonce, QueueKey
 
@@ -59,6 +61,10 @@ class MempoolEntry:
     """Set for Ethereum transactions, plain or encrypted, which enter the backlog only while there is gas for them."""
     decryption_pacer: DecryptionPacer | None = None
     """Set for encrypted bundles, which enter the backlog only while blocks can decrypt them."""
+    slot_pacer: SlotPacer | None = None
+    """Set for bundles that need a verdict, which enter the backlog only while their rollups have free slots."""
+    slot_misses: int = 0
+    """How many blocks have rejected it for lack of a slot."""
     rank_delay_ms: int = 0
     """How long this validator leaves a gossiped transaction to those of a lower rank (O7)."""
     forwarded_ms: int = 0
@@ -95,8 +101,14 @@ class MempoolEntry:
         self.id, self.nonces, self.size = signed.id, signed.nonces, signed.decoded_bytes
         self.nonce_keys, self.payer = dict(reversed(self.nonces)), self.nonces[0][0][0]
         self.valid_from = signed.valid_from
-        self.is_paced = self.pacer is not None or self.decryption_pacer is not None
+        self.is_paced = self.pacer is not None or self.decryption_pacer is not None or self.slot_pacer is not None
         self.weight = compute_weight(signed.item_bytes)
+
+    @property
+    def bundle(self) -> Bundle:
+        """The bundle of an entry that has a slot pacer."""
+        assert isinstance(self.signed, SignedBundle)
+        return self.signed.bundle
 
     def enter_backlog(self, now_ms: int) -> None:
         if not self.is_in_backlog:
@@ -117,6 +129,8 @@ class MempoolEntry:
             self.pacer.add_backlog(self.signed.demands, count)
         if self.decryption_pacer is not None:
             self.decryption_pacer.backlog += count
+        if self.slot_pacer is not None:
+            self.slot_pacer.add_backlog(self.bundle, count)
 
 
 class FeeReservations:

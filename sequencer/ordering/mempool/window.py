@@ -24,7 +24,7 @@ BYTES_PER_WEIGHT = 4_096
 MIN_LIMIT = 32
 INITIAL_LIMIT = 256
 MAX_LIMIT = 8_192
-TARGET_QUEUE_MS = 1_200
+TARGET_QUEUE_MS = 400
 """The queueing delay that the window aims for under overload. A shorter queue makes blocks small and inefficient."""
 MIN_RETRY_MS = 20
 MAX_RETRY_MS = 500

@@ -48,6 +48,14 @@ class FakeAccounts:
     unfunded: set[Digest] = field(default_factory=set)
     """Ids of bundles to reject as unfunded regardless of the balance."""
     time_ms: int = 0
+    free_slots: int = 4_096
+    has_scarce_slots: bool = False
+
+    def count_free_slots(self, bundle: Bundle, rollup: int) -> int:
+        return self.free_slots
+
+    def are_slots_scarce(self, rollup: int) -> bool:
+        return self.has_scarce_slots
 
     def get_spare_gas(self, demand: GasDemand) -> int:
         return 0

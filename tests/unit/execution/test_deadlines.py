@@ -237,3 +237,23 @@ def test_dry_run_with_pending_bundles_changes_nothing_before_or_during_a_block()
     assert chain.blocks == same.blocks
     assert chain.engine.take_snapshot() == same.engine.take_snapshot()
     assert [check.unevaluated_rollups for check in at_rest] == [(), (DELTA,)]
+
+
+@pytest.mark.parametrize(
+    "legs",
+    [
+        [write_leg(DELTA, "a")],
+        [write_leg(DELTA, "a"), write_leg(GAMMA, "a")],
+        [write_leg(DELTA, "a"), write_leg(EPSILON, "a")],
+        [make_leg(DELTA, *[Operation("set", ("kv/a", bytes(1_024)))] * 20)],
+        *HEAVY.values(),
+    ],
+)
+def test_O12_free_slots_equal_the_number_of_such_bundles_that_a_block_admits(legs: list[Leg]) -> None:
+    parameters = replace(EXTERNAL_GENESIS.parameters, max_pending_items_per_rollup=20, max_joint_bundles_per_rollup=10)
+    chain = ExternalHarness(replace(EXTERNAL_GENESIS, parameters=parameters))
+    first, *others = [chain.bundle(*legs) for _ in range(25)]
+    chain.run(first)
+    free = min(chain.engine.count_free_slots(first, rollup) for rollup in first.rollups)
+    results = chain.run(*others).results
+    assert [result.reason for result in results[: free + 1]] == [""] * free + ["PENDING_FULL"]
