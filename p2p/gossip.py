@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final
 import trio
 
 from p2p.connection import Connection
-from p2p.errors import ConnectionLost
+from p2p.errors import ConfigurationError, ConnectionLost
 from p2p.gossip_topic import GossipLimiter, Topic
 from p2p.host import Host
 from p2p.network import EventHandler, GossipArrived, NetworkConfig, RemotePeer, ValidationResult
@@ -119,6 +119,7 @@ class GossipService:
         self._trusted = self._allowed | {peer.open.peer_id for peer in peers}
         self._replay_window.set_origins(self._trusted)
         self._router.known = self._trusted
+        self._router.validators_and_seeds = frozenset(peer.open.peer_id for peer in peers)
         upstream = [peer.open.peer_id for peer in peers if peer.votes is None]
         self._router.upstream = {peer_id: self._router.upstream.get(peer_id, -math.inf) for peer_id in upstream}
 
@@ -139,16 +140,16 @@ class GossipService:
     async def run(self, handler: EventHandler, *, task_status: TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Subscribe to the topics and run until cancelled. The host must already be running."""
         self._handler = handler
-        async with self._gossipsub.run(), trio.open_nursery() as nursery:
+        async with self._gossipsub.run():
             task_status.started()
-            for topic in self._topics.values():
-                nursery.start_soon(self._publish_loop, topic)
+            await trio.sleep_forever()
 
-    async def _publish_loop(self, topic: Topic) -> None:
-        while True:
-            await self._gossipsub.publish(topic.id, await topic.next_outgoing())
-            topic.count("published")
-            await trio.sleep(topic.publish_seconds)
+    async def publish(self, topic: Topic, data: bytes) -> None:
+        """Sign a message and send it to the peers. Raise `ConfigurationError` if it is too large."""
+        if len(data) > MAX_GOSSIP_BYTES:
+            raise ConfigurationError(f"data: {len(data)} bytes exceed the limit of {MAX_GOSSIP_BYTES}")
+        await self._gossipsub.publish(topic.id, data)
+        topic.count("published")
 
     async def _on_packet(self, forwarder: str, packet: Packet) -> None:
         if forwarder in self._trusted:
@@ -216,9 +217,11 @@ class GossipService:
         topic.count(result.value)
         if result is ValidationResult.REJECT:
             self._report_misbehaviour(message.origin)
+        elif result is ValidationResult.ACCEPT_FOR_VALIDATORS:
+            self._gossipsub.forward_to_validators(message)
         elif result is ValidationResult.ACCEPT or (message.origin in self._trusted and not is_replay):
             await self._gossipsub.forward(message)
-        return result is ValidationResult.ACCEPT
+        return result in (ValidationResult.ACCEPT, ValidationResult.ACCEPT_FOR_VALIDATORS)
 
     def _is_admissible(self, topic: Topic, forwarder: str, message: SignedMessage) -> bool:
         """Apply the checks that do not depend on the content, cheapest first."""

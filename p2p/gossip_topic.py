@@ -1,24 +1,21 @@
-"""The publish queue and the byte rates of one gossip topic, between the node and `GossipService`.
+"""The byte rates and counters of one gossip topic.
 
-The `items` topic carries transactions, and `verdicts` carries executor votes. Each has its own queue and rates, so a
-flood on one cannot exhaust those of the other. A full queue drops the newest message and counts it.
+The `items` topic carries transactions, and `verdicts` carries executor votes. Each has its own rates, so a flood on one
+cannot exhaust those of the other.
 """
 
 from __future__ import annotations
 
-from collections import Counter, deque
+from collections import Counter
 
 import trio
 
-from p2p.errors import ConfigurationError
 from p2p.network import NetworkConfig
 from p2p.protocols import (
     GOSSIP_MESSAGE_COST_BYTES,
     GOSSIP_ORIGIN_BURST_BYTES,
     GOSSIP_ORIGIN_BYTES_PER_SECOND,
-    MAX_GOSSIP_BYTES,
     MAX_GOSSIP_ORIGINS,
-    MAX_GOSSIP_PUBLISH_QUEUE,
     TopicName,
     get_gossip_topic,
 )
@@ -33,12 +30,7 @@ def is_subscribed(config: NetworkConfig, topic: TopicName) -> bool:
 def make_topics(config: NetworkConfig, counters: Counter[str]) -> dict[TopicName, Topic]:
     """Create the topics that the configuration enables."""
     names: tuple[TopicName, ...] = ("items", "verdicts")
-    intervals = {"items": config.gossip_publish_seconds, "verdicts": config.verdict_publish_seconds}
-    return {
-        name: Topic(name, config.genesis_hash, intervals[name], counters)
-        for name in names
-        if is_subscribed(config, name)
-    }
+    return {name: Topic(name, config.genesis_hash, counters) for name in names if is_subscribed(config, name)}
 
 
 class GossipLimiter(RateLimiter):
@@ -53,39 +45,18 @@ class GossipLimiter(RateLimiter):
 
 
 class Topic:
-    """A topic's outgoing queue, and its byte rate per origin (the peer that signed a message)."""
+    """A topic's id, and its byte rate per origin (the peer that signed a message)."""
 
-    def __init__(self, name: TopicName, genesis_hash: bytes, publish_seconds: float, counters: Counter[str]) -> None:
+    def __init__(self, name: TopicName, genesis_hash: bytes, counters: Counter[str]) -> None:
         self.id = get_gossip_topic(name, genesis_hash)
         """The gossipsub topic id."""
-        self.publish_seconds = publish_seconds
-        """The minimum interval between publications."""
         self.name = name
         self._counters = counters
         self._budget = GossipLimiter()
-        self._outbox: deque[bytes] = deque()
-        self._outbox_filled = trio.Event()
 
     def count(self, event: str) -> None:
         """Increment a counter, prefixed with the topic's name."""
         self._counters[f"{self.name}_{event}"] += 1
-
-    def publish(self, data: bytes) -> bool:
-        """Queue `data` for publication, or return False if the queue is full."""
-        if len(data) > MAX_GOSSIP_BYTES:
-            raise ConfigurationError(f"data: {len(data)} bytes exceed the limit of {MAX_GOSSIP_BYTES}")
-        if len(self._outbox) >= MAX_GOSSIP_PUBLISH_QUEUE:
-            self.count("outbox_full")
-            return False
-        self._outbox.append(data)
-        self._outbox_filled.set()
-        return True
-
-    async def next_outgoing(self) -> bytes:
-        while not self._outbox:
-            self._outbox_filled = trio.Event()
-            await self._outbox_filled.wait()
-        return self._outbox.popleft()
 
     def is_within_budget(self, origin: str, data: bytes) -> bool:
         """Charge the origin for a message, or return False if the message exceeds its budget."""

@@ -156,8 +156,11 @@ class Libp2pNetwork:
         for name in self._links:
             self.send(name, stream, payload)
 
-    def publish(self, data: bytes, topic: TopicName = "items") -> bool:
-        return topic in self._topics and self._topics[topic].publish(data)
+    async def publish(self, data: bytes, topic: TopicName = "items") -> bool:
+        if self._gossip is None or topic not in self._topics:
+            return False
+        await self._gossip.publish(self._topics[topic], data)
+        return True
 
     def accept_responses_from(self, name: str) -> None:
         follower = self._followers.get(name)

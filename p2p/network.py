@@ -27,11 +27,9 @@ from p2p.errors import ConfigurationError
 from p2p.limits import PeerLimits
 from p2p.noise_socket import MessageSocket
 from p2p.protocols import (
-    GOSSIP_PUBLISH_SECONDS,
     HEARTBEAT_SECONDS,
     MIN_GENESIS_HASH_BYTES,
     SILENCE_SECONDS,
-    VERDICT_PUBLISH_SECONDS,
     StreamName,
     TopicName,
 )
@@ -106,10 +104,6 @@ class NetworkConfig:
     """Receives the name of an event, and its fields as keyword arguments."""
     wrap_socket: Callable[[str, MessageSocket], MessageSocket] = lambda peer_id, socket: socket
     """Returns the socket to use for a new, authenticated connection. A devnet injects network faults here."""
-    gossip_publish_seconds: float = GOSSIP_PUBLISH_SECONDS
-    """The minimum interval between publications on the `items` topic."""
-    verdict_publish_seconds: float = VERDICT_PUBLISH_SECONDS
-    """The minimum interval between publications on the `verdicts` topic."""
     heartbeat_seconds: float = HEARTBEAT_SECONDS
     silence_seconds: float = SILENCE_SECONDS
     """The idle timeout of a connection, which must span at least two heartbeats."""
@@ -211,6 +205,8 @@ class ValidationResult(enum.Enum):
 
     ACCEPT = "accepted"
     """It has new, valid content and is forwarded."""
+    ACCEPT_FOR_VALIDATORS = "accepted_for_validators"
+    """It has new, valid content that followers cannot use. It is forwarded only to validators and seed peers."""
     IGNORE = "ignored"
     """It has nothing new. It is forwarded only if its origin is a validator or an allowed peer."""
     REJECT = "invalid"
@@ -278,10 +274,10 @@ class Network(Protocol):
     def coalesce(self) -> AbstractContextManager[None]:
         """Combine the sends within the context into one write per connection, votes first. Do not await inside."""
 
-    def publish(self, data: bytes, topic: TopicName = "items") -> bool:
-        """Queue `data` for gossip, or return False if the topic is disabled or its queue is full.
+    async def publish(self, data: bytes, topic: TopicName = "items") -> bool:
+        """Gossip `data` at once, or return False if the topic is disabled.
 
-        A node does not receive its own publications.
+        Peers drop what exceeds an origin's rate, so the caller sets the pace. A node does not receive its own messages.
 
         Raises:
             ConfigurationError: The data exceeds 64 KiB.

@@ -24,12 +24,6 @@ MAX_HANDSHAKES: Final = 64
 """The limit on concurrent inbound handshakes. A further one evicts the oldest of the address that has the most."""
 MAX_GOSSIP_BYTES: Final = (64 << 10) + 32
 """The largest payload of a gossip message, which fits a transaction of 64 KiB and its framing."""
-GOSSIP_PUBLISH_SECONDS: Final = 0.25
-"""The minimum interval between a node's publications of transactions."""
-VERDICT_PUBLISH_SECONDS: Final = 0.05
-"""The same for executor verdicts. It is shorter because pending bundles wait for them."""
-MAX_GOSSIP_PUBLISH_QUEUE: Final = 16
-"""Unpublished messages per topic."""
 GOSSIP_ORIGIN_BYTES_PER_SECOND: Final = 512 << 10
 """The rate limit per origin and topic."""
 GOSSIP_ORIGIN_BURST_BYTES: Final = 2 << 20
@@ -79,7 +73,7 @@ class StreamLimits:
 LIMITS: Final[dict[StreamName, StreamLimits]] = {
     "votes": StreamLimits("votes", 1 << 20, 4 << 20, True, 500, 1 << 20),
     "data": StreamLimits("data", 4 << 20, 48 << 20, True, 500, 32 << 20),
-    "open": StreamLimits("follow", 4 << 20, 8 << 20, False, 20, 16 << 20),
+    "open": StreamLimits("follow", 4 << 20, 8 << 20, False, 125, 16 << 20),
 }
 
 

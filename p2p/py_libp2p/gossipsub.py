@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import copy
 import hashlib
+import random
 import time
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
@@ -161,6 +162,17 @@ class Gossipsub:
     async def forward(self, message: SignedMessage) -> None:
         await self._pubsub.push_msg(message._forwarder, message._message)
 
+    def forward_to_validators(self, message: SignedMessage) -> None:
+        """Send a message to a few validators and seed peers, without offering it to other peers later."""
+        self._pubsub._mark_msg_seen(message._message)
+        subscribers = self._pubsub.peer_topics.get(message.topic_id, set())
+        candidates = {peer for peer in subscribers if str(peer) in self._router.validators_and_seeds}
+        candidates -= {message._forwarder, ID(message._message.from_id)}
+        recipients = list(self._router.omit_connected_upstream(candidates, message._forwarder))
+        random.shuffle(recipients)  # The mesh is of no use here, because executors can fill it.
+        for peer in recipients[: self._router.degree]:
+            self._router.send_rpc(peer, rpc_pb2.RPC(publish=[message._message]))
+
     def count_subscribers(self, topic_id: str) -> int:
         return len(self._pubsub.peer_topics.get(topic_id, ()))
 
@@ -278,6 +290,7 @@ class HardenedRouter(GossipSub):
             max_pending_messages_per_peer=MAX_PENDING_MESSAGES,
         )
         self.known = known
+        self.validators_and_seeds: frozenset[str] = frozenset()
         self.upstream: dict[str, float] = {}
         self._iwant_limiter = GossipLimiter()
 
@@ -289,7 +302,11 @@ class HardenedRouter(GossipSub):
         if self.pubsub is not None and origin == self.pubsub.my_id:
             subscribed = [self.pubsub.peer_topics.get(topic, set()) for topic in topic_ids]
             recipients.update(peer for peer in set().union(*subscribed) if str(peer) in self.known)
-        relayed_until = self.upstream.get(str(msg_forwarder))
+        return self.omit_connected_upstream(recipients, msg_forwarder)
+
+    def omit_connected_upstream(self, recipients: set[ID], forwarder: ID) -> set[ID]:
+        """Remove the upstream peers if the forwarder is one of them and is presumed to reach the others itself."""
+        relayed_until = self.upstream.get(str(forwarder))
         if relayed_until is not None and trio.current_time() >= relayed_until:
             return {peer for peer in recipients if str(peer) not in self.upstream}
         return recipients

@@ -103,7 +103,8 @@ class Attacker:
                 for _ in range(int(IDENTITY_SECONDS / INTERVAL_SECONDS)):
                     await trio.sleep(INTERVAL_SECONDS)
                     if network.get_statistics().gossip_peers:
-                        self.outcomes["published"] += network.publish(encode((os.urandom(8), make_item())))
+                        await network.publish(encode((os.urandom(8), make_item())))
+                        self.outcomes["published"] += 1
                 nursery.cancel_scope.cancel()
 
     async def submit(self, make_item: Callable[[int], bytes], interval: float = INTERVAL_SECONDS) -> None:

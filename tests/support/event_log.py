@@ -30,6 +30,8 @@ class EventLog(EventHandler):
             return ValidationResult.REJECT
         await self.wait_for_capacity(event.topic)
         self.on_event(event)
+        if event.data.startswith(b"for validators"):
+            return ValidationResult.ACCEPT_FOR_VALIDATORS
         return ValidationResult.IGNORE if event.data.startswith(b"stale") else ValidationResult.ACCEPT
 
     def has_capacity(self, source: Source) -> bool:

@@ -133,7 +133,7 @@ class MemoryNetwork:
     def coalesce(self) -> AbstractContextManager[None]:
         return nullcontext()
 
-    def publish(self, data: bytes, topic: TopicName = "items") -> bool:
+    async def publish(self, data: bytes, topic: TopicName = "items") -> bool:
         if len(data) > MAX_GOSSIP_BYTES:
             raise ConfigurationError(f"data: {len(data)} bytes exceed the limit of {MAX_GOSSIP_BYTES}")
         if not is_subscribed(self.config, topic):

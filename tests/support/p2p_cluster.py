@@ -37,8 +37,6 @@ FAST_TIMINGS = {
     "silence_seconds": 0.5,
     "min_backoff_seconds": 0.05,
     "max_backoff_seconds": 0.5,
-    "gossip_publish_seconds": 0.001,
-    "verdict_publish_seconds": 0.001,
 }
 """Intervals that are short enough to detect faults within a second."""
 

@@ -1,11 +1,11 @@
 """Batch transactions or executor votes into gossip messages, and validate the transactions of other nodes.
 
-Each gossip message costs every node milliseconds of CPU time, so entries travel together in one message: a canonical
-array of byte strings, the first of which is a timestamp and names the directory. Publishing is best effort. Entries
-that do not fit into the queue
- are dropped, and the replica retransmits them if they are still needed.
+A message is a canonical array of byte strings, the first of which is a timestamp and names the directory. An idle node
+publishes each entry at once. A message costs every receiver CPU time, so a busy node pauses between messages, and the
+entries that arrive during a pause travel together.
 
-Their votes are signed execution results.
+Publishing is best effort. Entries that do not fit into the queue are dropped, and the replica retransmits them if they
+are still needed.
 """
 
 from __future__ import annotations
@@ -19,7 +19,8 @@ import trio
 from msgspec import Meta
 
 from p2p.network import Network
-from p2p.protocols import MAX_GOSSIP_BYTES, TopicName
+from p2p.protocols import GOSSIP_MESSAGE_COST_BYTES, GOSSIP_ORIGIN_BYTES_PER_SECOND, MAX_GOSSIP_BYTES, TopicName
+from p2p.rate_limit import TokenBucket
 from sequencer.protocol.chain.genesis import ItemRules
 from sequencer.protocol.codec import decode, encode
 from sequencer.protocol.crypto.signatures import verify_ed25519
@@ -28,10 +29,12 @@ from sequencer.protocol.items.item import CheckedItem, check_item
 from sequencer.protocol.items.outcome import Rejection
 from sequencer.protocol.parameters import MAX_ITEM_BYTES
 
-ITEM_LINGER_SECONDS = 0.25
-"""The longest time that an item waits for its message to fill."""
-VERDICT_LINGER_SECONDS = 0.02
-"""The same for executor votes. It is short because pending bundles wait for them."""
+INTERVAL_SECONDS: dict[TopicName, float] = {"items": 0.04, "verdicts": 0.02}
+"""The mean time between a busy node's messages. That of votes is below the shortest pace of blocks."""
+BURST_SECONDS = 0.1
+"""How far an idle node may run ahead of those intervals, so that a few messages in a row need no pause."""
+BYTES_PER_SECOND = 0.9 * GOSSIP_ORIGIN_BYTES_PER_SECOND
+"""Large messages stay below the rate at which receivers would drop them."""
 MAX_GOSSIP_ENTRIES = 4_096
 ITEM_OVERHEAD_BYTES = 5
 """The largest MessagePack length prefix of an entry or of the array."""
@@ -58,7 +61,6 @@ class GossipBatcher:
         self,
         network: Network,
         topic: TopicName = "items",
-        linger_seconds: float = ITEM_LINGER_SECONDS,
         get_time: Callable[[], int] = lambda: int(time.time()),
         get_rules: Callable[[], ItemRules] | None = None,
     ) -> None:
@@ -72,7 +74,7 @@ class GossipBatcher:
         self.counters: Counter[str] = Counter()
         self._network = network
         self._topic = topic
-        self._linger_seconds = linger_seconds
+        self._pace = TokenBucket(1, BURST_SECONDS)  # One token is one second at the full rate.
         self._get_time = get_time
         self._get_rules = get_rules
         self._waiting: list[bytes] = []
@@ -96,16 +98,18 @@ class GossipBatcher:
         while True:
             while not self._waiting:
                 await self._filled.park()
-            if self._waiting_bytes < MAX_GOSSIP_BYTES:
-                await trio.sleep(self._linger_seconds)
-            self._send_message()
-            await trio.lowlevel.checkpoint()
+            if delay := self._pace.get_delay(trio.current_time()):
+                await trio.sleep(delay)
+            await self._send_message()
 
-    def _send_message(self) -> None:
+    async def _send_message(self) -> None:
         items = self._pop_entries()
         directory = b"" if self._get_rules is None else self._get_rules().directory_digest[:DIRECTORY_BYTES]
         header = self._get_time().to_bytes(TIME_BYTES, "big") + directory
-        if self._network.publish(encode((header, *items)), self._topic):
+        message = encode((header, *items))
+        transfer_seconds = (len(message) + GOSSIP_MESSAGE_COST_BYTES) / BYTES_PER_SECOND
+        self._pace.charge(max(INTERVAL_SECONDS[self._topic], transfer_seconds), trio.current_time())
+        if await self._network.publish(message, self._topic):
             self.counters[f"gossip_{self._topic}_published"] += len(items)
             self.counters["gossip_messages_published"] += 1
         else:

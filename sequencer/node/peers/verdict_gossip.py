@@ -14,7 +14,7 @@ from secrets import choice
 from typing import TypeAlias
 
 from p2p.network import Network
-from sequencer.node.peers.gossip import VERDICT_LINGER_SECONDS, GossipBatcher, decode_gossip_message
+from sequencer.node.peers.gossip import GossipBatcher, decode_gossip_message
 from sequencer.protocol.chain.genesis import Genesis, ItemRules
 from sequencer.protocol.codec import decode, encode
 from sequencer.protocol.crypto.signatures import verify_ed25519
@@ -59,7 +59,7 @@ class VerdictGossip:
         self, network: Network, transform: VoteTransform | None = None, get_rules: Callable[[], ItemRules] | None = None
     ) -> None:
         """`transform` rewrites outgoing votes for fault injection."""
-        self._gossip = GossipBatcher(network, "verdicts", VERDICT_LINGER_SECONDS, time.time_ns, get_rules)
+        self._gossip = GossipBatcher(network, "verdicts", time.time_ns, get_rules)
         self._transform = transform
 
     @property

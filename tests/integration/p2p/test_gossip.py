@@ -3,15 +3,22 @@
 from __future__ import annotations
 
 import itertools
-from functools import partial
 
 import pytest
 import trio
 
 from p2p.errors import ConfigurationError
-from p2p.network import GossipArrived, NetworkEvent
-from p2p.protocols import MAX_GOSSIP_BYTES, MAX_GOSSIP_PUBLISH_QUEUE
-from tests.support.p2p_cluster import TIMEOUT_SECONDS, RunningNetwork, get_peer, run_cluster
+from p2p.network import GossipArrived, LocalHost, NetworkConfig, NetworkEvent, RemotePeer
+from p2p.protocols import MAX_GOSSIP_BYTES
+from tests.support.p2p_cluster import (
+    ANY_PORT,
+    NETWORK_ID,
+    TIMEOUT_SECONDS,
+    RunningNetwork,
+    get_peer,
+    run_cluster,
+    run_node,
+)
 from tests.support.waiting import wait_until
 
 
@@ -25,7 +32,7 @@ def get_gossip(log: list[NetworkEvent]) -> list[bytes]:
 
 async def publish_all(node: RunningNetwork, messages: list[bytes]) -> None:
     for data in messages:
-        await wait_until(partial(node.network.publish, data))
+        assert await node.network.publish(data)
 
 
 async def test_burst_of_200_reaches_every_peer() -> None:
@@ -49,7 +56,7 @@ async def test_largest_message_is_delivered_and_a_larger_one_raises() -> None:
         await publish_all(nodes[0], [bytes(MAX_GOSSIP_BYTES)])
         await nodes[1].wait_for(lambda log: get_gossip(log) == [bytes(MAX_GOSSIP_BYTES)])
         with pytest.raises(ConfigurationError, match="data"):
-            nodes[0].network.publish(bytes(MAX_GOSSIP_BYTES + 1))
+            await nodes[0].network.publish(bytes(MAX_GOSSIP_BYTES + 1))
 
 
 async def test_same_content_from_two_origins_is_delivered_once() -> None:
@@ -80,7 +87,7 @@ async def publish_until_received(node: RunningNetwork, other: RunningNetwork, da
     """Publish variants of `data`, within the rate limit, until `other` receives one."""
     with trio.fail_after(TIMEOUT_SECONDS):
         for number in itertools.count():
-            node.network.publish(data + b"%d" % number)
+            await node.network.publish(data + b"%d" % number)
             with trio.move_on_after(0.3):
                 await other.wait_for(lambda log: any(received.startswith(data) for received in get_gossip(log)))
                 return
@@ -97,18 +104,12 @@ async def test_gossip_from_a_banned_origin_is_dropped_even_when_forwarded() -> N
         assert get_gossip(log) == [b"from another"]
 
 
-async def test_full_publish_queue_rejects_a_message() -> None:
-    async with run_cluster(2) as nodes:
-        accepted = [nodes[0].network.publish(b"%d" % number) for number in range(MAX_GOSSIP_PUBLISH_QUEUE + 1)]
-        assert accepted == [True] * MAX_GOSSIP_PUBLISH_QUEUE + [False]
-
-
 async def test_same_content_is_delivered_on_both_topics() -> None:
     async with run_cluster(3, is_verdict_gossip_enabled=True) as nodes:
         await wait_for_mesh(nodes)
-        nodes[0].network.publish(b"same bytes")
+        await nodes[0].network.publish(b"same bytes")
         await nodes[2].wait_for(lambda log: get_gossip(log) == [b"same bytes"])
-        nodes[0].network.publish(b"same bytes", "verdicts")
+        await nodes[0].network.publish(b"same bytes", "verdicts")
         log = await nodes[2].wait_for(lambda log: bool(get_gossip(log)))
         received = next(event for event in log if isinstance(event, GossipArrived))
         assert received == GossipArrived(get_peer(0, "open").peer_id, b"same bytes", "verdicts")
@@ -118,7 +119,7 @@ async def test_invalid_verdicts_are_dropped_and_ban_their_origin() -> None:
     async with run_cluster(3, is_verdict_gossip_enabled=True) as nodes:
         await wait_for_mesh(nodes)
         for number in range(3):
-            nodes[0].network.publish(b"invalid %d" % number, "verdicts")
+            await nodes[0].network.publish(b"invalid %d" % number, "verdicts")
         await wait_until(lambda: all(node.count("banned") for node in nodes[1:]))
         assert [node.count("verdicts_invalid") for node in nodes] == [0, 3, 3]
         assert [get_gossip(node.log) for node in nodes] == [[], [], []]
@@ -127,5 +128,25 @@ async def test_invalid_verdicts_are_dropped_and_ban_their_origin() -> None:
 async def test_verdict_topic_is_disabled_by_default() -> None:
     async with run_cluster(2) as nodes:
         await wait_for_mesh(nodes)
-        assert not nodes[0].network.publish(b"verdict", "verdicts")
-        assert nodes[0].network.publish(b"item")
+        assert not await nodes[0].network.publish(b"verdict", "verdicts")
+        assert await nodes[0].network.publish(b"item")
+
+
+def make_follower_config(name: bytes, validator: RunningNetwork) -> NetworkConfig:
+    """Return the settings of a full node that is connected only to node 0."""
+    upstream = RemotePeer("node0", None, None, get_peer(0, "open", validator.network.get_listen_addresses()["open"]))
+    return NetworkConfig(name.decode(), NETWORK_ID, LocalHost(name.ljust(32), ANY_PORT), None, None, (upstream,))
+
+
+async def test_message_for_validators_is_forwarded_to_them_but_not_to_followers() -> None:
+    async with (
+        run_cluster(2) as validators,
+        run_node(make_follower_config(b"origin", validators[0])) as origin,
+        run_node(make_follower_config(b"listener", validators[0])) as listener,
+    ):
+        await publish_until_received(origin, validators[1], b"first")
+        await publish_until_received(origin, listener, b"second")
+        await publish_until_received(origin, validators[1], b"for validators")
+        await publish_until_received(origin, listener, b"last")
+        assert validators[0].count("items_accepted_for_validators") > 0
+        assert listener.count("items_accepted_for_validators") == 0

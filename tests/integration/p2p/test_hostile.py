@@ -248,13 +248,13 @@ async def test_resubscribing_does_not_resend_recent_messages() -> None:
         await gossip.write(encode_packet(control=rpc_pb2.ControlMessage(graft=[rpc_pb2.ControlGraft(topicID=TOPIC)])))
         await gossip.write((off + on) * 50 + MALFORMED_PACKETS["broken_key"])
         await wait_for_malformed(node)
-        assert node.network.publish(b"newest")
+        assert await node.network.publish(b"newest")
         await wait_until(lambda: b"newest" in received)
         return True
 
     async with run_target() as node, run_raw_host(UNTRUSTED_SEED, "open") as host:
         host.libp2p._host.set_stream_handler(TProtocol(MESHSUB), listen)
-        assert node.network.publish(b"recent")
+        assert await node.network.publish(b"recent")
         with trio.fail_after(TIMEOUT_SECONDS):
             assert await host.dial(get_peer(0, "open", node.network.get_listen_addresses()["open"]), serve)
         assert received.count(b"recent") <= 2
@@ -317,7 +317,7 @@ async def test_subscriber_that_never_accepts_a_stream_leaves_no_state() -> None:
             subscription = rpc_pb2.RPC.SubOpts(subscribe=True, topicid=TOPIC)
             await (await connection.open_stream(MESHSUB)).write(encode_packet(subscriptions=[subscription]))
             while not router._pending_messages:
-                node.network.publish(b"%d" % RANDOM.getrandbits(64))
+                await node.network.publish(b"%d" % RANDOM.getrandbits(64))
                 with trio.move_on_after(0.02):
                     await wait_until(lambda: router._pending_messages)
             return True
@@ -331,7 +331,7 @@ async def test_subscriber_that_never_accepts_a_stream_leaves_no_state() -> None:
 async def test_replayed_messages_do_not_use_the_budget_of_their_origin() -> None:
     old = [sign_message([TOPIC], bytes(7) + b"1", b"old %d" % number, SEEDS["open"][1]) for number in range(400)]
     async with run_cluster(2, limits=WHOLE_CORE) as (node, origin):
-        assert origin.network.publish(b"first")
+        assert await origin.network.publish(b"first")
         await node.wait_for(lambda log: any(isinstance(event, GossipArrived) for event in log))
         async with send_raw(node, encode_packet(publish=old)):
             await node.wait_for_count("items_over_budget")

@@ -67,7 +67,7 @@ async def exchange_messages_and_gossip(node: RunningNetwork, name: str) -> None:
     await wait_until(lambda: node.network.get_statistics().gossip_peers == 1)
     for _ in range(2 * INITIAL_WINDOW_BYTES // MAX_GOSSIP_BYTES):
         data = generate(MAX_GOSSIP_BYTES)
-        assert node.network.publish(data)
+        assert await node.network.publish(data)
         await node.wait_for_event(GossipArrived(JS_PEER_ID, data[::-1]))
     # An idle connection stays open only if js-libp2p answers a ping.
     muxer = node.network._hosts["open"].connections[0].muxer

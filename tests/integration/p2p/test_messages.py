@@ -62,7 +62,7 @@ async def test_votes_arrive_while_data_and_gossip_are_under_backpressure() -> No
         second.pause("items")
         for _ in range(3):
             first.network.send("node1", "data", bytes(4 << 20))
-        first.network.publish(b"gossip")
+        await first.network.publish(b"gossip")
         await second.wait_for_count("items_received")
         first.network.send("node1", "votes", b"vote")
         assert await second.wait_for(bool) == [MessageArrived("node0", "votes", b"vote")]

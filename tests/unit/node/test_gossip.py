@@ -8,6 +8,7 @@ import pytest
 import trio
 import trio.testing
 
+from p2p.gossip_topic import GossipLimiter
 from p2p.network import LocalHost, NetworkConfig
 from p2p.protocols import MAX_GOSSIP_BYTES, TopicName
 from sequencer.node.peers.gossip import (
@@ -36,11 +37,13 @@ class Sink(MemoryNetwork):
         host = LocalHost(bytes(32), "/memory")
         super().__init__(hub, NetworkConfig("sink", bytes(8), host, None, None, ()))
         self.published: list[bytes] = []
+        self.times: list[float] = []
         self.is_open = True
 
-    def publish(self, data: bytes, topic: TopicName = "items") -> bool:
+    async def publish(self, data: bytes, topic: TopicName = "items") -> bool:
         if self.is_open:
             self.published.append(data)
+            self.times.append(trio.current_time())
         return self.is_open
 
 
@@ -53,7 +56,7 @@ async def drain(gossip: GossipBatcher | VerdictGossip) -> None:
         nursery.cancel_scope.cancel()
 
 
-async def test_items_within_the_linger_time_share_a_message(autojump_clock: trio.testing.MockClock) -> None:
+async def test_items_queued_together_share_a_message(autojump_clock: trio.testing.MockClock) -> None:
     sink = Sink()
     gossip = GossipBatcher(sink)
     items = tuple(b"item%d" % number for number in range(100))
@@ -153,3 +156,40 @@ def test_A50_message_of_another_directory_is_not_checked() -> None:
     for header, own in ((TIME, digest), (TIME + digest[:6], b""), (TIME + bytes(6), digest)):
         with pytest.raises(OtherDirectoryError):
             decode_gossip_message(encode((header, b"item")), own)
+
+
+@pytest.mark.parametrize(
+    ("topic", "interval", "max_wait"),
+    [("items", 0.1, 0), ("items", 0.001, 0.041), ("verdicts", 0.025, 0), ("verdicts", 0.001, 0.021)],
+)
+async def test_steady_entries_are_neither_lost_nor_queued_for_more_than_one_pause(
+    autojump_clock: trio.testing.MockClock, topic: TopicName, interval: float, max_wait: float
+) -> None:
+    sink = Sink()
+    gossip = GossipBatcher(sink, topic)
+    queued_at = {}
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(drain, gossip)
+        for number in range(200):
+            queued_at[b"%d" % number] = trio.current_time()
+            gossip.publish([b"%d" % number])
+            await trio.sleep(interval)
+    for data, time in zip(sink.published, sink.times, strict=True):
+        for entry in decode_gossip_message(data):
+            assert time - queued_at.pop(entry) <= max_wait
+    assert not queued_at
+
+
+async def test_sustained_large_messages_stay_within_the_rate_that_receivers_accept(
+    autojump_clock: trio.testing.MockClock,
+) -> None:
+    sink = Sink()
+    gossip = GossipBatcher(sink, "verdicts")
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(drain, gossip)
+        for _ in range(20):
+            gossip.publish([bytes(60_000)] * 16)
+            await trio.sleep(1)
+    limiter = GossipLimiter()
+    assert len(sink.published) > 100
+    assert all(limiter.admit("origin", len(data), time) for data, time in zip(sink.published, sink.times, strict=True))

@@ -158,7 +158,7 @@ async def test_banned_peer_reconnects_only_after_the_ban_expires(autojump_clock:
 
 async def test_gossip_reaches_peers_but_not_its_origin() -> None:
     async with run_all(MemoryHub()) as networks:
-        assert networks["a"].publish(b"news")
+        assert await networks["a"].publish(b"news")
         [event] = await receive(networks["b"], 1)
         assert isinstance(event, GossipArrived)
         assert event.data == b"news"
@@ -168,11 +168,11 @@ async def test_gossip_reaches_peers_but_not_its_origin() -> None:
 async def test_invalid_verdict_is_dropped_and_gives_its_origin_a_strike() -> None:
     hub = MemoryHub()
     async with run_all(hub) as networks:
-        assert not networks["a"].publish(b"verdict", "verdicts")
+        assert not await networks["a"].publish(b"verdict", "verdicts")
         for network in networks.values():
             network.config = replace(network.config, is_verdict_gossip_enabled=True)
-        assert networks["a"].publish(b"invalid", "verdicts")
-        assert networks["a"].publish(b"good", "verdicts")
+        assert await networks["a"].publish(b"invalid", "verdicts")
+        assert await networks["a"].publish(b"good", "verdicts")
         assert await receive(networks["b"], 1) == [GossipArrived(networks["a"].peer_id, b"good", "verdicts")]
         assert networks["b"].strikes == {networks["a"].peer_id: 1}
 
