@@ -51,6 +51,7 @@ class SyncScheduler:
         # The next requests go first, so that the providers read while this node writes.
         effects.extend(services.state_sync.output.writes.drain())
         if self._may_sync_blocks:
+            services.block_sync.idle_rollup = services.idle_rollup
             request = services.block_sync.poll(
                 delivered,
                 self._blocked_since_ms,

@@ -17,7 +17,7 @@ from sequencer.protocol.chain.batch import Batch, decode_payload
 from sequencer.protocol.chain.block import Proposal
 from sequencer.protocol.chain.vote import Vote, VoteKind
 from sequencer.protocol.crypto.pvss import POINT_BYTES, Ciphertext
-from sequencer.protocol.host.peer_messages import PeerMessage, Stream, decode_message
+from sequencer.protocol.host.peer_messages import PeerMessage, Stream, decode_message, decode_open_message
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.encrypted_bundle import compute_label
 from sequencer.protocol.items.item import SignedBundle, check_item
@@ -62,7 +62,7 @@ class Wiretap:
         send, publish = MemoryNetwork.send, MemoryNetwork.publish
 
         def tap_send(network: MemoryNetwork, name: str, stream: StreamName, payload: bytes) -> bool:
-            message = decode_message(payload, Stream.VOTES if stream == "votes" else Stream.DATA)
+            message = decode_open_message(payload) if stream == "open" else decode_message(payload, Stream(stream))
             self.traffic["peers"].append(payload)
             self.messages.append(message)
             if isinstance(message, Proposal):
@@ -70,9 +70,9 @@ class Wiretap:
             is_lost = self.is_stalling and isinstance(message, Vote) and message.kind is VoteKind.FINALIZE
             return is_lost or send(network, name, stream, payload)
 
-        def tap_publish(network: MemoryNetwork, data: bytes, topic: TopicName = "items") -> bool:
+        async def tap_publish(network: MemoryNetwork, data: bytes, topic: TopicName = "items") -> bool:
             self.traffic["gossip"].append(data)
-            return publish(network, data, topic)
+            return await publish(network, data, topic)
 
         monkeypatch.setattr(MemoryNetwork, "send", tap_send)
         monkeypatch.setattr(MemoryNetwork, "publish", tap_publish)

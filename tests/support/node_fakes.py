@@ -46,6 +46,7 @@ from sequencer.protocol.host.stored_data import StoredBlocks
 from sequencer.protocol.items.attestation import ExecutorVote
 from sequencer.protocol.primitives import Height, Instant, ValidatorIndex
 from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.replica.sync.recent_chain import RecentChain
 
 
 class ScriptedCore:
@@ -129,6 +130,7 @@ class FakeProgress:
 
     def __init__(self, height: Height = 0) -> None:
         self.height = height
+        self.recent_chain = RecentChain()
         self._update_count = 1
         self._changed = trio.Event()
 
@@ -169,6 +171,9 @@ class RecordingSink:
 
     def publish_votes(self, votes: Sequence[ExecutorVote]) -> None:
         self.lines.append(f"publish {len(votes)} votes")
+
+    def on_persisted(self, block: FinalizedBlock) -> None:
+        pass
 
     def on_executed(self, block: ExecutedBlock) -> None:
         self.lines.append(f"executed {block.header.height}")

@@ -1,20 +1,24 @@
 """Serve blocks, batches, epoch changes and snapshots to followers: full nodes and executors on the public host.
 
 The message router passes their requests here, bypassing the replica. A request for a block that does not exist yet is
-long-polled. Responses share one bandwidth limit and are scheduled by start-time fair queuing, so the follower that has
+long-polled, and then answered from memory. The block's commitment certificate follows as soon as it exists.
+
+Responses share one bandwidth limit and are scheduled by start-time fair queuing, so the follower that has
 received the fewest bytes goes next. Allowed peers, which the operator lists in the settings, get a larger share.
 """
 
 from __future__ import annotations
 
-from collections import Counter, OrderedDict
+import math
+from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Protocol, TypeAlias
+from typing import NamedTuple, Protocol, TypeAlias
 
 import trio
 
 from p2p.network import Network
+from p2p.rate_limit import TokenBucket
 from sequencer.node.store.interface import Store
 from sequencer.protocol.chain.evidence import Evidence
 from sequencer.protocol.host.peer_messages import (
@@ -32,8 +36,10 @@ from sequencer.protocol.host.peer_messages import (
 from sequencer.protocol.host.stored_data import StoreRequest, load_requested
 from sequencer.protocol.primitives import Height
 from sequencer.replica.certification.evidence_pool import MAX_RELAYED_EVIDENCE_BYTES
+from sequencer.replica.sync.recent_chain import MAX_DEFERRAL_MS, RecentChain
 from sequencer.replica.sync.servers import (
     is_block_awaited,
+    list_uncertified_heights,
     make_response,
 )
 
@@ -44,6 +50,7 @@ LONG_POLL_SECONDS = 1.5
 """The longest wait for a requested block. It is below the follower's timeout of 2 s."""
 RESPONSE_BYTES_PER_SECOND = 16 << 20
 """The sustained rate for all followers together. It must exceed the rate at which the chain grows."""
+RESPONSE_BURST_BYTES = 256 << 10
 MAX_EVIDENCE_PER_RESPONSE = 4
 ALLOWED_PEER_WEIGHT = 16
 """An allowed peer's share of the bandwidth, relative to an untrusted peer's."""
@@ -53,7 +60,9 @@ ALLOWED_PEER_CREDIT_BYTES = 4 << 20
 The peer requests one block at a time, so a weight alone would not put it first.
 """
 MIN_RESPONSE_COST_BYTES = 80 << 10
-"""The minimum charge for a response, because even an empty one needs a store read."""
+"""The minimum charge for a response that needs a store read, even if it is empty."""
+MIN_MEMORY_RESPONSE_COST_BYTES = 4 << 10
+"""The same for a response from memory."""
 STATE_NODE_COST_BYTES = 512
 """The minimum charge for each requested tree node."""
 
@@ -77,15 +86,24 @@ class ChainProgress(Protocol):
     def height(self) -> Height:
         """Highest height that is executed and stored."""
 
+    @property
+    def recent_chain(self) -> RecentChain: ...
+
     async def wait_for_update(self, seen: int) -> int: ...
 
 
 @dataclass(slots=True)
 class _QueuedRequest:
     request: StoreRequest
-    deadline: float
+    received_at: float
     seen_height: Height = 0
     """The chain height at the last read that found no block. The request is retried above this height."""
+
+
+class _Response(NamedTuple):
+    payload: bytes
+    uncertified: range
+    """The heights up to the response's last block that its commitment certificate does not cover."""
 
 
 class FollowerServer:
@@ -112,14 +130,20 @@ class FollowerServer:
         self._height: Height = 0
         self.lowest_requested: dict[str, Height] = {}
         """The lowest block height that each connected follower has requested, for metrics."""
-        self._cached_response: tuple[StoreRequest, Height, bytes] | None = None
-        """The latest request, chain height and payload. Followers at the head all send the same request."""
-        self._queue: OrderedDict[_RequestKey, _QueuedRequest] = OrderedDict()
+        self._recent = RecentChain()
+        self._cached_response: tuple[tuple[Height, int, Height], _Response] | None = None
+        """The latest response with blocks, by their range and the chain height. Many followers request the same."""
+        self._uncertified: dict[str, range] = {}
+        """The heights whose commitment certificates each follower still lacks."""
+        self._queue: dict[_RequestKey, _QueuedRequest] = {}
+        self._request_counts: Counter[str] = Counter()
+        self._bandwidth = TokenBucket(RESPONSE_BYTES_PER_SECOND, RESPONSE_BURST_BYTES)
         self._virtual_time = 0
         """The highest start tag served so far. Tags are measured in weighted bytes."""
         self._finish_tags: dict[str, int] = {}
         """The virtual time at which each connected follower's latest response ended."""
-        self._changed = trio.lowlevel.ParkingLot()
+        self._sleep = trio.CancelScope()
+        """Ends when the next request is due."""
         self._limiter = trio.CapacityLimiter(1)
 
     def is_request(self, kind: type | None) -> bool:
@@ -138,9 +162,10 @@ class FollowerServer:
         if key not in self._queue and self._is_full(peer_id):
             self.counters["follower_requests_dropped"] += 1
             return
-        self._queue[key] = _QueuedRequest(message, trio.current_time() + LONG_POLL_SECONDS)
+        pending = _QueuedRequest(message, trio.current_time())
+        self._enqueue(key, pending)
         self._finish_tags.setdefault(peer_id, self._virtual_time - self._get_credit(peer_id))
-        self._changed.unpark_all()
+        self._wake_at(self._get_due_time(pending))
 
     def reject(self, peer_id: str) -> None:
         """Give a follower a strike for sending a message that is not a request."""
@@ -151,35 +176,96 @@ class FollowerServer:
         """Drop a follower's queued requests and state."""
         for key in [key for key in self._queue if key[0] == peer_id]:
             del self._queue[key]
+        self._request_counts.pop(peer_id, None)
+        self._uncertified.pop(peer_id, None)
         self._finish_tags.pop(peer_id, None)
         self.lowest_requested.pop(peer_id, None)
         self._evidence_sent.pop(peer_id, None)
 
+    def _enqueue(self, key: _RequestKey, pending: _QueuedRequest) -> None:
+        if key not in self._queue:
+            self._request_counts[key[0]] += 1
+        self._queue[key] = pending
+
+    def _wake_at(self, time: float) -> None:
+        self._sleep.deadline = min(self._sleep.deadline, time)
+
     def _is_full(self, peer_id: str) -> bool:
-        queued = sum(key[0] == peer_id for key in self._queue)
         is_queue_full = peer_id not in self._allowed and len(self._queue) >= MAX_REQUESTS
-        return queued >= MAX_REQUESTS_PER_FOLLOWER or is_queue_full
+        return self._request_counts[peer_id] >= MAX_REQUESTS_PER_FOLLOWER or is_queue_full
 
     async def run(self, progress: ChainProgress) -> None:
         """Serve requests until cancelled."""
+        self._recent = progress.recent_chain
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._watch, progress)
             while True:
-                key, pending = await self._next_ready()
-                payload = await self._build_response(pending)
-                if payload is None:
-                    self._requeue(key, pending)
-                    continue
-                reads = len(pending.request.nodes) if isinstance(pending.request, GetStateNodes) else 0
-                cost = max(len(payload), MIN_RESPONSE_COST_BYTES, reads * STATE_NODE_COST_BYTES)
-                if self._network.send(key[0], "open", payload):
-                    self.counters[f"follower_{REQUEST_NAMES[key[1]]}_served"] += 1
-                    self._send_evidence(key[0])
-                # Charge even if the send failed. Otherwise a follower that never reads would always be next.
-                self._charge(key, cost)
-                await trio.sleep(cost / RESPONSE_BYTES_PER_SECOND)
+                await self._serve_due_requests()
+
+    async def _serve_due_requests(self) -> None:
+        """Serve the requests that are due until one has taken time, or else sleep until the next is due."""
+        now = trio.current_time()
+        due_times = {key: self._get_due_time(pending) for key, pending in self._queue.items()}
+        due = [key for key, due_time in due_times.items() if due_time <= now]
+        if not due:
+            self._sleep = trio.CancelScope(deadline=min(due_times.values(), default=math.inf))
+            with self._sleep:
+                await trio.sleep_forever()
+            return
+        height = self._height
+        # A deferred request is due only now, so in a tie it follows those of the executors that have work.
+        for key in sorted(due, key=lambda key: (self._get_start_tag(key), due_times[key])):
+            if key not in self._queue:
+                continue
+            cost = await self._serve(key)
+            await trio.sleep(self._bandwidth.get_delay(trio.current_time()))
+            if cost >= MIN_RESPONSE_COST_BYTES or self._height != height:
+                return  # Another follower may have become next meanwhile.
+
+    async def _serve(self, key: _RequestKey) -> int:
+        """Answer a request, or queue it again if its block is missing. Return the cost in bytes."""
+        peer_id = key[0]
+        pending = self._queue.pop(key)
+        self._request_counts[peer_id] -= 1
+        request = pending.request
+        cost = MIN_MEMORY_RESPONSE_COST_BYTES
+        response = self._find_in_memory(request)
+        if response is None:
+            reads = len(request.nodes) if isinstance(request, GetStateNodes) else 0
+            cost = max(MIN_RESPONSE_COST_BYTES, reads * STATE_NODE_COST_BYTES)
+            response = await self._read_from_store(pending)
+        if response is None:
+            if key not in self._queue and peer_id in self._request_counts:
+                self._enqueue(key, pending)
+            return cost
+        if self._network.send(peer_id, "open", response.payload):
+            self.counters[f"follower_{REQUEST_NAMES[key[1]]}_served"] += 1
+            self._send_evidence(peer_id)
+            if isinstance(request, SyncRequest) and response.uncertified and not self._recent.may_defer(request):
+                self._uncertified[peer_id] = response.uncertified
+                self._send_certificate(peer_id)
+        # Charge even if the send failed. Otherwise a follower that never reads would always be next.
+        cost = max(cost, len(response.payload))
+        self._charge(key, cost)
+        return cost
+
+    def _send_certificate(self, peer_id: str) -> None:
+        """Send the newest commitment certificate if the follower has its block and lacks it."""
+        certificate = self._recent.certificate
+        heights = self._uncertified[peer_id]
+        if certificate is None or certificate.height < heights.start:
+            return
+        if certificate.height in heights:
+            payload = encode_message(certificate)
+            self._network.send(peer_id, "open", payload)
+            self._bandwidth.charge(max(len(payload), MIN_MEMORY_RESPONSE_COST_BYTES), trio.current_time())
+        if remaining := range(certificate.height + 1, heights.stop):
+            self._uncertified[peer_id] = remaining
+        else:
+            del self._uncertified[peer_id]
 
     def _charge(self, key: _RequestKey, cost: int) -> None:
+        self._bandwidth.charge(cost, trio.current_time())
         peer_id = key[0]
         if peer_id in self._finish_tags:  # The follower may have disconnected during the read.
             start = self._get_start_tag(key)
@@ -200,24 +286,15 @@ class FollowerServer:
                 self.counters["follower_evidence_sent"] += 1
 
     async def _watch(self, progress: ChainProgress) -> None:
-        """Recheck long-polled requests whenever a block is stored."""
+        """Recheck long-polled requests whenever a block is stored, and pass on new commitment certificates."""
         seen = 0
         while True:
+            if self._queue and self._height != progress.height:
+                self._wake_at(-math.inf)
             self._height = progress.height
-            if self._queue:
-                self._changed.unpark_all()
+            for peer_id in list(self._uncertified):
+                self._send_certificate(peer_id)
             seen = await progress.wait_for_update(seen)
-
-    async def _next_ready(self) -> tuple[_RequestKey, _QueuedRequest]:
-        while True:
-            now = trio.current_time()
-            ready = [key for key, pending in self._queue.items() if self._is_ready(pending, now)]
-            if ready:
-                key = min(ready, key=self._get_start_tag)  # Ties go to the oldest request.
-                return key, self._queue.pop(key)
-            deadline = min((pending.deadline for pending in self._queue.values()), default=float("inf"))
-            with trio.move_on_at(deadline):
-                await self._changed.park()
 
     def _get_start_tag(self, key: _RequestKey) -> int:
         return max(self._virtual_time - self._get_credit(key[0]), self._finish_tags.get(key[0], 0))
@@ -225,30 +302,43 @@ class FollowerServer:
     def _get_credit(self, peer_id: str) -> int:
         return ALLOWED_PEER_CREDIT_BYTES if peer_id in self._allowed else 0
 
-    def _is_ready(self, pending: _QueuedRequest, now: float) -> bool:
-        if not isinstance(pending.request, SyncRequest) or now >= pending.deadline:
-            return True
-        return self._height >= pending.request.from_height and self._height > pending.seen_height
+    def _get_due_time(self, pending: _QueuedRequest) -> float:
+        """Return when to answer a request unless another block arrives first."""
+        request = pending.request
+        if not isinstance(request, SyncRequest):
+            return pending.received_at
+        if self._height < request.from_height or self._height <= pending.seen_height:
+            return pending.received_at + LONG_POLL_SECONDS
+        if self._recent.may_defer(request):
+            return pending.received_at + MAX_DEFERRAL_MS / 1_000
+        return pending.received_at
 
-    async def _build_response(self, pending: _QueuedRequest) -> bytes | None:
-        """Return the encoded response, or None if the request should keep waiting for its block."""
-        seen_height = self._height
-        if self._cached_response is not None and self._cached_response[:2] == (pending.request, seen_height):
-            return self._cached_response[2]
-        response = await trio.to_thread.run_sync(self._load, pending.request, limiter=self._limiter)
-        if is_block_awaited(pending.request, response) and trio.current_time() < pending.deadline:
-            pending.seen_height = seen_height
+    def _find_in_memory(self, request: StoreRequest) -> _Response | None:
+        if not isinstance(request, SyncRequest):
             return None
-        payload = encode_message(response)
-        if isinstance(response, SyncResponse) and response.blocks:
-            self._cached_response = (pending.request, seen_height, payload)
-        return payload
+        cached = self._cached_response
+        if cached is not None and cached[0] == (request.from_height, request.count, self._height):
+            return cached[1]
+        loaded = self._recent.load(request)
+        return None if loaded is None else self._encode(request, make_response(loaded), self._height)
+
+    async def _read_from_store(self, pending: _QueuedRequest) -> _Response | None:
+        """Return the response, or None if the request should keep waiting for its block."""
+        height = self._height
+        message = await trio.to_thread.run_sync(self._load, pending.request, limiter=self._limiter)
+        has_time = trio.current_time() < pending.received_at + LONG_POLL_SECONDS
+        if is_block_awaited(pending.request, message) and has_time:
+            pending.seen_height = height
+            return None
+        return self._encode(pending.request, message, height)
+
+    def _encode(self, request: StoreRequest, message: PeerMessage, height: Height) -> _Response:
+        """Encode a response that was loaded at a chain height, and cache it if it has blocks."""
+        response = _Response(encode_message(message), list_uncertified_heights(message))
+        if isinstance(request, SyncRequest) and isinstance(message, SyncResponse) and message.blocks:
+            self._cached_response = (request.from_height, request.count, height), response
+        return response
 
     def _load(self, request: StoreRequest) -> PeerMessage:
         """Read the response from the store. This runs in a worker thread."""
         return make_response(load_requested(self._store, request))
-
-    def _requeue(self, key: _RequestKey, pending: _QueuedRequest) -> None:
-        """Return a request to the queue, unless the follower has sent a newer one."""
-        if key not in self._queue:
-            self._queue[key] = pending

@@ -57,12 +57,14 @@ from sequencer.protocol.host.peer_messages import (
     PeerMessage,
     Stream,
     decode_message,
+    decode_open_message,
     encode_message,
     get_stream,
     peek_message_type,
 )
 from sequencer.protocol.items.item import CheckedItem
 from sequencer.protocol.primitives import ValidatorId
+from sequencer.replica.attestation.attestation_pool import concerns_other_rollups
 
 if TYPE_CHECKING:
     from trio_typing import TaskStatus  # libp2p installs outdated trio stubs.
@@ -117,6 +119,7 @@ class MessageRouter:
         self._log = log
         self._recorder = recorder
         self._peers: dict[str, _PeerState] = {}
+        self._is_cut_off = False
         self._fallback = FallbackRotation()
         self._follower_ids = cycle(FOLLOWER_IDS)
         self._followed_follower: dict[ValidatorId, str] = {}
@@ -211,9 +214,10 @@ class MessageRouter:
         """Give the peers outside the mesh routes whenever the node is cut off, until cancelled (F9)."""
         while True:
             await trio.sleep(CHECK_SECONDS)
-            self._fallback.update(is_cut_off(), get_progress(), trio.current_time())
+            self._is_cut_off = is_cut_off()
+            self._fallback.update(self._is_cut_off, get_progress(), trio.current_time())
             self._follow_follower(self._fallback.current)
-            if is_cut_off():
+            if self._is_cut_off:
                 for name, state in self._peers.items():
                     state.is_followed = True
                     self._update_route(name)
@@ -273,7 +277,9 @@ class MessageRouter:
 
     async def on_gossip(self, event: GossipArrived) -> ValidationResult:
         try:
-            is_useful = await (self._receive_items if event.topic == "items" else self._receive_votes)(event.data)
+            if event.topic == "verdicts":
+                return await self._receive_votes(event.data)
+            is_useful = await self._receive_items(event.data)
         except PeerError:
             self.counters["gossip_messages_invalid"] += 1
             return ValidationResult.REJECT
@@ -305,13 +311,18 @@ class MessageRouter:
             self._event_queue.put_nowait(ItemsGossiped(tuple(checked), checked))
         return self._is_worth_gossiping(checked.values()) if checked else bool(overdue)
 
-    async def _receive_votes(self, data: bytes) -> bool:
-        """Queue a message's executor votes, and return whether one is new."""
+    async def _receive_votes(self, data: bytes) -> ValidationResult:
+        """Queue a message's executor votes, and return who should get it next (A14)."""
         await self.wait_for_capacity("verdicts")
         votes, is_new = self._verdicts.unpack(data)
         self.counters["gossip_verdicts_received"] += len(votes)
         self._event_queue.put_nowait(ExecutorVotesReceived(votes))
-        return is_new
+        if not is_new:
+            return ValidationResult.IGNORE
+        # A node that is cut off may reach the validators only through its followers (F9).
+        if self._is_cut_off or any(concerns_other_rollups(vote.attestation) for vote in votes):
+            return ValidationResult.ACCEPT
+        return ValidationResult.ACCEPT_FOR_VALIDATORS
 
     def _receive(self, event: MessageArrived) -> None:
         if event.name in self._banned:
@@ -341,10 +352,11 @@ class MessageRouter:
             self._event_queue.put_nowait(MessageReceived(state.id, message))
 
     def _decode(self, event: MessageArrived) -> PeerMessage:
-        # The open stream carries a subset of the data stream's message types.
-        stream = Stream.VOTES if event.stream == "votes" else Stream.DATA
         try:
-            message = decode_message(event.payload, stream)
+            if event.stream == "open":
+                message = decode_open_message(event.payload)
+            else:
+                message = decode_message(event.payload, Stream(event.stream))
         except DecodeError:
             self.counters["messages_undecodable"] += 1
             raise

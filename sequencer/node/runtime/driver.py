@@ -23,6 +23,7 @@ from sequencer.node.peers.event_queue import EventQueue, divide_entries
 from sequencer.node.runtime.group_commit import DURATION_BUCKETS, GroupCommit
 from sequencer.node.runtime.item_checker import ItemChecker
 from sequencer.node.store.interface import Store
+from sequencer.protocol.chain.block import FinalizedBlock
 from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate
 from sequencer.protocol.chain.epoch_change import Membership
 from sequencer.protocol.chain.evidence import Evidence
@@ -39,6 +40,7 @@ from sequencer.protocol.host.effects import (
     FetchRollupState,
     InstallSnapshot,
     LoadForPeer,
+    PersistBlock,
     PublishExecutorVotes,
     PublishItems,
     RaiseAlarm,
@@ -112,6 +114,8 @@ class EffectSink(Protocol):
     def publish(self, items: Sequence[bytes]) -> None: ...
 
     def publish_votes(self, votes: Sequence[ExecutorVote]) -> None: ...
+
+    def on_persisted(self, block: FinalizedBlock) -> None: ...
 
     def on_executed(self, block: ExecutedBlock) -> None: ...
 
@@ -295,6 +299,8 @@ class Driver:
                 if not self._snapshots:
                     self._start(self._save_snapshot)
                 self._snapshots.append(effect)
+            case PersistBlock(finalized):
+                self._sink.on_persisted(finalized)
             case StoreExecution(block):
                 self._sink.on_executed(block)
             case StoreCommitmentCertificate(certificate):

@@ -19,7 +19,7 @@ from sequencer.node.peers.gossip import GossipBatcher
 from sequencer.node.peers.router import MessageRouter
 from sequencer.node.peers.verdict_gossip import VerdictGossip
 from sequencer.node.runtime.recent_blocks import RecentBlocks
-from sequencer.protocol.chain.block import BlockHeader
+from sequencer.protocol.chain.block import BlockHeader, FinalizedBlock
 from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate
 from sequencer.protocol.chain.epoch_change import Membership
 from sequencer.protocol.chain.evidence import Evidence, compute_evidence_id
@@ -28,6 +28,7 @@ from sequencer.protocol.items.attestation import ExecutorVote
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Digest, Height, ValidatorIndex
 from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.replica.sync.recent_chain import RecentChain
 
 
 class Publisher:
@@ -50,6 +51,7 @@ class Publisher:
         self.update_count = 0
         """The number of blocks, certificates and peer snapshots stored since startup."""
         self.recent = RecentBlocks()
+        self.recent_chain = RecentChain()
         self._router = router
         self._gossip = gossip
         self._verdicts = verdicts
@@ -90,7 +92,11 @@ class Publisher:
     def publish_votes(self, votes: Sequence[ExecutorVote]) -> None:
         self._verdicts.publish(votes)
 
+    def on_persisted(self, block: FinalizedBlock) -> None:
+        self.recent_chain.on_persisted(block)
+
     def on_executed(self, block: ExecutedBlock) -> None:
+        self.recent_chain.on_executed(block)
         if block.header.height <= self.height:
             return  # This block was replayed during recovery.
         self.height, self.commitment = block.header.height, block.commitment.digest
@@ -112,6 +118,7 @@ class Publisher:
 
     def on_certified(self, certificate: CommitmentCertificate) -> None:
         self.recent.add_certificate(certificate)
+        self.recent_chain.certificate = certificate
         self._notify()
 
     def on_evidence(self, evidence: Evidence) -> None:
@@ -127,6 +134,7 @@ class Publisher:
     def on_installed(self, commitment: Commitment) -> None:
         self.height, self.commitment = commitment.height, commitment.digest
         self.recent, self._closed_at = RecentBlocks(), None
+        self.recent_chain.clear()
         self._notify()
         self._log.info("snapshot_installed", height=commitment.height, commitment=commitment.digest.hex())
 

@@ -23,6 +23,8 @@ MAX_WAITING_BYTES = 4 << 20
 """Limit on the items queued for batching. Further items stay in the mempool."""
 CONGESTED_BATCHES = 3
 """A lane is congested if a block orders one of its batches and leaves at least this many."""
+URGENT_INTERVAL_DIVISOR = 4
+"""An urgent item, such as a certified verdict, waits only for this part of the interval between batches."""
 ITEM_OVERHEAD_BYTES = 5
 """The largest msgpack framing overhead per item."""
 
@@ -140,6 +142,9 @@ class OwnLane:
                 self._waiting_since_ms,
                 self._built_ms + CONGESTED_BATCHES * max(self.interval_ms, self._parameters.pace_ms),
             )
+        if self._urgent and self.top.position - floor < min(self.max_advance, CONGESTED_BATCHES):
+            # The verdicts on one bundle arrive within moments of each other, and should reach the same block.
+            return max(self._waiting_since_ms, self._built_ms + self.interval_ms // URGENT_INTERVAL_DIVISOR)
         blocks = -((floor - self.top.position) // self.max_advance)
         return max(self._waiting_since_ms, self._built_ms + max(1, blocks) * self.interval_ms)
 

@@ -37,7 +37,7 @@ from sequencer.protocol.primitives import Digest, Epoch, Height, Position, Rollu
 from sequencer.protocol.share_allocation import MAX_BLOCK_SHARE_BYTES, ValidatorShares
 from sequencer.protocol.state.state_tree import MAX_DEPTH
 
-PROTOCOL_VERSION = 15
+PROTOCOL_VERSION = 16
 MAX_MESSAGE_BYTES = 4 << 20
 MAX_VOTES_MESSAGE_BYTES = 1 << 20
 MAX_FIXED_SIZE_MESSAGE_BYTES = 256
@@ -190,6 +190,8 @@ class SyncRequest(WireStruct, frozen=True):
 
     from_height: Height
     count: Annotated[int, Meta(ge=0, le=MAX_SYNC_BLOCKS)]
+    idle_rollup: RollupId = 0
+    """The rollup of an idle executor, or 0. The server may then collect a few blocks that order nothing on it."""
 
 
 class HeadProof(WireStruct, frozen=True):
@@ -457,3 +459,9 @@ def decode_message(data: bytes, stream: Stream) -> PeerMessage:
         return EvidenceMessage(decode_evidence(bytes(evidence), f"{path}.evidence"))
     message: PeerMessage = decode(body, kind, path)
     return message
+
+
+def decode_open_message(data: bytes) -> PeerMessage:
+    """Decode a message between a follower and its server: a commitment certificate, or a message of the data stream."""
+    is_certificate = peek_message_type(data) is CommitmentCertificate
+    return decode_message(data, Stream.VOTES if is_certificate else Stream.DATA)

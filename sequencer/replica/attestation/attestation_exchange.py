@@ -17,12 +17,15 @@ from sequencer.protocol.host.events import ExecutionClientResponded
 from sequencer.protocol.items.attestation import ExecutorCertificate, ExecutorVote
 from sequencer.protocol.items.item import CheckedItem
 from sequencer.protocol.items.outcome import Status
-from sequencer.protocol.primitives import Instant, TableBounds
+from sequencer.protocol.primitives import Instant, RollupId, TableBounds
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.replica.attestation.attestation_pool import MAX_VOTES_PER_BUNDLE, AttestationPool, compute_subject
 from sequencer.replica.attestation.attester import Attester, ExecutorIdentity, ExecutorStatus, pack_votes
 from sequencer.replica.attestation.execution_session import ExecutionSession
 from sequencer.replica.relays.ranked_inclusion import MAX_CANDIDATES, RankedInclusion
+
+IDLE_AFTER_MS = 2_000
+"""A rollup is idle once it has had no work for this much block time, which suffices to certify its last roots."""
 
 
 class AttestationExchange:
@@ -48,6 +51,9 @@ class AttestationExchange:
         self._is_seated = False
         """Whether this executor's key is that of its seat in the current directory (A52)."""
         self._state_changed = True
+        self._active_ms = 0
+        self.idle_rollup: RollupId = 0
+        """This executor's rollup while that is idle, and otherwise 0."""
         self._follow_directory()
 
     def _follow_directory(self) -> None:
@@ -125,8 +131,17 @@ class AttestationExchange:
         self._pool.on_executed((decision.item_id for decision in executed.decisions), waiting)
         if self._attester is not None:
             self._attester.on_executed(executed)
+            self._update_idleness(self._attester.rollup, executed)
         if self._engine.genesis is not self._genesis:
             self._follow_directory()
+
+    def _update_idleness(self, rollup: RollupId, executed: ExecutedBlock) -> None:
+        engine = self._engine
+        has_new_items = any(entry.namespace == rollup for entry in executed.namespaces)
+        has_undecided_items = engine.get_resolved_height(rollup) < engine.height
+        if has_new_items or has_undecided_items or engine.is_suspended(rollup):
+            self._active_ms = engine.time_ms
+        self.idle_rollup = rollup if engine.time_ms >= self._active_ms + IDLE_AFTER_MS else 0
 
     def poll(
         self, lag: int, now: Instant, *, is_lag_known: bool

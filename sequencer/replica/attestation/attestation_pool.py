@@ -222,7 +222,7 @@ class AttestationPool:
         if executors is None or vote.executor >= len(executors.public_keys):
             self.counters.rejected += 1
             return False
-        if attestation.rollup == self._ignored_rollup:
+        if self._ignored_rollup is not None and not self._may_change_prediction(attestation):
             return True
         if self._is_known(vote):
             self._record_latest(vote)
@@ -237,6 +237,12 @@ class AttestationPool:
             self._store(vote)
             self._record_latest(vote)
         return True
+
+    def _may_change_prediction(self, attestation: Attestation) -> bool:
+        """Return whether an executor without a lane can use a vote. An early one is judged when its bundle arrives."""
+        if attestation.rollup == self._ignored_rollup or not isinstance(attestation, VerdictAttestation):
+            return False
+        return self._state.get_deadline(attestation.bundle_id) is None or _changes_prediction(attestation, self._state)
 
     def on_executed(self, decided: Iterable[Digest], waiting: Iterable[Digest] = ()) -> None:
         """Prune expired votes and those on `decided` bundles, and verify those on bundles that are newly `waiting`."""
@@ -439,6 +445,16 @@ def compute_subject(attestation: Attestation) -> Digest:
     if isinstance(attestation, VerdictAttestation):
         return hash_tagged(Tag.RANK, attestation.bundle_id, attestation.rollup.to_bytes(4, "big"))
     return attestation.digest
+
+
+def concerns_other_rollups(attestation: Attestation) -> bool:
+    """Return whether the executors of other rollups need an attestation before it is in the log (A14).
+
+    They assume a YES, so only a NO or the outputs of a leg are news to them.
+    """
+    if not isinstance(attestation, VerdictAttestation):
+        return False
+    return attestation.verdict is Verdict.NO or bool(attestation.outputs)
 
 
 def _changes_prediction(verdict: VerdictAttestation, state: ExecutedStateView) -> bool:

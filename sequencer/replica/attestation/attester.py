@@ -49,7 +49,11 @@ from sequencer.replica.attestation.speculation import CertifiedVerdicts, Specula
 from sequencer.replica.attestation.watcher import Watcher
 
 REPUBLISH_HEIGHTS = 4
-"""A verdict that has not reached the log is republished after this many blocks."""
+REPUBLISH_TICKS = 2
+"""A verdict that is not in the log is published again after that many blocks and this many times `idle_ms`.
+
+While blocks are frequent, their number alone would be shorter than the round trip of a distant executor.
+"""
 HEARTBEAT_HEIGHTS = 2
 """Heartbeats are signed at multiples of this height, so that all executors sign the same ones."""
 MAX_AWAITED_ROOTS = 64
@@ -100,8 +104,11 @@ class _LatestVote:
     vote: ExecutorVote
     published: Height
     """The executed height at which the vote was last published."""
+    published_ms: int
+    """The timestamp of that height."""
     count: int
     """The number of votes on the bundle published at that height."""
+    is_overdue: bool = False
 
 
 class Attester:
@@ -177,7 +184,7 @@ class Attester:
     def on_connected(self) -> None:
         """Republish all outstanding verdicts after the next block, since a new peer may have missed them."""
         for signed in self._signed.values():
-            signed.published = -REPUBLISH_HEIGHTS
+            signed.is_overdue = True
 
     def on_execution_response(self, response: ExecutionClientResponded) -> None:
         """Pass on the execution client's response, which may enable further votes."""
@@ -258,15 +265,19 @@ class Attester:
             return None
         self._votes_published += 1
         vote = self._sign(verdict)
-        self._signed[verdict.bundle_id] = _LatestVote(vote, height, count + 1)
+        self._signed[verdict.bundle_id] = _LatestVote(vote, height, self._engine.time_ms, count + 1)
         return vote
 
     def _republish(self) -> Iterator[ExecutorVote]:
         """Yield the overdue votes that would still take effect."""
         height = self._engine.height
-        for signed in self._signed.values():
-            if height >= signed.published + REPUBLISH_HEIGHTS and self._votes_published < MAX_VERIFIED_PER_EXECUTOR:
-                signed.published, signed.count = height, 1
+        time_ms = self._engine.time_ms
+        wait_ms = REPUBLISH_TICKS * self._genesis.parameters.idle_ms
+        for bundle_id, signed in self._signed.items():
+            if height >= signed.published + REPUBLISH_HEIGHTS and time_ms >= signed.published_ms + wait_ms:
+                signed.is_overdue = True
+            if signed.is_overdue and self._votes_published < MAX_VERIFIED_PER_EXECUTOR:
+                self._signed[bundle_id] = _LatestVote(signed.vote, height, time_ms, count=1)
                 if self._engine.check_certificate(signed.vote.attestation) is None:
                     self._votes_published += 1
                     yield signed.vote

@@ -145,12 +145,13 @@ class Speculation:
 
     def predict(self, certified: CertifiedVerdicts) -> list[VerdictAttestation]:
         """Return the rollup's verdict on each undecided bundle whose inputs are known, in log order."""
-        if not self._engine.pending:
+        relevant = list_relevant(self._engine.pending, self._rollup)
+        if not relevant:
             self._runs, self.scratch_vm, self.statuses = {}, None, {}
             return []
         state = SpeculationPass(self._engine.create_vms(), self._runs, certified)
         self._runs, self.scratch_vm, self.statuses = {}, state.vms.get(self._rollup), state.statuses
-        verdicts = [self._visit(entry, state) for entry in self._engine.pending]
+        verdicts = [self._visit(entry, state) for entry in relevant]
         return [verdict for verdict in verdicts if verdict is not None]
 
     def _visit(self, entry: PendingRecord, state: SpeculationPass) -> VerdictAttestation | None:
@@ -256,6 +257,18 @@ class Speculation:
         return VerdictAttestation(
             self._rollup, prediction.entry.id, run.result.verdict, result.reason, result.outputs, assumption
         )
+
+
+def list_relevant(pending: Sequence[PendingRecord], rollup: RollupId) -> list[PendingRecord]:
+    """Return the rollup's pending items and all that their outcomes can depend on, in log order."""
+    needed: set[Digest] = set()
+    relevant = []
+    for entry in reversed(pending):
+        if entry.id in needed or any(participant.rollup == rollup for participant in entry.participants):
+            relevant.append(entry)
+            needed.update(ancestor.id for participant in entry.participants for ancestor in participant.ancestors)
+            needed.update(() if entry.bundle is None else entry.bundle.deps)
+    return relevant[::-1]
 
 
 def _visit_delivery(entry: PendingRecord, state: SpeculationPass) -> None:

@@ -70,6 +70,8 @@ class RankedInclusion:
         """The subjects included at `_height`."""
         self._seen: dict[Digest, Height] = {}
         """The height at which each subject was first seen in a batch."""
+        self.unreachable: frozenset[ValidatorIndex] = frozenset()
+        """The validators whose turns this one does not wait for."""
         self.included = 0
         """The number of items added to the lane."""
         self.postponed = 0
@@ -138,6 +140,7 @@ class RankedInclusion:
         if tracked >= MAX_CANDIDATES:
             self.postponed += 1
             return None
-        rank = compute_rank(candidate.subject, self._own_index, self._committee_size)
-        rank = (rank - self._epoch) % self._committee_size
+        rank = compute_rank(
+            candidate.subject, self._own_index, self._committee_size, rotation=self._epoch, unreachable=self.unreachable
+        )
         return _Turn(height + rank * self._heights_per_rank, is_first=rank == 0)

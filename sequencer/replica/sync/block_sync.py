@@ -13,7 +13,7 @@ batches or exactly those that the blocks order. Decryption shares can be verifie
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from sequencer.protocol.chain.block import BlockHeader, FinalizedBlock
 from sequencer.protocol.chain.epoch_change import EpochChange
@@ -24,7 +24,7 @@ from sequencer.protocol.crypto.signatures import Verifier
 from sequencer.protocol.errors import PeerError
 from sequencer.protocol.host.effects import Send
 from sequencer.protocol.host.peer_messages import MAX_SYNC_BLOCKS, SyncRequest, SyncResponse
-from sequencer.protocol.primitives import Digest, Height, Instant, ValidatorId
+from sequencer.protocol.primitives import Digest, Height, Instant, RollupId, ValidatorId
 from sequencer.replica.sync.backward_sync import BackwardSync
 from sequencer.replica.sync.peer_rotation import PeerRotation
 from sequencer.replica.sync.state_sync import SnapshotNeed
@@ -41,6 +41,7 @@ class _PendingRequest:
     peer: ValidatorId
     from_height: Height
     until_ms: int
+    may_be_deferred: bool
 
 
 class BlockSync:
@@ -84,6 +85,8 @@ class BlockSync:
         self.backward_sync = BackwardSync()
         self.proven_height: Height = 0
         """The highest block that backward sync has shown to be final, long before it is passed on (A13)."""
+        self.idle_rollup: RollupId = 0
+        """Set while this node is an executor that needs no block at once unless it concerns this rollup."""
         self.requests_sent = 0
 
     def rebind(self, committee: Committee) -> None:
@@ -157,7 +160,7 @@ class BlockSync:
         """
         self._lacks_shares = lacks_shares
         if self._pending is not None and now.mono_ms < self._pending.until_ms:
-            return None
+            return self._end_deferral(self._pending)
         if self._pending is not None:
             self._late.add(self._pending.peer)
         is_blocked = blocked_since_ms is not None and now.mono_ms - blocked_since_ms >= MIN_BLOCKED_MS
@@ -175,6 +178,13 @@ class BlockSync:
         if not (is_blocked or is_behind) or now.mono_ms < self._retry_ms:
             return None
         return self._request_from_next_peer(delivered, is_blocked, now)
+
+    def _end_deferral(self, pending: _PendingRequest) -> Send | None:
+        """Replace a request that the server may defer, if this node has stopped being idle since it sent it."""
+        if not pending.may_be_deferred or self.idle_rollup:
+            return None
+        self._pending = replace(pending, may_be_deferred=False)
+        return Send(pending.peer, SyncRequest(pending.from_height, MAX_SYNC_BLOCKS))
 
     def _probe_next_peer(self, delivered: Height, now: Instant) -> Send:
         candidates = self._probe_candidates
@@ -349,10 +359,11 @@ class BlockSync:
 
     def _make_request(self, peer: ValidatorId, delivered: Height, now: Instant) -> Send:
         start = delivered + 1 if self._lacks_shares else self.backward_sync.find_start(delivered)
-        self._pending = _PendingRequest(peer, start, now.mono_ms + RESPONSE_TIMEOUT_MS)
+        idle_rollup = 0 if self.rotation is None else self.idle_rollup
+        self._pending = _PendingRequest(peer, start, now.mono_ms + RESPONSE_TIMEOUT_MS, bool(idle_rollup))
         self._requested_at = delivered
         self.requests_sent += 1
-        return Send(peer, SyncRequest(start, MAX_SYNC_BLOCKS))
+        return Send(peer, SyncRequest(start, MAX_SYNC_BLOCKS, idle_rollup))
 
     def _verify_links(self, blocks: tuple[FinalizedBlock, ...], head: BlockHeader) -> None:
         parent = head

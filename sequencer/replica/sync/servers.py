@@ -103,6 +103,14 @@ def is_block_awaited(request: StoreRequest, response: PeerMessage) -> bool:
     return not response.blocks and request.from_height >= response.oldest
 
 
+def list_uncertified_heights(response: PeerMessage) -> range:
+    """Return the heights up to a response's last block that its commitment certificate does not cover."""
+    if not isinstance(response, SyncResponse) or not response.blocks:
+        return range(0)
+    certified = 0 if response.commitment is None else response.commitment.height
+    return range(certified + 1, response.blocks[-1].header.height + 1)
+
+
 def make_blocks_response(loaded: StoredBlocks) -> SyncResponse:
     """Build a response with the longest prefix of blocks that fits and ends in a finalization.
 

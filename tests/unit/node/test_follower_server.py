@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -29,16 +30,25 @@ from sequencer.protocol.host.peer_messages import (
     PeerMessage,
     SnapshotChunk,
     SnapshotOffer,
-    Stream,
     SyncRequest,
     SyncResponse,
-    decode_message,
+    decode_open_message,
 )
 from sequencer.protocol.parameters import MAX_BATCH_PAYLOAD_BYTES
+from sequencer.protocol.results.executed import NamespaceList
 from sequencer.protocol.signing import SignatureKind
+from sequencer.replica.sync.recent_chain import MAX_DEFERRAL_MS, MAX_DEFERRED_BLOCKS
 from tests.support.memory_network import MemoryHub, MemoryNetwork
 from tests.support.node_fakes import FakeProgress, GatedStore
-from tests.support.store import ChainBuilder, make_batch, make_digest, make_home, open_store
+from tests.support.store import (
+    ChainBuilder,
+    make_batch,
+    make_commitment_certificate,
+    make_digest,
+    make_executed,
+    make_home,
+    open_store,
+)
 from tests.support.waiting import wait_until
 
 HOST = LocalHost(bytes(32), "/memory")
@@ -60,7 +70,7 @@ class RecordingNetwork(MemoryNetwork):
         if not self.is_up or name == self.stalled:
             self.rejected += 1
             return False
-        self.sent.append((name, decode_message(payload, Stream.DATA)))
+        self.sent.append((name, decode_open_message(payload)))
         return True
 
 
@@ -70,7 +80,26 @@ class ServerHarness:
     def __init__(self, nursery: trio.Nursery, height: int, allowed: frozenset[str] = frozenset()) -> None:
         self.network, self.store, self.progress = RecordingNetwork(), GatedStore(), FakeProgress(height)
         self.followers = FollowerServer(self.network, self.store, allowed=allowed)
+        self.chain = ChainBuilder()
         nursery.start_soon(self.followers.run, self.progress)
+
+    async def add_block(self, rollup: int) -> None:
+        """Publish a block with an item on a rollup, which only the server's memory has."""
+        self.chain.grow(1)
+        block = self.chain.blocks[-1]
+        self.progress.recent_chain.on_persisted(block)
+        self.progress.recent_chain.on_executed(replace(make_executed(block), namespaces=(NamespaceList(rollup, ()),)))
+        self.progress.advance_to(block.header.height)
+        await wait_all_tasks_blocked()
+
+    async def certify(self, height: int) -> None:
+        self.progress.recent_chain.certificate = make_commitment_certificate(height)
+        self.progress.advance_to(self.progress.height)
+        await wait_all_tasks_blocked()
+
+    def list_served_heights(self) -> list[list[int]]:
+        responses = [message for _, message in self.network.sent if isinstance(message, SyncResponse)]
+        return [[block.header.height for block in response.blocks] for response in responses]
 
 
 async def test_stored_block_is_served(nursery: trio.Nursery) -> None:
@@ -222,6 +251,10 @@ async def test_follower_with_a_full_queue_does_not_starve_others(nursery: trio.N
 async def test_responses_to_all_followers_share_one_rate(nursery: trio.Nursery, mock_clock: MockClock) -> None:
     harness = ServerHarness(nursery, 0)
     harness.store.snapshot = bytes(1 << 18)
+    harness.followers.receive("uses up the burst", GetSnapshotChunk(800, 3))
+    await wait_until(lambda: harness.network.sent)
+    harness.network.sent.clear()
+    mock_clock.jump(0.000_1)
     for name in ("first", "second"):
         harness.followers.receive(name, GetSnapshotChunk(800, 3))
     await wait_until(lambda: harness.network.sent)
@@ -337,3 +370,52 @@ def make_equivocation(view: int) -> Evidence:
     found = find_equivocation(one, other)
     assert found is not None
     return found
+
+
+@pytest.fixture
+async def at_head(nursery: trio.Nursery, mock_clock: MockClock) -> ServerHarness:
+    """A server with one certified block, whose clock stands still."""
+    harness = ServerHarness(nursery, 0)
+    await harness.add_block(rollup=1)
+    await harness.certify(1)
+    return harness
+
+
+async def test_new_block_reaches_sixty_followers_from_memory_without_a_pause(at_head: ServerHarness) -> None:
+    for number in range(60):
+        at_head.followers.receive(f"executor{number}", SyncRequest(2, 32))
+    await at_head.add_block(rollup=1)
+    assert at_head.list_served_heights() == [[2]] * 60
+
+
+async def test_certificate_follows_its_block_once_without_another_request(at_head: ServerHarness) -> None:
+    at_head.followers.receive("full", SyncRequest(2, 32))
+    await at_head.add_block(rollup=1)
+    await at_head.certify(2)
+    await at_head.add_block(rollup=1)
+    await at_head.certify(3)
+    assert at_head.network.sent[1:] == [("full", make_commitment_certificate(2))]
+
+
+async def test_idle_executor_is_served_as_soon_as_a_block_concerns_its_rollup(at_head: ServerHarness) -> None:
+    at_head.followers.receive("executor", SyncRequest(2, 32, idle_rollup=7))
+    await at_head.add_block(rollup=1)
+    assert at_head.network.sent == []
+    await at_head.add_block(rollup=7)
+    assert at_head.list_served_heights() == [[2, 3]]
+
+
+@pytest.mark.parametrize("cause", ["time", "blocks", "request"])
+async def test_deferral_of_an_idle_executor_ends(at_head: ServerHarness, mock_clock: MockClock, cause: str) -> None:
+    at_head.followers.receive("executor", SyncRequest(2, 32, idle_rollup=7))
+    for _ in range(MAX_DEFERRED_BLOCKS):
+        await at_head.add_block(rollup=1)
+    assert at_head.network.sent == []
+    if cause == "time":
+        mock_clock.jump(MAX_DEFERRAL_MS / 1_000)
+    elif cause == "blocks":
+        await at_head.add_block(rollup=1)
+    else:
+        at_head.followers.receive("executor", SyncRequest(2, 32))
+    await wait_all_tasks_blocked()
+    assert at_head.list_served_heights() == [list(range(2, at_head.progress.height + 1))]

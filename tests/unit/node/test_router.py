@@ -334,3 +334,10 @@ async def test_non_request_from_a_follower_earns_a_strike_without_being_decoded(
     assert harness.own.strikes == {"untrusted": 3}
     assert harness.router.counters == {}
     nursery.cancel_scope.cancel()
+
+
+async def test_A14_roots_and_heartbeats_are_forwarded_only_to_validators(nursery: trio.Nursery) -> None:
+    harness = RouterHarness(EXTERNAL_GENESIS)
+    await nursery.start(harness.router.run, harness.event_queue)
+    result = await harness.router.on_gossip(GossipArrived("peer", pack(*VOTES[2:]), "verdicts"))
+    assert result is ValidationResult.ACCEPT_FOR_VALIDATORS

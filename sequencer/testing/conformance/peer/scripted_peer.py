@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, TypeVar
 
 import trio
@@ -16,7 +16,15 @@ from sequencer.protocol.chain.commitment import CommitmentVote
 from sequencer.protocol.chain.vote import Vote
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import DecodeError
-from sequencer.protocol.host.peer_messages import Hello, PeerMessage, Stream, decode_message, encode_message, get_stream
+from sequencer.protocol.host.peer_messages import (
+    Hello,
+    PeerMessage,
+    Stream,
+    decode_message,
+    decode_open_message,
+    encode_message,
+    get_stream,
+)
 from sequencer.testing.conformance.peer.chain import NODE, ScriptedChain
 from sequencer.testing.conformance.peer.exchange import Exchange, describe
 from sequencer.testing.conformance.results import CaseFailed
@@ -68,7 +76,7 @@ class ScriptedPeer(events.EventHandler):
 
     def _receive(self, stream: StreamName, payload: bytes) -> None:
         try:
-            message = decode_message(payload, Stream.VOTES if stream == "votes" else Stream.DATA)
+            message = decode_open_message(payload) if stream == "open" else decode_message(payload, Stream(stream))
         except DecodeError as error:
             self._exchange.record(NODE_NAME, self.name, payload)
             self._exchange.violation = f"the node sent an invalid message (messages#peer-messages.1): {error}"
@@ -103,18 +111,26 @@ class ScriptedPeer(events.EventHandler):
         self._exchange.record(self.name, NODE_NAME, f"{describe(payload)} ({len(payload)} bytes on {stream})")
         self.network.send(NODE_NAME, stream, payload)
 
-    def publish(self, data: bytes) -> None:
+    async def publish(self, data: bytes) -> None:
         self._exchange.record(self.name, NODE_NAME, f"{len(data)} bytes of gossip")
-        self.network.publish(data)
+        await self.network.publish(data)
 
     def find(self, kind: type[T], condition: Callable[[T], bool] = lambda _: True) -> T | None:
         """Return the oldest matching message from the node."""
         return next((each for each, _ in self._received if isinstance(each, kind) and condition(each)), None)
 
-    async def wait_for(self, subject: str, get: Callable[[], T | None], min_seconds: float = 0) -> T:
+    async def wait_for(
+        self,
+        subject: str,
+        get: Callable[[], T | None],
+        min_seconds: float = 0,
+        before_poll: Callable[[], Awaitable[None]] | None = None,
+    ) -> T:
         """Return the first true result of `get`. Raise `CaseFailed` at the time limit or on a violation."""
         deadline = trio.current_time() + (seconds := max(self._seconds, min_seconds))
         while not self._exchange.violation:
+            if before_poll is not None:
+                await before_poll()
             if result := get():
                 return result
             if trio.current_time() > deadline:

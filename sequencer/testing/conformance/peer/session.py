@@ -189,12 +189,11 @@ class Session:
         items: list[bytes] = []
         due = trio.current_time()
 
-        def poll() -> T | None:
+        async def publish_if_due() -> None:
             nonlocal due
             if trio.current_time() >= due and peer.network.get_statistics().gossip_peers:
                 items.append(make_item())
-                peer.publish(encode((int(time.time()).to_bytes(TIME_BYTES, "big"), items[-1])))
+                await peer.publish(encode((int(time.time()).to_bytes(TIME_BYTES, "big"), items[-1])))
                 due = trio.current_time() + REPUBLISH_SECONDS
-            return get(items)
 
-        return await peer.wait_for(subject, poll)
+        return await peer.wait_for(subject, lambda: get(items), before_poll=publish_if_due)

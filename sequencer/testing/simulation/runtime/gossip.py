@@ -6,6 +6,7 @@ import random
 from collections.abc import Sequence
 
 from sequencer.protocol.host.events import ExecutorVotesReceived, ItemsGossiped
+from sequencer.replica.attestation.attestation_pool import concerns_other_rollups
 from sequencer.testing.simulation.runtime.network import SimulatedNetwork
 from sequencer.testing.simulation.runtime.node import SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import MILLISECOND, Scheduler
@@ -31,10 +32,11 @@ class SimulatedGossip:
     def _send(
         self, sender: SimulatedNode, origin: int, event: ItemsGossiped | ExecutorVotesReceived, reached: set[int]
     ) -> None:
+        includes_followers = sender.index == origin or _is_for_followers(sender, event)
         for node in self.nodes:
             if node.index in reached or not self._network.is_connected(sender.index, node.index):
                 continue
-            if sender.directory.knows(node.index) or node.directory.knows(sender.index):
+            if sender.directory.knows(node.index) or (includes_followers and node.directory.knows(sender.index)):
                 reached.add(node.index)
                 delay_us = self._rng.randint(1, MAX_HOP_MS) * MILLISECOND
                 self._scheduler.call_after(delay_us, self._deliver, node, sender.index, origin, event, reached)
@@ -63,3 +65,10 @@ class SimulatedGossip:
         if isinstance(event, ItemsGossiped) and not node.directory.knows(origin):
             return any(node.replica.wants_gossiped_item(item) or node.replica.is_overdue(item) for item in event.items)
         return True
+
+
+def _is_for_followers(forwarder: SimulatedNode, event: ItemsGossiped | ExecutorVotesReceived) -> bool:
+    assert forwarder.replica is not None
+    if isinstance(event, ItemsGossiped) or forwarder.replica.is_cut_off:
+        return True
+    return any(concerns_other_rollups(vote.attestation) for vote in event.votes)

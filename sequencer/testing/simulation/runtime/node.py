@@ -29,6 +29,7 @@ from sequencer.protocol.host.effects import (
     Effect,
     InstallSnapshot,
     LoadForPeer,
+    PersistBlock,
     PublishExecutorVotes,
     PublishItems,
     RaiseAlarm,
@@ -231,6 +232,7 @@ class SimulatedNode:
         self._actions: dict[type, Callable[..., None]] = {
             Send: self._on_send,
             Broadcast: self._on_broadcast,
+            PersistBlock: self._on_persist_block,
             StoreExecution: self._on_store_execution,
             StoreCommitmentCertificate: self._on_store_certificate,
             StoreEvidence: self._on_store_evidence,
@@ -554,12 +556,17 @@ class SimulatedNode:
         if not self._maybe_crash(CrashPoint.SENDING):
             self._environment.network.broadcast(self.index, effect.message)
 
+    def _on_persist_block(self, effect: PersistBlock) -> None:
+        self._followers.recent.on_persisted(effect.block)
+
     def _on_store_execution(self, effect: StoreExecution) -> None:
         self._environment.observer.on_executed(self, effect.block)
+        self._followers.recent.on_executed(effect.block)
         self._followers.on_block(effect.block.header.height)
 
     def _on_store_certificate(self, effect: StoreCommitmentCertificate) -> None:
         self._environment.observer.on_certified(self, effect.certificate)
+        self._followers.on_certified(effect.certificate)
 
     def _on_store_evidence(self, effect: StoreEvidence) -> None:
         self._environment.observer.on_evidence(self, effect.evidence)
@@ -583,6 +590,7 @@ class SimulatedNode:
         self.snapshots_installed += 1
         self._environment.observer.on_installed(self, effect.manifest.header, effect.manifest.commitment)
         self._call_after(MILLISECOND, lambda: self.handle(SnapshotInstalled(self.store.opened.load())))
+        self._followers.recent.clear()
         self._followers.on_block(effect.manifest.header.height)
 
     def _on_check_items(self, effect: CheckItems) -> None:

@@ -293,10 +293,11 @@ def test_A11_only_the_latest_certified_roots_are_a_candidate(pool: AttestationPo
     assert [candidate.subject for candidate in pool.get_candidates()] == [roots[1].digest]
 
 
-def test_executor_without_a_lane_ignores_votes_for_its_own_rollup(state: FakeState) -> None:
+def test_executor_without_a_lane_verifies_only_votes_that_can_change_its_predictions(state: FakeState) -> None:
     pool = AttestationPool(GENESIS, VERIFY, state, GAMMA, has_lane=False)
-    pool.on_votes([sign_vote(make_verdict("b"), 0), sign_vote(make_verdict("b", DELTA), 0)])
-    assert pool.counters.stored == 1
+    pool.on_votes([sign_vote(make_verdict("b", verdict=Verdict.NO), 0), sign_vote(make_verdict("b", DELTA), 0)])
+    assert pool.counters.stored == 0
+    pool.on_votes([sign_vote(make_verdict("b", DELTA, verdict=Verdict.NO), 0)])
     assert len(pool.get_verdicts(name_digest("b"), DELTA)) == 1
 
 

@@ -22,7 +22,6 @@ from sequencer.replica.attestation import attester
 from sequencer.replica.attestation.attestation_pool import MAX_VOTES_PER_BUNDLE, AttestationPool
 from sequencer.replica.attestation.attester import (
     HEARTBEAT_HEIGHTS,
-    REPUBLISH_HEIGHTS,
     Attester,
     ExecutorIdentity,
     pack_votes,
@@ -119,7 +118,10 @@ def test_A9_executor_signs_one_valid_vote_per_bundle_on_its_rollup(gamma: Attest
 
 def test_A14_vote_is_republished_until_it_reaches_the_log(gamma: AttesterHarness) -> None:
     (vote,) = gamma.on_block(gamma.chain.order(gamma.chain.sign(put(GAMMA, "x"), put(DELTA, "x"))))
-    assert gamma.run_empty(REPUBLISH_HEIGHTS) == [[]] * (REPUBLISH_HEIGHTS - 1) + [[vote]]
+    assert gamma.run_empty(20) == [[]] * 20  # Frequent blocks do not shorten the wait.
+    first, second = gamma.run_empty(2, step_ms=GENESIS.parameters.idle_ms)
+    assert vote not in first
+    assert vote in second
     gamma.on_block(gamma.chain.certify(vote.attestation))
     assert gamma.run_empty(2) == [[], []]
 

@@ -107,3 +107,13 @@ def test_I14_follower_switches_after_an_invalid_message_of_its_peer_but_not_of_a
     assert sync.rotation.choose(at(MIN_REQUEST_INTERVAL_MS)) == 0
     sync.on_faulty(0)
     assert sync.rotation.choose(at(2 * MIN_REQUEST_INTERVAL_MS)) == 1
+
+
+def test_R2_executor_that_stops_being_idle_repeats_its_request_once() -> None:
+    sync = make_follower(2)
+    sync.idle_rollup = 7
+    assert sync.poll(5, None, at(0), 5) == Send(2, SyncRequest(6, MAX_SYNC_BLOCKS, idle_rollup=7))
+    assert sync.poll(5, None, at(20), 5) is None
+    sync.idle_rollup = 0
+    assert sync.poll(5, None, at(40), 5) == Send(2, SyncRequest(6, MAX_SYNC_BLOCKS))
+    assert sync.poll(5, None, at(60), 5) is None
