@@ -19,7 +19,7 @@ from sequencer_spec.types.l1 import L1Vote
 from sequencer_spec.types.primitives import Digest, Epoch, Height, Position, RollupId, Signature, ValidatorIndex, View
 from sequencer_spec.types.vote import Certificate, Vote, VoteKind
 
-PROTOCOL_VERSION = 15
+PROTOCOL_VERSION = 16
 
 
 @dataclass(frozen=True)
@@ -142,6 +142,7 @@ class SyncRequest:
 
     from_height: Height
     count: Annotated[int, Range(0, 32)]
+    idle_rollup: RollupId = 0
 
 
 @dataclass(frozen=True)

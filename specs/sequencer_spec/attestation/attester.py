@@ -27,6 +27,7 @@ from sequencer_spec.types.attestation import (
 from sequencer_spec.types.primitives import Digest, Height, RollupId
 
 RESEND_HEIGHTS = 4
+RESEND_TICKS = 2
 ASSERTION_HEIGHTS = 4
 REFRESH_SECONDS = 32
 
@@ -64,8 +65,8 @@ class Attester:
 
     def __init__(self, seat: Seat, client: Client) -> None:
         self.seat, self.client, self.watcher = seat, client, Watcher(seat.rollup, seat.secret_key)
-        self._verdicts: dict[Digest, tuple[VerdictAttestation, Height]] = {}
-        """The latest verdict on each bundle, and the height at which it was last sent."""
+        self._verdicts: dict[Digest, tuple[VerdictAttestation, Height, int]] = {}
+        """The latest verdict on each bundle, and the height and block time at which it was last sent."""
         self._due: dict[int, Attestation] = {}
         """The latest unsigned attestation of each other kind."""
         self._roots: list[tuple[RootAttestation, int]] = []
@@ -118,10 +119,11 @@ class Attester:
     def _list_verdicts(self, state: ChainState, pool: Pool) -> Iterator[VerdictAttestation]:
         for verdict in Walk(state, self.seat.rollup, pool.list_certified(state), self.client).verdicts:
             if verdict.bundle_id not in self._verdicts or self._verdicts[verdict.bundle_id][0] != verdict:
-                self._verdicts[verdict.bundle_id] = verdict, state.height
+                self._verdicts[verdict.bundle_id] = verdict, state.height, state.block.time_ms
                 yield verdict
-        for verdict, height in self._verdicts.values():
-            if state.height >= height + RESEND_HEIGHTS:
-                self._verdicts[verdict.bundle_id] = verdict, state.height
+        wait_ms = RESEND_TICKS * state.parameters.idle_ms
+        for verdict, height, sent_ms in self._verdicts.values():
+            if state.height >= height + RESEND_HEIGHTS and state.block.time_ms >= sent_ms + wait_ms:
+                self._verdicts[verdict.bundle_id] = verdict, state.height, state.block.time_ms
                 if would_take_effect(state, verdict):
                     yield verdict

@@ -16,7 +16,7 @@ from sequencer_spec.types.epoch_change import EpochChange
 from sequencer_spec.types.vote import VoteKind
 
 MAX_BLOCKS = 32
-REQUEST_INTERVAL_MS = 50
+REQUEST_INTERVAL_MS = 10
 TIMEOUT_MS = 2_000
 PEER_TERM_MS = 10_000
 DATA_WAIT_MS = 1_000

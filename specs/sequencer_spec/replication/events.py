@@ -172,6 +172,8 @@ def _dispatch(node: Node, peer: int, message: Any) -> None:
             evidence.store(node, equivocation)
         case messages.EvidenceMessage(InvalidBatch() as invalid):
             evidence.store_invalid(node, invalid)
+        case CommitmentCertificate() if message.epoch == node.epoch.number:
+            commitments.on_certificate(node, message)
         case messages.SyncRequest():
             serving.serve_blocks(node, peer, message)
         case messages.GetBatches():
@@ -196,8 +198,6 @@ def _dispatch_from_member(node: Node, peer: int, index: int, message: Any) -> No
     match message:
         case CommitmentVote():
             commitments.on_vote(node, index, message)
-        case CommitmentCertificate():
-            commitments.on_certificate(node, message)
         case Certificate(VoteKind.FINALIZE) if message.view > node.get_parent(node.newest_header).view:
             message.verify(node.genesis.hash, node.committee)
             node.waiting_since_ms = node.waiting_since_ms or node.now_ms  # The block lacks its header.

@@ -122,7 +122,7 @@ def _list_batching() -> Iterator[Case]:
             {kind: [600]},
             {kind: [400]},
             {kind: [10]},
-            {"time": 99},
+            *([{"time": 99}] if kind == "items" else []),  # Certificates may leave sooner.
             {"time": 100},
             batch_target_bytes=1_000,
         )

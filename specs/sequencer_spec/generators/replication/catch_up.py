@@ -84,7 +84,7 @@ def _catch_up() -> Rows:
         height=2
     )
     yield "One late response is accepted, and none that was not requested", "R2", s
-    s = start_follower(n).wait(50).step(disconnect=1).respond(0, oldest=2).expect("sync_request 1 to 2")
+    s = start_follower(n).wait(10).step(disconnect=1).respond(0, oldest=2).expect("sync_request 1 to 2")
     s.wait(2_000).wait(2_000).expect("sync_request 1 to 2")
     yield "A full node skips the peers that have left or have pruned the next block", f"{FOLLOW}.2", s
     s = start_follower(n)
@@ -111,7 +111,7 @@ def _catch_up() -> Rows:
         start_follower(n, "")
         .respond(0, *prove_by_last(long))
         .expect(banned=[0])
-        .wait(50)
+        .wait(10)
         .respond(1, *prove_by_last(long[:32]))
     )
     yield "A response with batches has at most 32 blocks", "R2.5", s.expect(height=32)
@@ -128,7 +128,7 @@ def _catch_up() -> Rows:
         s.respond(0, blocks[2]).expect(height=2).wait(100).expect(),
     )
     s = start_follower(n).receive(1, EpochChanges((n.end_epoch(0),)))
-    s.respond(0, *prove_by_last(blocks)[:2], epoch_change=n.end_epoch(0, (0, 1))).expect(banned=[0], height=0).wait(50)
+    s.respond(0, *prove_by_last(blocks)[:2], epoch_change=n.end_epoch(0, (0, 1))).expect(banned=[0], height=0).wait(10)
     s.respond(1, blocks[0], replace(blocks[1], finalization=blocks[0].finalization), epoch_change=n.end_epoch(0))
     yield (
         "An invalid proof of the closing block bans its sender although the epoch's end is known",
@@ -290,7 +290,7 @@ def _serve() -> Rows:
     s = start_follower(n, "sync_response batches details").respond(
         0, *prove_by_last(blocks[:2]), *prove_by_last(blocks[2:])[:2], epoch_change=n.end_epoch(0)
     )
-    s.wait(50).respond(0, blocks[4])
+    s.wait(10).respond(0, blocks[4])
     for first, count, expected in (
         (1, 32, "1 2 3 4 shares 4 1 5"),
         (1, 3, "1 2 shares 2 0 5"),

@@ -235,6 +235,12 @@ def _publish() -> Rows:
     s.block().block(s.predict(second), s.predict(third)).idle(3).expect_verdicts(first).idle(4).expect_verdicts(first)
     yield "A verdict is sent again every 4 heights unless the log has it", "A14.6", s
 
+    s = RollupScenario("verdict")
+    s.network.block_interval_ms = s.state.parameters.idle_ms // 4
+    first = s.add(put(OWN, "kv/a"))
+    s.block().idle(4).expect_verdicts().idle(4).expect_verdicts(first)
+    yield "Frequent blocks do not make an executor send a verdict again sooner", "A14.6", s
+
     s = RollupScenario("verdict roots", max_delivery_lag=2)
     _deliver_to(s).add(put(OWN))
     blocks = [s.extend() for _ in range(4)]

@@ -96,7 +96,7 @@ def _verify_blocks() -> Rows:
     n = Network()
     blocks = prove_by_last([n.extend(n.make_item(sequence=number)) for number in range(3)])
     s = start_follower(n).expect("sync_request 1 to 0").respond(0, *blocks, commitment=n.certify_height(3))
-    s.expect(height=3, alarm=None).expect_after(50, "sync_request 4 to 0")
+    s.expect(height=3, alarm=None).expect_after(10, "sync_request 4 to 0")
     yield "One finalization proves three blocks, which the node executes", f"R2.2 R2.4 {FOLLOW}.5", s
 
     for height in (1, 3):
@@ -108,7 +108,7 @@ def _verify_blocks() -> Rows:
         yield f"A certificate for another result of block {height} raises the alarm", f"R2.4 {FOLLOW}.5 {FOLLOW}.6", s
 
     def reject(*blocks: FinalizedBlock) -> Scenario:
-        return start_follower(n).respond(0, *blocks).expect(banned=[0], height=0).wait(50).expect("sync_request 1 to 1")
+        return start_follower(n).respond(0, *blocks).expect(banned=[0], height=0).wait(10).expect("sync_request 1 to 1")
 
     for fault, rule, positions in (
         ("another parent", "R2.1", (0, 1, 2)),
@@ -140,7 +140,7 @@ def _verify_blocks() -> Rows:
         s = reject(first, second, replace(last, finalization=certificate))
         yield f"A response whose last block has {fault} bans its sender", f"R2.2 R2.5 {FOLLOW}.4", s
 
-    s = start_follower(n).respond(0, second, last).expect(height=0).wait(50).expect("sync_request 1 to 1")
+    s = start_follower(n).respond(0, second, last).expect(height=0).wait(10).expect("sync_request 1 to 1")
     s.respond(1, first, second, last).expect(height=3)
     yield "A response that starts above the requested height is discarded without a ban", "R2", s
 
@@ -153,8 +153,8 @@ def _verify_blocks() -> Rows:
 
 def _rotate() -> Rows:
     n = Network()
-    s = start_follower(n).expect_after(2_000, "sync_request 1 to 1").respond(1).expect_after(50, "sync_request 1 to 2")
-    s.wait(50).step(disconnect=2).expect("sync_request 1 to 3").wait(2_000).expect("sync_request 1 to 0")
+    s = start_follower(n).expect_after(2_000, "sync_request 1 to 1").respond(1).expect_after(10, "sync_request 1 to 2")
+    s.wait(10).step(disconnect=2).expect("sync_request 1 to 3").wait(2_000).expect("sync_request 1 to 0")
     yield "Silence, an empty response and a disconnection each switch to the next validator", f"{FOLLOW}.2", s
 
     s = start_follower(n)
@@ -166,7 +166,7 @@ def _rotate() -> Rows:
     data = encode(n.ledger.take_snapshot())
     s = start_follower(n, "sync_request get_snapshot get_snapshot_chunk").wait(1_000)
     s.respond(0, oldest=5).expect("sync_request 1 to 1").respond(1, oldest=5).expect("get_snapshot to 0 1 2 3")
-    _offer(s, n.make_manifest(data, 6), 1).expect("get_snapshot_chunk 6 0 to 1").wait(50).expect()
+    _offer(s, n.make_manifest(data, 6), 1).expect("get_snapshot_chunk 6 0 to 1").wait(10).expect()
     s.receive(1, SnapshotChunk(6, 0, data)).expect("sync_request 7 to 2", height=6)
     yield "If the next block is pruned, the node installs a snapshot and requests the blocks above", f"{FOLLOW}.1", s
 
@@ -307,7 +307,7 @@ def _cross_epochs() -> Rows:
     first, closing, following = n.grow(3)
     unproven = prove_by_last([first, closing, closing])[:2]
 
-    s = start_follower(n).respond(0, *unproven, epoch_change=n.end_epoch(0)).expect(height=2, epoch=1).wait(50)
+    s = start_follower(n).respond(0, *unproven, epoch_change=n.end_epoch(0)).expect(height=2, epoch=1).wait(10)
     yield (
         "An epoch change replaces the finalization of the closing block",
         "E6.10 R2.2",
@@ -333,7 +333,7 @@ def _cross_epochs() -> Rows:
     )
 
     s = start_follower(n).receive(0, EpochChanges((n.end_epoch(0),))).expect(changes=1, epoch=0)
-    s.respond(0, first).expect(epoch=0).wait(50).respond(0, closing).expect(epoch=1)
+    s.respond(0, first).expect(epoch=0).wait(10).respond(0, closing).expect(epoch=1)
     yield "An epoch change does not end the epoch before the closing block is executed", "E5.10", s
 
     s = start_follower(n).respond(0, first, closing).receive(0, EpochChanges((n.end_epoch(0, exec_root=fill(9)),)))

@@ -72,7 +72,7 @@ def _replay() -> Rows:
     for subject, interval in (("its blocks", 1_000), ("the closing snapshot", 3), ("a later snapshot", 4)):
         n = Network(epoch_ms=3_000, snapshot_interval_heights=interval)
         blocks = [*n.grow(4), n.extend(b"item")]
-        s = start_follower(n, "").respond(0, *blocks[:3], epoch_change=n.end_epoch(0)).wait(50)
+        s = start_follower(n, "").respond(0, *blocks[:3], epoch_change=n.end_epoch(0)).wait(10)
         s.respond(0, *strip_batches(blocks[3:])).step(restart=True).expect(height=4)
         final = [[each.view, to_hex(each.digest)] for each in (make_base_header(n.headers[3], 4), *n.headers[4:])]
         s.step(connect=3, final=final).expect(is_final=True).receive(ALL, NO_OFFER)
@@ -251,7 +251,7 @@ def _add_keys() -> Rows:
     s = (
         start(n)
         .respond(0, blocks[0])
-        .wait(50)
+        .wait(10)
         .respond(0, commitment=n.certify_height(1, exec_root=fill(9)))
         .step(add_keys=True)
     )
@@ -302,8 +302,14 @@ def _change_committee() -> Rows:
     yield "Heights and offers are weighed by the newest known committee", "R2", s
 
     n = Network(epoch_ms=2_000)
-    s = start_follower(n, "").respond(0, *n.grow(2)).receive(0, n.certify_height(2))
+    blocks = n.grow(2)
+    s = start_follower(n, "").respond(0, *blocks)
+    for signer in range(3):
+        s.receive(signer, n.vote(signer, 2))
     yield "A full node drops the messages of members", "E6.1", s.expect(epoch=0)
+
+    s = start_follower(n, "").respond(0, *blocks).receive(0, n.certify_height(2))
+    yield "A full node adopts a commitment certificate that follows its block", "E6", s.expect(epoch=1)
 
     n = Network(size=5, epoch_ms=1_000)
     for sequence, name in enumerate(("unbond", "bond")):
@@ -390,6 +396,6 @@ def _lag_by_many_epochs() -> Rows:
     s.receive(0, EvidenceMessage(n.equivocate(0, epoch=1)))
     for first in range(1, len(changes), 32):
         s.receive(0, EpochChanges(tuple(changes[first : first + 32])))
-    s.respond(0, blocks[0]).wait(50).receive(0, SyncResponse((blocks[1],), None, 1, 2), wait=500, merge=True)
+    s.respond(0, blocks[0]).wait(10).receive(0, SyncResponse((blocks[1],), None, 1, 2), wait=500, merge=True)
     s.receive(0, EpochChanges((changes[1],)), if_requested=1).expect(epoch=2)
     yield "A node leaves an epoch that ended more than 512 epochs before the newest that it knows", "E6.5 I12.2", s
