@@ -49,7 +49,18 @@ from sequencer.vm.interface import BlockContext
 
 Json: TypeAlias = dict[str, Any]
 ROLLUP = Rollup(1, "mainnet", EVM_VM, RollupKind.EMBEDDED, (), chain_id=1)
-CONFIG = ExecutionConfig({}, {}, {}, Parameters(), 0, 0, StakingRules(1, 1, has_l1=False), {ROLLUP.id: MAX_STATE_QUOTA})
+CONFIG = ExecutionConfig(
+    {},
+    {},
+    {},
+    Parameters(),
+    0,
+    0,
+    StakingRules(1, 1, has_l1=False),
+    {ROLLUP.id: MAX_STATE_QUOTA},
+    evm_rollups=(ROLLUP.id,),
+    evm_chains={ROLLUP.chain_id: ROLLUP.id},
+)
 
 
 def main() -> int:

@@ -40,6 +40,7 @@ from sequencer.protocol.items.evm_bundle import EvmBundle, EvmCondition, EvmCond
 from sequencer.protocol.items.inbox import FORCED_ONLY_ADDRESS
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.items.wrapper import read_transparent_wrapper
+from sequencer.protocol.lazy_map import LazyMap
 from sequencer.protocol.pricing import Resource
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId
 from sequencer.protocol.results.executed import Decision
@@ -70,6 +71,13 @@ class EvmResult(NamedTuple):
     """One for each leg."""
 
 
+def _open_evm(vms: Mapping[RollupId, VM], meters: Meters, rollup: RollupId) -> EvmVM:
+    vm = vms[rollup]
+    assert isinstance(vm, EvmVM)
+    vm.get_excess = partial(meters.get_gas_excess, rollup)
+    return vm
+
+
 class EvmRunner:
     """Applies bundles to the VMs and the system state of one block, which may be a scratch block."""
 
@@ -79,11 +87,9 @@ class EvmRunner:
         self.config = config
         self.block = block
         self.system = system
-        self.vms = {rollup: vm for rollup, vm in vms.items() if isinstance(vm, EvmVM)}
-        self._chains = {vm.rollup.chain_id: vm for vm in self.vms.values()}
         self.meters = Meters(config.meters, system, block.time_ms)
-        for rollup, vm in self.vms.items():
-            vm.get_excess = partial(self.meters.get_gas_excess, rollup)
+        self.vms = evms = LazyMap(config.evm_rollups, partial(_open_evm, vms, self.meters))
+        self._chains = LazyMap(config.evm_chains, lambda chain_id: evms[config.evm_chains[chain_id]])
         self._steps = count()
         self._linked: set[EvmVM] = set()
         self.is_suspended = False

@@ -30,24 +30,39 @@ class MeterRules(NamedTuple):
     prices: Mapping[Resource, PriceRule]
     gas_per_second: int
     gas_burst: int
-    writable: tuple[RollupId, ...]
+    writable: frozenset[RollupId]
     """The namespaces whose state this one's gas pays for, because Ethereum transactions have no other price."""
+    congested: set[RollupId]
+    """A cache that all namespaces share. It has at least those with an excess that raises a price, so the meters of the
+    others need not be read."""
 
 
 def make_meter_rules(genesis: Genesis) -> dict[RollupId, MeterRules]:
     """Return the rules of the system and of each rollup."""
     own, quotas = genesis.parameters, genesis.state_quotas
     prices = {each: make_price_rule(each, own, quotas[SYSTEM_NAMESPACE]) for each in _SYSTEM_RESOURCES}
-    rules = {SYSTEM_NAMESPACE: MeterRules(prices, own.evm_gas_per_second, own.evm_gas_burst, (SYSTEM_NAMESPACE,))}
+    congested = {SYSTEM_NAMESPACE, *(rollup.id for rollup in genesis.rollups)}
+    writable = frozenset([SYSTEM_NAMESPACE])
+    rules = {SYSTEM_NAMESPACE: MeterRules(prices, own.evm_gas_per_second, own.evm_gas_burst, writable, congested)}
     chains = [each for each in genesis.rollups if each.supports.evm_bundles]
     for rollup in genesis.rollups:
         own = rollup.apply_gas_rate(genesis.parameters)
         prices = {each: make_price_rule(each, own, quotas.get(rollup.id, 0)) for each in _ROLLUP_RESOURCES}
         if rollup.id not in quotas:
             del prices[Resource.STATE]  # Validators cannot measure an external state.
-        writable = tuple(each.id for each in chains if each.id == rollup.id or rollup.can_call(each))
-        rules[rollup.id] = MeterRules(prices, own.evm_gas_per_second, own.evm_gas_burst, writable)
+        writable = frozenset(each.id for each in chains if each.id == rollup.id or rollup.can_call(each))
+        rules[rollup.id] = MeterRules(prices, own.evm_gas_per_second, own.evm_gas_burst, writable, congested)
     return rules
+
+
+def forget_idle_meters(rules: Mapping[RollupId, MeterRules], system: Journal) -> None:
+    """Shrink `MeterRules.congested`. The rules then suit only this system state and those that follow from it."""
+    for namespace, own in rules.items():
+        own.congested.discard(namespace)
+        for resource, rule in own.prices.items():
+            record = system.get(_make_key(namespace, resource))
+            if isinstance(record, bytes) and _RECORD.unpack(record)[1] > rule.tolerance:
+                own.congested.add(namespace)
 
 
 class Meters:
@@ -68,13 +83,15 @@ class Meters:
     def list_raised_prices(self) -> Iterator[tuple[RollupId, Resource, int]]:
         """Yield every price that is above the lowest."""
         for namespace, rules in self.rules.items():
+            if namespace not in rules.congested and rules.writable.isdisjoint(rules.congested):
+                continue
             prices = ((namespace, resource, self.get_price(namespace, resource)) for resource in rules.prices)
             yield from (each for each in prices if each[2] > MIN_PRICE)
 
     def get_gas_excess(self, namespace: RollupId) -> int:
         """Return the excess at which gas is as dear as the states that it can grow, or 0 at the lowest price (A42)."""
         gas, excess = self.rules[namespace].prices[Resource.GAS], self._read(namespace, Resource.GAS)[1]
-        for other in self.rules[namespace].writable:
+        for other in self.rules[namespace].writable & self.rules[namespace].congested:
             state, growth = self.rules[other].prices[Resource.STATE], self._read(other, Resource.STATE)[1]
             excess = max(excess, gas.tolerance + (growth - state.tolerance) * gas.adjustment // state.adjustment)
         return excess if excess > gas.tolerance else 0
@@ -95,6 +112,8 @@ class Meters:
             _, excess, debt = self._read(namespace, resource)
             # mutant: excess_forgotten
             excess = self.rules[namespace].prices[resource].limit_excess(excess + priced)
+            if excess > self.rules[namespace].prices[resource].tolerance:
+                self.rules[namespace].congested.add(namespace)
             self._system.set(_make_key(namespace, resource), _RECORD.pack(self._time_ms, excess, debt + spent))
 
     def add_growth(self, growth: Mapping[RollupId, Growth], origin: Origin) -> None:

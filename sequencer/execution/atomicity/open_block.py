@@ -22,8 +22,10 @@ from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.item import CheckedItem
 from sequencer.protocol.items.leaves import ExecutionEntry
 from sequencer.protocol.items.outcome import Status
-from sequencer.protocol.primitives import Digest, RollupId
+from sequencer.protocol.lazy_map import LazyMap
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, RollupId
 from sequencer.protocol.state.journal import Journal
+from sequencer.protocol.state.state_tree import StateTree
 from sequencer.vm.evm.execution import Sliced
 from sequencer.vm.interface import VM, BlockContext, LegFailure
 
@@ -36,8 +38,8 @@ class OpenBlock:
         genesis: Genesis,
         config: ExecutionConfig,
         context: BlockContext,
-        system: Journal,
-        vms: Mapping[RollupId, VM],
+        parent_states: Mapping[RollupId, StateTree],
+        vms: LazyMap[RollupId, VM],
         table: PendingTable,
         window: OutcomeWindow,
         auditors: Mapping[RollupId, Auditor],
@@ -46,7 +48,8 @@ class OpenBlock:
         """`vms` are those of the rollups that this node executes, and `items` those of the block's batches."""
         self.config = config
         self.context = context
-        self.system = system
+        self.parent_states = parent_states
+        self.system = system = Journal(parent_states[SYSTEM_NAMESPACE])
         self.tick = self._read_tick()
         """The time on the deadline clock (A55)."""
         self.vms = vms
@@ -60,7 +63,7 @@ class OpenBlock:
         self.evm = EvmRunner(config, context, system, vms)
         self.has_forks = bool(genesis.pins)
         self.meters = self.evm.meters
-        self.controller = Controller(genesis, self.evm, items) if genesis.is_development else None
+        self.controller = Controller(genesis, self.evm, parent_states, items) if genesis.is_development else None
         self.system_operations = SystemOperations(system, config, self.supervisor, self.controller)
         self.runner = BundleRunner(vms)
         self.external = open_external_rollups(config, context.height, system, vms, auditors, self.supervisor)

@@ -61,6 +61,10 @@ class ExecutionConfig:
     external_rollups: Collection[RollupId] = ()
     dormant_rollups: Collection[RollupId] = ()
     """The registered rollups whose rent has run out (A53)."""
+    evm_chains: Mapping[int, RollupId] = field(default_factory=dict)
+    """The embedded EVM rollups by chain id."""
+    end_block_rollups: Collection[RollupId] = ()
+    """The rollups whose VMs may write at the end of any block. Other VMs are opened only when a block uses them."""
 
     def check_gas_budgets(self, rollups: Iterable[RollupId]) -> Rejection | None:
         """Return a rejection if one of the rollups is an embedded EVM rollup that has lost its gas budget (A53)."""

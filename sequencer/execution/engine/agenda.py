@@ -1,4 +1,4 @@
-"""The rollups that may have work at the end of a block, so that idle ones need not be visited (A19, W11).
+"""The rollups that may have work at the end of a block, so that idle ones need not be visited (A19, A33, W11).
 
 This is only a cache. It starts with all rollups, loses each one that turns out to be idle, and regains it when a key of
 its queue or of its steps is written. Visiting an idle rollup has no effect, so nodes need not agree on it.
@@ -15,10 +15,12 @@ _PREFIXES = TRANSFER_PREFIX, PROGRESS_PREFIX, SEGMENT_PREFIX
 
 
 class Agenda:
-    """The destinations that may have queued transfers, and the secured rollups that may wait for time to pass."""
+    """The destinations that may have queued transfers, and the rollups that may wait for time to pass."""
 
     def __init__(self, config: ExecutionConfig) -> None:
         self.destinations, self.secured = set(config.destinations), set(config.security.rollups)
+        self.empty_block_times = {rollup: 0 for rollup in config.evm_rollups if rollup not in config.dormant_rollups}
+        """For each embedded EVM rollup that seals empty blocks, a timestamp in seconds before which none is due."""
 
     def note_writes(self, system: Journal) -> None:
         """Add the rollups that the buffered writes concern. Call this before they are flushed."""

@@ -56,6 +56,7 @@ from sequencer.protocol.items.evm_bundle import (
 from sequencer.protocol.items.leaves import ExecutionEntry
 from sequencer.protocol.items.outcome import Reason, Rejection, Status
 from sequencer.protocol.items.steps import Step
+from sequencer.protocol.lazy_map import LazyMap
 from sequencer.protocol.pricing import Resource, round_price
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address, Digest, Height, RollupId, StateValue
 from sequencer.protocol.security.records import read_progress, read_segment
@@ -65,7 +66,7 @@ from sequencer.protocol.state.storage import MAX_INLINE_STATE_BYTES
 from sequencer.protocol.state.witness import PartialTree
 from sequencer.vm.evm.execution import Sliced
 from sequencer.vm.evm.upstream import NotLoadedError, Upstream
-from sequencer.vm.interface import BlockContext, LegFailure
+from sequencer.vm.interface import VM, BlockContext, LegFailure
 from sequencer.vm.steps import StepVM
 from sequencer.vm.versioned_journal import SealedBlock
 
@@ -98,6 +99,8 @@ class ExecutedState:
         self._window = OutcomeWindow()
         for height in decided:
             self._window.append(height)
+        self._state_sizes: dict[RollupId, tuple[Digest, int]] = {}
+        """The root and the size of each state when `measure_writes` last saw it change."""
         self._explanations = ExplanationTable()
         self._prices: dict[str, dict[str, int]] | None = None
         self._admission_runner: EvmRunner | None = None
@@ -159,7 +162,10 @@ class ExecutedState:
             state.replaced_bytes + size for _, size, state in self._baseline[-1:] if size > MAX_INLINE_STATE_BYTES
         )
         for namespace, state in self._latest.states.items():
-            size = self.get_state_bytes(namespace)
+            root, size = self._state_sizes.get(namespace, (None, 0))
+            if root != state.root:
+                size = self.get_state_bytes(namespace)
+                self._state_sizes[namespace] = (state.root, size)
             if size > MAX_INLINE_STATE_BYTES or namespace in self._external_rollups:
                 total += state.replaced_bytes + size
         return total
@@ -365,14 +371,19 @@ class ExecutedState:
             header, self.height + 1, self.time_ms, expected, self.get_fee_balance(header.payer), fee
         )
 
+    def create_vms(self) -> LazyMap[RollupId, VM]:
+        """Return a new VM on the latest state of each locally executed rollup. Writes to them affect nothing else."""
+        factories = self._config.vm_factories
+        states = self._latest.states
+        return LazyMap(self.local_rollups, lambda rollup: factories[rollup](states[rollup]))
+
     def make_evm_runner(self, now_ms: int = 0) -> EvmRunner:
         """Return a runner on the block that would be sealed at `now_ms`. Nothing that it applies affects the engine."""
-        vms = {rollup: self._config.vm_factories[rollup](self.get_state(rollup)) for rollup in self._config.evm_rollups}
         return EvmRunner(
             self._config,
             BlockContext(self.height + 1, max(self.time_ms + 1, now_ms)),
             Journal(self._latest.system),
-            vms,
+            self.create_vms(),
         )
 
     def check_evm_bundle(self, bundle: EvmBundle, reserved: Mapping[bytes, int]) -> Rejection | None:

@@ -486,11 +486,14 @@ class Genesis(WireStruct, frozen=True, dict=True):
             raise UnknownEpochError(f"epoch: no committee is known for epoch {epoch}; {reason}", epoch)
         return self.committee
 
+    @cached_property
+    def _rollups_by_id(self) -> Mapping[RollupId, Rollup]:
+        return {rollup.id: rollup for rollup in self.rollups}
+
     def get_rollup(self, rollup: RollupId) -> Rollup:
         """Return the rollup with this id, or raise `LocalError`."""
-        for candidate in self.rollups:
-            if candidate.id == rollup:
-                return candidate
+        if rollup in self._rollups_by_id:
+            return self._rollups_by_id[rollup]
         raise LocalError(f"no rollup has the id {rollup}")
 
     def get_rollup_by_name(self, name: str) -> Rollup:

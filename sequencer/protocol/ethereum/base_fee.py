@@ -13,13 +13,13 @@ from sequencer.protocol.pricing import Resource, make_price_rule
 
 def compute_next_base_fee(parent: Header, parameters: Parameters) -> int:
     """Return the base fee of the block after `parent`, in wei."""
-    return make_price_rule(Resource.GAS, parameters).compute_price(_read_excess(parent))
+    return make_price_rule(Resource.GAS, parameters).compute_price(read_excess(parent))
 
 
 def predict_excess(parent: Header, gas_used: int, timestamp: int, parameters: Parameters) -> int:
     """Return the excess of a simulated block after `parent` on an embedded rollup, from its gas alone."""
     rule = make_price_rule(Resource.GAS, parameters)
-    return rule.limit_excess(_read_excess(parent) + gas_used - rule.target * (timestamp - parent.timestamp))
+    return rule.limit_excess(read_excess(parent) + gas_used - rule.target * (timestamp - parent.timestamp))
 
 
 def encode_excess(excess: int) -> bytes:
@@ -27,5 +27,6 @@ def encode_excess(excess: int) -> bytes:
     return excess.to_bytes((excess.bit_length() + 7) // 8)
 
 
-def _read_excess(header: Header) -> int:
+def read_excess(header: Header) -> int:
+    """Return the excess that a header records."""
     return int.from_bytes(header.extra_data) if header.number else 0  # Block 0 has other extra data.

@@ -153,4 +153,5 @@ def read_head(state: State) -> Header:
 
 def list_head_entries(header: Header) -> list[tuple[str, bytes]]:
     """Return the entries that record a newly sealed block."""
-    return [(HEAD_KEY, header.to_bytes()), (make_block_hash_key(header.number), header.hash)]
+    encoded = header.to_bytes()
+    return [(HEAD_KEY, encoded), (make_block_hash_key(header.number), keccak(encoded))]

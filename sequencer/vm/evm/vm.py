@@ -36,8 +36,6 @@ from sequencer.vm.evm.upstream import ForkedJournal, Upstream
 from sequencer.vm.interface import BlockContext, Outputs
 from sequencer.vm.journal_vm import JournalVM
 
-EMPTY_BLOCK_SECONDS = 2
-"""An idle rollup seals a block this often, so that confirmations and deadlines advance."""
 LOGS_PER_SLICE = 128
 
 ChainFinder: TypeAlias = Callable[[int], "tuple[EvmVM, Environment] | None"]
@@ -229,8 +227,8 @@ class EvmVM(JournalVM):
         return bool(self._transactions or self.inputs.deposits)
 
     def end_block(self, block: BlockContext) -> None:
-        """Seal a block if the rollup has new transactions or deposits, or has been idle for `EMPTY_BLOCK_SECONDS`."""
-        if self.has_content or block.time_ms // 1_000 >= layout.read_head(self.state).timestamp + EMPTY_BLOCK_SECONDS:
+        """Seal a block if the rollup has new transactions or deposits. The engine schedules empty blocks."""
+        if self.has_content:
             self.seal(block)
 
     def seal(self, block: BlockContext) -> None:

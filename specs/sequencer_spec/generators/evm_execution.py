@@ -77,11 +77,13 @@ def _describe_block(key: int, rollup: EvmRollup, block: SealedBlock) -> Json:
     }
 
 
-def _make_genesis(room: int | None = None, groups: tuple[int, int] | None = None, **parameters: Any) -> Genesis:
+def _make_genesis(
+    room: int | None = None, groups: tuple[int, int] | None = None, idle: int = 0, **parameters: Any
+) -> Genesis:
     """Return two rollups on which Alice is rich, Bob is poor, and Carol has code and storage.
 
     `room` is the number of bytes that each rollup has left of its quota (A28). With `groups`, the rollups are in these
-    call groups and have the programs of `evm_programs`.
+    call groups and have the programs of `evm_programs`. `idle` adds that many rollups without accounts.
     """
     code = b"\0"
     accounts = {ALICE: Account(0, ETHER), BOB: Account(0, BOBS_BALANCE), CAROL: Account(1, ETHER, keccak(code))}
@@ -96,6 +98,8 @@ def _make_genesis(room: int | None = None, groups: tuple[int, int] | None = None
     ]
     if room is not None:
         rollups = [replace(each, state_quota=measure(dict(state)) + room) for each in rollups]
+    for number in range(100, 100 + idle):
+        rollups.append(replace(rollups[0], id=number, name=f"idle{number}", chain_id=number, state=()))
     validators = samples.list_validators(1)
     return replace(samples.GENESIS, validators=validators, rollups=tuple(rollups), parameters=Parameters(**parameters))
 
@@ -548,6 +552,23 @@ def _list_cases() -> list[Case]:
             "A33.1 A33.2",
             "CC",
             {1_000: [payments[0]], 1_999: [payments[1]], 2_000: [], 2_999: [], 3_000: []},
+        ),
+        _make_case("Each of 16 idle rollups seals a block after 2 s", "A33.1", "", {2_000: []}, idle=14),
+        _make_case(
+            "Among 17 rollups, those whose last block used no gas take turns to seal empty blocks",
+            "A33.1",
+            "C",
+            {2_000: [_bundle(one, two)], 3_000: [], 4_000: [], 6_000: []},
+            idle=15,
+        ),
+        _make_case(
+            "Among 17 rollups, one with an excess does not wait for its turn",
+            "A33.1",
+            "C",
+            {0: [payments[0]], 2_000: [], 4_000: [], 6_000: [], 8_000: []},
+            idle=15,
+            evm_gas_burst=1,
+            evm_gas_per_second=1_000,
         ),
     ]
 

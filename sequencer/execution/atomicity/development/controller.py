@@ -23,9 +23,10 @@ from sequencer.protocol.items.assets import make_size_key
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.control import Control, Trigger
 from sequencer.protocol.items.item import CertifiedRange, CheckedItem, SignedBundle
+from sequencer.protocol.lazy_map import LazyMap
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId, StateValue
 from sequencer.protocol.state.journal import Journal
-from sequencer.protocol.state.state_tree import build_tree, iterate_changes
+from sequencer.protocol.state.state_tree import StateTree, build_tree, iterate_changes
 from sequencer.vm.evm.execution import Sliced
 from sequencer.vm.evm.vm import EvmVM, seal_genesis
 from sequencer.vm.interface import BlockContext
@@ -42,18 +43,24 @@ class EvmBlocks(Protocol):
 
     block: BlockContext
     system: Journal
-    vms: dict[RollupId, EvmVM]
+    vms: LazyMap[RollupId, EvmVM]
     is_suspended: bool
 
 
 class Controller:
     """The control of one height, and the VMs to which it applies."""
 
-    def __init__(self, genesis: Genesis, runner: EvmBlocks, items: Iterable[CheckedItem]) -> None:
+    def __init__(
+        self,
+        genesis: Genesis,
+        runner: EvmBlocks,
+        parent_states: Mapping[RollupId, StateTree],
+        items: Iterable[CheckedItem],
+    ) -> None:
         """Begin a block with these items, and suspend its `runner` if one of them needs that."""
         self._genesis, self._runner = genesis, runner
         self._block, self._system, self._vms = runner.block, runner.system, runner.vms
-        self._parents = {rollup: vm.journal.base for rollup, vm in self._vms.items()}
+        self._parents = parent_states
         self._settings = read_settings(self._system.get)
         if self._block.height == 1 and genesis.pinned_time_ms is not None:
             self._set_clock(genesis.pinned_time_ms)
@@ -87,7 +94,7 @@ class Controller:
         return self._admit_control(control) if is_valid else BAD_CONTROL
 
     def _admit_control(self, control: Control) -> str | None:
-        has_content = self._has_inbox_item or any(vm.has_content for vm in self._vms.values())
+        has_content = self._has_inbox_item or any(vm.has_content for vm in self._vms.created.values())
         if self._control is not None or (has_content and _excludes_transactions(control)):
             return BUSY
         match control:
@@ -126,7 +133,11 @@ class Controller:
         is_due = period_ms > 0 and late_ms >= (-period_ms if trigger is Trigger.INTERVAL else 0)
         if is_due:
             self._settings = settings._replace(due_ms=settings.due_ms + (max(0, late_ms) // period_ms + 1) * period_ms)
-        if due := [vm for vm in self._vms.values() if is_due or trigger is not Trigger.AUTOMATIC or vm.has_content]:
+        if is_due or trigger is not Trigger.AUTOMATIC:
+            due = list(self._vms.values())
+        else:
+            due = [vm for vm in self._vms.created.values() if vm.has_content]
+        if due:
             self._seal(due)
 
     def _seal(self, vms: Iterable[EvmVM], interval: int = 0) -> None:
@@ -216,7 +227,7 @@ class Controller:
         """Add the values that this height has overwritten to the undo log. The VMs must have been flushed."""
         if not self._log.newest_id or isinstance(self._control, controls.RevertToSnapshot):
             return
-        states = ((rollup, self._vms[rollup].journal.base, parent) for rollup, parent in self._parents.items())
+        states = ((rollup, vm.journal.base, self._parents[rollup]) for rollup, vm in sorted(self._vms.created.items()))
         self._log.record((rollup, *write) for rollup, new, old in states for write in iterate_changes(new, old))
         if self._log.size > self._genesis.state_quotas[SYSTEM_NAMESPACE] // 2:
             self._log.pop()

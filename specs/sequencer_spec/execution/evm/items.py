@@ -26,6 +26,7 @@ from sequencer_spec.types.primitives import RollupId
 from sequencer_spec.types.transfer import Transfer
 
 IDLE_SECONDS = 2
+TURNS_PER_SECOND = 8
 
 
 def apply_evm_item(state: ChainState, entry: LogEntry, item: EvmBundle) -> ItemResult:
@@ -178,12 +179,23 @@ def get_timestamp(state: ChainState, evm: EvmRollup) -> int:
     return max(evm.head.timestamp, get_block_time(state, get_settings(state)) // 1_000)
 
 
+def is_empty_block_due(state: ChainState, rollup: RollupId, timestamp: int) -> bool:
+    """Return whether a rollup seals a block although it has nothing to put into it (A33, A53)."""
+    head = state.evms[rollup].head
+    if timestamp < head.timestamp + IDLE_SECONDS or state.directory.is_dormant(rollup):
+        return False
+    if head.gas_used or (head.number and head.extra_data):
+        return True
+    count = sum(not state.directory.is_dormant(other) for other in state.evms)
+    period = -(-count // TURNS_PER_SECOND)
+    return (timestamp + rollup) // period > (head.timestamp + rollup) // period
+
+
 def seal_blocks(state: ChainState) -> None:
-    """Seal a block on each rollup that has transactions or deposits, or whose last block is 2 s old (A33)."""
+    """Seal a block on each rollup that has transactions or deposits, or whose empty block is due (A33)."""
     for rollup, evm in state.evms.items():
         timestamp = get_timestamp(state, evm)
-        is_due = timestamp >= evm.head.timestamp + IDLE_SECONDS and not state.directory.is_dormant(rollup)
-        if evm.included or evm.has_deposits or is_due:
+        if evm.included or evm.has_deposits or is_empty_block_due(state, rollup, timestamp):
             state.sealed[rollup] = seal_block(evm, timestamp, compute_gas_excess(state, rollup))
 
 
