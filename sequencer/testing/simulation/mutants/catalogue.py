@@ -463,7 +463,7 @@ _EVM = (
         "evm_abort_burns_no_fee", "A32", Edit("max(0, $PRICE - $_)", "$PRICE"), killed_by=("I27",), options=_WITH_EVM
     ),
     Mutant("mixed_abort_keeps_evm_legs", "A48", Edit("not $DECISION", "$DECISION is None"), options=_WITH_EVM),
-    Mutant("opaque_entry_unchecked", "A36", NEVER, killed_by=("A9", "A11", "A12", "A47", "I16"), options=_WITH_GETH),
+    Mutant("opaque_entry_unchecked", "A36", NEVER, killed_by=("A9", "A11", "A12", "A47", "I16"), options=_WITH_GETH, seed=1),
     Mutant("declared_gas_exceeded", "A36", NEVER, killed_by=("A9", "A11", "A12", "A47"), options=_WITH_GETH),
     Mutant("evm_gas_budget_ignored", "A34", NEVER, options=_WITH_EVM, seed=0),
     Mutant(
