@@ -456,6 +456,7 @@ _ENCRYPTION = (
 
 _WITH_EVM = SimulationOptions(evm="always", faults=())
 _WITH_GETH = SimulationOptions(geth="always", faults=())
+_WITH_EXTERNAL_EVM = SimulationOptions(evm="always", external="always", faults=())
 _EVM = (
     Mutant("evm_abort_reverts_one_rollup", "A32", Edit("$_.items()", "list($MATCH)[-1:]"), options=_WITH_EVM, seed=0),
     Mutant("evm_abort_keeps_remote_writes", "A32", Edit("$_.setdefault($_, $_)", "None"), options=_WITH_EVM, seed=1),
@@ -463,8 +464,16 @@ _EVM = (
         "evm_abort_burns_no_fee", "A32", Edit("max(0, $PRICE - $_)", "$PRICE"), killed_by=("I27",), options=_WITH_EVM
     ),
     Mutant("mixed_abort_keeps_evm_legs", "A48", Edit("not $DECISION", "$DECISION is None"), options=_WITH_EVM),
-    Mutant("opaque_entry_unchecked", "A36", NEVER, killed_by=("A9", "A11", "A12", "A47", "I16"), options=_WITH_GETH, seed=1),
-    Mutant("declared_gas_exceeded", "A36", NEVER, killed_by=("A9", "A11", "A12", "A47"), options=_WITH_GETH),
+    Mutant(
+        "opaque_entry_unchecked",
+        "A36",
+        NEVER,
+        killed_by=("A9", "A11", "A12", "A47", "I16"),
+        options=_WITH_GETH,
+        seed=1,
+        seed=1,
+    ),
+    Mutant("declared_gas_exceeded", "A36", NEVER, killed_by=("A9", "A11", "A12", "A47"), options=_WITH_EXTERNAL_EVM),
     Mutant("evm_gas_budget_ignored", "A34", NEVER, options=_WITH_EVM, seed=0),
     Mutant(
         "excess_forgotten",
