@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from sequencer.protocol.parameters import Parameters
 
-TARGET_BUSY_PERCENT = 60
+TARGET_BUSY_PERCENT = 75
 """The load that the pace limit aims for. The remainder absorbs bursts and serves clients."""
 MIN_PACE_DIVISOR = 6
 """The pace limit is at least `pace_ms` divided by this value, because each block also takes disk space."""

@@ -232,7 +232,8 @@ class Sender:
                         with anyio.fail_after(KEEP_ALIVE_SECONDS + RESPONSE_TIMEOUT_SECONDS):
                             response = await connection.receive(SubmitResponse)
                         self._queue.on_response(node, response, anyio.current_time())
-                        self._wake_writer(node)
+                        if len(node.requests) == MAX_PIPELINED_REQUESTS - 1:
+                            self._wake_writer(node)
                         backoff.reset()
             except* (ClientError, DecodeError, TimeoutError):
                 pass
@@ -243,7 +244,7 @@ class Sender:
         keep_alive_at = anyio.current_time() + KEEP_ALIVE_SECONDS
         while True:
             now = anyio.current_time()
-            if now < node.next_request_at:
+            if node.ready and now < node.next_request_at:
                 await anyio.sleep_until(node.next_request_at)
             elif len(node.requests) >= MAX_PIPELINED_REQUESTS:
                 await self._writers[node].wait()

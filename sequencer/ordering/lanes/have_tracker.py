@@ -40,6 +40,7 @@ class HaveTracker:
         self._committee = committee
         self._lane = lane
         self._own_index = own_index
+        self._is_quorum_alone = own_index is not None and committee.is_quorum_power(committee.powers[own_index])
         self._announcers: dict[Tip, Tally[int]] = {}
         """The peers that have announced each tip, each with the serial number of its announcement."""
         self._serial = 0
@@ -87,6 +88,8 @@ class HaveTracker:
 
         Only announced tips on the local chain count, because the ancestry of other tips is unknown.
         """
+        if not self._announcers and not self._is_quorum_alone:
+            return self._lane.floor.position  # This is the usual case, because peers defer their HAVEs (L4).
         if self._version != self._lane.version:
             self._update()
         return self._supported.position

@@ -50,6 +50,10 @@ CHUNK_LENGTH = 4_096
 MAX_STRING_BYTES = 1_024
 """Limit on the UTF-8 length of any one string."""
 
+_MAX_SHALLOW_BYTES = 512
+"""Input of this size, such as a vote, cannot nest deeply. It needs no unpacker, whose stack is costly to set up."""
+_scan = msgspec.msgpack.Decoder(msgspec.Raw).decode
+
 _T = TypeVar("_T")
 _PARSE_ERRORS = (ValueError, TypeError, OverflowError, RecursionError, msgpack.UnpackException, msgspec.DecodeError)
 
@@ -209,6 +213,13 @@ def _compile(schema: Any) -> tuple[msgspec.msgpack.Decoder[Any], Type, Check | N
 
 def _reject_truncated(data: bytes) -> None:
     """Scan the input without building objects, since a three-byte array header can make a decoder allocate 512 KiB."""
+    if len(data) <= _MAX_SHALLOW_BYTES:
+        try:
+            _scan(data)
+        except msgspec.DecodeError:
+            pass  # The unpacker below describes the problem.
+        else:
+            return
     unpacker = msgpack.Unpacker(None, read_size=1, max_buffer_size=max(len(data), 1))
     unpacker.feed(data)
     unpacker.skip()
