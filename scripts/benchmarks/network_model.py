@@ -19,7 +19,7 @@ from pathlib import Path
 import structlog
 import trio
 
-from p2p import protocols
+from p2p.rate_limit import TokenBucket
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.node.executor.execution_client import ExecutionClient
 from sequencer.node.executor.geth import Geth
@@ -32,16 +32,18 @@ from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.host import effects, events
 from sequencer.protocol.host.execution_api import ExecutionCall
-from sequencer.protocol.host.peer_messages import PeerMessage, SyncResponse, encode_message
+from sequencer.protocol.host.peer_messages import PeerMessage, SyncRequest, SyncResponse, encode_message
 from sequencer.protocol.host.stored_data import StoreRequest, load_requested
 from sequencer.protocol.items.attestation import ExecutorVote, compute_attestation_signing_bytes
 from sequencer.protocol.items.item import check_items
 from sequencer.protocol.primitives import Instant
+from sequencer.replica.attestation.attestation_pool import concerns_other_rollups
 from sequencer.replica.attestation.attester import ExecutorIdentity
 from sequencer.replica.attestation.root_schedule import find_due_roots
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.recovery import execute_block
 from sequencer.replica.replica import Replica
+from sequencer.replica.sync.recent_chain import RecentChain
 from sequencer.replica.sync.servers import make_response
 from sequencer.testing.simulation.runtime.store import StoreHarness
 from sequencer.vm.geth.vm import get_block_gas_limit
@@ -136,7 +138,8 @@ class Node:
         self._is_busy = False
         self._timer_ms: int | None = None
         self._synced_at = 0.0
-        self._next_response_at = 0.0
+        self._recent_chain = RecentChain()
+        self._bandwidth = TokenBucket(follower_server.RESPONSE_BYTES_PER_SECOND, follower_server.RESPONSE_BURST_BYTES)
         self._recent_busy_seconds = 0.0
         self._waiting_followers: dict[Node, StoreRequest] = {}
 
@@ -251,15 +254,16 @@ class Node:
             network.call_after(network.delay, partial(peer.serve, self, message))
 
     def serve(self, follower: Node, request: StoreRequest) -> None:
-        """Model `FollowerServer`, which holds a request until it has a new block and pauses after each response."""
-        response = make_response(load_requested(self._store.opened, request))
+        """Model `FollowerServer`, which holds a request until it has a new block. Only busy executors send one."""
+        recent = self._recent_chain.load(request) if isinstance(request, SyncRequest) else None
+        response = make_response(recent or load_requested(self._store.opened, request))
         if isinstance(response, SyncResponse) and not response.blocks:
             self._waiting_followers[follower] = request
             return
-        due = max(self._network.now, self._next_response_at)
-        cost_bytes = max(len(encode_message(response)), follower_server.MIN_RESPONSE_COST_BYTES)
-        self._next_response_at = due + cost_bytes / follower_server.RESPONSE_BYTES_PER_SECOND
-        self._network.call_at(due, partial(self._send, follower, response))
+        now = self._network.now
+        self._network.call_after(self._bandwidth.get_delay(now), partial(self._send, follower, response))
+        least = follower_server.MIN_MEMORY_RESPONSE_COST_BYTES if recent else follower_server.MIN_RESPONSE_COST_BYTES
+        self._bandwidth.charge(max(len(encode_message(response)), least), now)
 
     def _release(self, effect: effects.Effect) -> None:
         network = self._network
@@ -273,7 +277,12 @@ class Node:
                 for validator in network.validators:
                     if validator is not self:
                         self._send(validator, message)
-            case effects.StoreExecution():
+            case effects.PersistBlock(block):
+                self._recent_chain.on_persisted(block)
+            case effects.StoreCommitmentCertificate(certificate):
+                self._recent_chain.certificate = certificate
+            case effects.StoreExecution(executed):
+                self._recent_chain.on_executed(executed)
                 for follower in list(self._waiting_followers):
                     self.serve(follower, self._waiting_followers.pop(follower))
             case effects.LoadForPeer(peer, request):
@@ -297,27 +306,25 @@ class VoteOutbox:
         self._network = network
         self._owner = owner
         self._votes: list[ExecutorVote] = []
-        self._sent_at = -1.0
+        self._pace = TokenBucket(1, gossip.BURST_SECONDS)
 
     def publish(self, votes: Sequence[ExecutorVote]) -> None:
         if not self._votes:
-            self._network.call_after(gossip.VERDICT_LINGER_SECONDS, self._flush)
+            self._network.call_after(self._pace.get_delay(self._network.now), self._flush)
         self._votes += votes
 
     def _flush(self) -> None:
         network = self._network
         event = events.ExecutorVotesReceived(tuple(self._votes))
         self._votes = []
-        due = max(network.now, self._sent_at + protocols.VERDICT_PUBLISH_SECONDS)
-        if due - network.now > protocols.MAX_GOSSIP_PUBLISH_QUEUE * protocols.VERDICT_PUBLISH_SECONDS:
-            return
-        self._sent_at = due
+        self._pace.charge(gossip.INTERVAL_SECONDS["verdicts"], network.now)
         if self._owner is not None:
             self._owner.unpaid_seconds += GOSSIP_CPU_SECONDS
-        for node in network.nodes:
+        is_for_executors = any(concerns_other_rollups(vote.attestation) for vote in event.votes)
+        for node in network.nodes if is_for_executors else network.validators:
             if node is not self._owner:
                 delay = network.delay if node.is_validator else 2 * network.delay + GOSSIP_CPU_SECONDS
-                network.call_at(due + delay, partial(node.receive_gossip, event))
+                network.call_after(delay, partial(node.receive_gossip, event))
 
 
 class IdleExecutors:
