@@ -471,7 +471,6 @@ _EVM = (
         killed_by=("A9", "A11", "A12", "A47", "I16"),
         options=_WITH_GETH,
         seed=1,
-        seed=1,
     ),
     Mutant("declared_gas_exceeded", "A36", NEVER, killed_by=("A9", "A11", "A12", "A47"), options=_WITH_EXTERNAL_EVM),
     Mutant("evm_gas_budget_ignored", "A34", NEVER, options=_WITH_EVM, seed=0),
