@@ -207,19 +207,18 @@ class FollowerServer:
         now = trio.current_time()
         due_times = {key: self._get_due_time(pending) for key, pending in self._queue.items()}
         due = [key for key, due_time in due_times.items() if due_time <= now]
+        self._sleep = trio.CancelScope()
         if not due:
-            self._sleep = trio.CancelScope(deadline=min(due_times.values(), default=math.inf))
+            self._wake_at(min(due_times.values(), default=math.inf))
             with self._sleep:
                 await trio.sleep_forever()
             return
-        height = self._height
-        # A deferred request is due only now, so in a tie it follows those of the executors that have work.
-        for key in sorted(due, key=lambda key: (self._get_start_tag(key), due_times[key])):
+        for key in sorted(due, key=self._get_priority):
             if key not in self._queue:
                 continue
             cost = await self._serve(key)
             await trio.sleep(self._bandwidth.get_delay(trio.current_time()))
-            if cost >= MIN_RESPONSE_COST_BYTES or self._height != height:
+            if cost >= MIN_RESPONSE_COST_BYTES or self._sleep.deadline <= trio.current_time():
                 return  # Another follower may have become next meanwhile.
 
     async def _serve(self, key: _RequestKey) -> int:
@@ -296,6 +295,12 @@ class FollowerServer:
                 self._send_certificate(peer_id)
             seen = await progress.wait_for_update(seen)
 
+    def _get_priority(self, key: _RequestKey) -> int:
+        """Return a due request's place in the queue. An executor without work lets a few other responses go first."""
+        request = self._queue[key].request
+        is_idle = isinstance(request, SyncRequest) and self._recent.may_defer(request)
+        return self._get_start_tag(key) + (MIN_RESPONSE_COST_BYTES if is_idle else 0)
+
     def _get_start_tag(self, key: _RequestKey) -> int:
         return max(self._virtual_time - self._get_credit(key[0]), self._finish_tags.get(key[0], 0))
 
@@ -310,7 +315,9 @@ class FollowerServer:
         if self._height < request.from_height or self._height <= pending.seen_height:
             return pending.received_at + LONG_POLL_SECONDS
         if self._recent.may_defer(request):
-            return pending.received_at + MAX_DEFERRAL_MS / 1_000
+            # All deferrals end together, so that idle executors ask for the same blocks and share one response.
+            period = MAX_DEFERRAL_MS / 1_000
+            return (pending.received_at // period + 1) * period
         return pending.received_at
 
     def _find_in_memory(self, request: StoreRequest) -> _Response | None:

@@ -28,8 +28,8 @@ MAX_DEFERRED_ITEMS = 64
 class _RecentBlock(NamedTuple):
     block: FinalizedBlock
     size: int
-    item_count: int
-    rollups: frozenset[RollupId]
+    earlier_items: int
+    """The number of items that this node had executed before the block."""
 
 
 class RecentChain:
@@ -40,6 +40,9 @@ class RecentChain:
         """The newest stored commitment certificate."""
         self._blocks: deque[_RecentBlock] = deque()
         self._bytes = 0
+        self._item_count = 0
+        self._active_heights: dict[RollupId, Height] = {}
+        """The height of the last block that has ordered an item on each rollup."""
         self._persisted: FinalizedBlock | None = None
 
     def on_persisted(self, block: FinalizedBlock) -> None:
@@ -56,8 +59,10 @@ class RecentChain:
             return
         size = sum(len(batch.payload) for batch in block.batches)
         size += sum(len(shares.shares) for shares in block.shares)
-        rollups = frozenset(entry.namespace for entry in executed.namespaces)
-        self._blocks.append(_RecentBlock(block, size, len(executed.results), rollups))
+        for entry in executed.namespaces:
+            self._active_heights[entry.namespace] = block.header.height
+        self._blocks.append(_RecentBlock(block, size, self._item_count))
+        self._item_count += len(executed.results)
         self._bytes += size
         while len(self._blocks) > MAX_SYNC_BLOCKS or self._bytes > MAX_BYTES:
             self._bytes -= self._blocks.popleft().size
@@ -65,13 +70,15 @@ class RecentChain:
     def clear(self) -> None:
         """Forget the blocks, because the next one will not follow them."""
         self._blocks.clear()
+        self._active_heights.clear()
         self._bytes = 0
 
     def load(self, request: SyncRequest) -> StoredBlocks | None:
         """Return the blocks from the requested one to the newest, or None if the store has to answer."""
-        blocks = tuple(recent.block for recent in self._list_from(request.from_height))
-        if not blocks or len(blocks) > request.count or blocks[-1].finalization is None:
+        count = self._count_from(request.from_height)
+        if not 0 < count <= request.count or self._blocks[-1].block.finalization is None:
             return None
+        blocks = tuple(recent.block for recent in self._blocks)[-count:]
         newest = blocks[-1].header.height
         if self.certificate is None or self.certificate.height > newest:
             return None
@@ -79,15 +86,14 @@ class RecentChain:
 
     def may_defer(self, request: SyncRequest) -> bool:
         """Return whether an idle executor has missed only a little, and nothing that concerns its rollup."""
-        missed = self._list_from(request.from_height) if request.idle_rollup else []
-        if not 0 < len(missed) <= MAX_DEFERRED_BLOCKS:
+        if not request.idle_rollup or self._active_heights.get(request.idle_rollup, 0) >= request.from_height:
             return False
-        if any(request.idle_rollup in recent.rollups for recent in missed):
+        missed_blocks = self._count_from(request.from_height)
+        if not 0 < missed_blocks <= MAX_DEFERRED_BLOCKS:
             return False
-        return sum(recent.item_count for recent in missed) <= MAX_DEFERRED_ITEMS
+        return self._item_count - self._blocks[-missed_blocks].earlier_items <= MAX_DEFERRED_ITEMS
 
-    def _list_from(self, height: Height) -> list[_RecentBlock]:
-        if not self._blocks:
-            return []
-        offset = height - self._blocks[0].block.header.height
-        return list(self._blocks)[offset:] if offset >= 0 else []
+    def _count_from(self, height: Height) -> int:
+        """Return the number of blocks from a height to the newest, or 0 if that height is not in memory."""
+        count = self._blocks[-1].block.header.height - height + 1 if self._blocks else 0
+        return count if 0 < count <= len(self._blocks) else 0
