@@ -33,9 +33,10 @@ class Pacer:
         """The monotonic time until which executors are presumed to be behind (O1)."""
 
     def on_load(self, busy_percent: int) -> None:
-        """Move the pace limit halfway to the value at which the load would meet its target."""
+        """Raise the pace limit to the value at which the load would meet its target, or lower it halfway there."""
         full_ms = self._parameters.pace_ms
-        scaled_ms = -(-self.max_pace_ms * (TARGET_BUSY_PERCENT + busy_percent) // (2 * TARGET_BUSY_PERCENT))
+        percent = max(busy_percent, (busy_percent + TARGET_BUSY_PERCENT) // 2)
+        scaled_ms = -(-self.max_pace_ms * percent // TARGET_BUSY_PERCENT)
         self.max_pace_ms = min(max(scaled_ms, -(-full_ms // MIN_PACE_DIVISOR)), full_ms)
 
     def update(self, execution_delay_ms: int) -> None:
