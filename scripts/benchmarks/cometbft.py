@@ -93,6 +93,7 @@ class CometNetwork:
                     for each in due_at.keys() & message["result"]["data"]["value"]["block"]["data"]["txs"]:
                         report.latencies_ms[round(1_000 * (now - due_at.pop(each)), 1)] += weight
                         report.final += weight
+                        report.samples += 1
                         report.final_in_time += weight * (now <= report.started_at + phase.seconds)
 
         async with AsyncExitStack() as stack, trio.open_nursery() as nursery:

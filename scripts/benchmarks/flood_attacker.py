@@ -21,17 +21,26 @@ from p2p.network import (
     EventHandler,
     GossipArrived,
     LocalHost,
+    MessageArrived,
     NetworkConfig,
     NetworkEvent,
     RemoteHost,
     RemotePeer,
     ValidationResult,
 )
+from p2p.protocols import LIMITS
 from sequencer.api import methods
 from sequencer.api.encoding import to_json
 from sequencer.api.transactions import RawTransaction
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import encode
+from sequencer.protocol.host.peer_messages import (
+    MAX_SYNC_BLOCKS,
+    SyncRequest,
+    SyncResponse,
+    decode_open_message,
+    encode_message,
+)
 from sequencer.protocol.items.bundle import MAX_REFERENCES_PER_LEG, Operation, OutputReference
 from sequencer.protocol.parameters import MAX_LEGS
 from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
@@ -52,6 +61,18 @@ class _Discard(EventHandler):
 
     async def on_gossip(self, event: GossipArrived) -> ValidationResult:
         return ValidationResult.IGNORE
+
+
+class _Follower(_Discard):
+    """Notes the newest height that a response has named."""
+
+    height = 1
+
+    def on_event(self, event: NetworkEvent) -> None:
+        if isinstance(event, MessageArrived):
+            message = decode_open_message(event.payload)
+            if isinstance(message, SyncResponse):
+                self.height = max(self.height, message.newest)
 
 
 @dataclass
@@ -156,6 +177,20 @@ class Attacker:
         await connection.wait_closed()
         return True
 
+    async def request_blocks(self) -> None:
+        """Request the newest known block from every validator, twice as often as they allow."""
+        follower = _Follower()
+        network = Libp2pNetwork(replace(self._make_config(), is_gossip_enabled=False))
+        async with trio.open_nursery() as nursery:
+            await nursery.start(network.run, follower)
+            while True:
+                request = encode_message(SyncRequest(follower.height, MAX_SYNC_BLOCKS))
+                with network.coalesce():
+                    for validator in self.validators:
+                        for _ in range(LIMITS["open"].messages_per_second // 5):
+                            self.outcomes["requests"] += network.send(validator.name, "open", request)
+                await trio.sleep(0.1)
+
     async def send_empty_packets(self, connection: Connection) -> bool:
         with suppress(ConnectionLost):
             stream = await connection.open_stream("/meshsub/1.1.0")
@@ -169,6 +204,7 @@ FLOODS: dict[str, tuple[int, Callable[[Attacker], Awaitable[None]]]] = {
     "unfunded_gossip": (SENDERS, lambda attacker: attacker.gossip(lambda: attacker.unfunded)),
     "forged_gossip": (SENDERS, lambda attacker: attacker.gossip(attacker.forge)),
     "empty_packets": (12, lambda attacker: attacker.connect(attacker.send_empty_packets)),
+    "block_requests": (12, Attacker.request_blocks),
     "unfunded_rpc": (SENDERS, lambda attacker: attacker.submit(lambda _: attacker.unfunded)),
     "forged_rpc": (SENDERS, lambda attacker: attacker.submit(lambda _: attacker.forge())),
     "unpaced_rpc": (16, lambda attacker: attacker.call("seq_sendBundle", {"transaction": {"item": attacker.forge()}})),

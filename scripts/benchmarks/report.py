@@ -1,4 +1,4 @@
-"""Make the measurements and plots of docs/benchmarks.md. All sections take about ten minutes on two idle cores.
+"""Make the measurements and plots of docs/benchmarks.md. All sections take about twenty minutes on two idle cores.
 
     uv run python -m scripts.benchmarks.report [SECTION ...]
 
@@ -11,20 +11,23 @@ from __future__ import annotations
 
 import argparse
 import os
+import statistics
 import sys
 import time
 import traceback
+from collections import defaultdict
 from collections.abc import Callable, Sequence
 from concurrent.futures import ProcessPoolExecutor
 from dataclasses import dataclass, field
 from itertools import islice
 from pathlib import Path
 
-from scripts.benchmarks import scale
+from scripts.benchmarks import many_rollups, scale
 from scripts.benchmarks.anvil_baseline import measure_anvil
 from scripts.benchmarks.cometbft import comet_network
 from scripts.benchmarks.inner_loop import compare_with_anvil
 from scripts.benchmarks.overload import measure_overload
+from scripts.benchmarks.stages import measure_stages
 from scripts.benchmarks.tables import Row, format_table
 from sequencer.cli.output import print_diagnostic
 from sequencer.protocol.errors import LocalError, SequencerError
@@ -37,7 +40,10 @@ from sequencer.testing.load.generator import Phase
 
 ROOT = Path(__file__).parents[2]
 SIZES = (4, 7, 10, 16)
-DATA_RATES = (5, 1_000, 3_000, 15_000)
+DATA_RATES = (5, 1_000, 3_000)
+DATA_ROUNDS = 3
+ROLLUP_COUNTS = (2, 16, 64, 256)
+MIN_P99_SAMPLES = 1_000
 FEW_ACCOUNTS = 2_000
 """For the sections that do not depend on the size of the state, because a large genesis delays the start."""
 WARM_UP_RATE, WARM_UP_SECONDS = 20, 1
@@ -96,25 +102,26 @@ class Session:
 
 
 def describe(report: BenchReport, costs: dict[str, str]) -> Row:
-    """Return a run's row, with the given columns for its costs."""
+    """Return a run's row, with the given columns for its costs. A run with few samples gets no 99th percentile."""
     fields = report.to_json()
+    if report.load.samples < MIN_P99_SAMPLES:
+        del fields["p99_ms"]
     return {title: fields.get(name) for title, name in (LOAD | costs | COMMON).items()}
 
 
 def describe_saturation(runs: Sequence[BenchReport]) -> str:
     """Return the table of a result of `Session.saturate`."""
     *steps, saturated = runs
+    costs = {"p50 from acceptance": "accepted_p50_ms"} | PER_TRANSACTION
     peak = find_peak(steps)
     named = [("Peak" if step is peak else "Step", step) for step in sorted(steps, key=lambda step: step.load.rate)]
-    return format_table(
-        [{"Run": name, **describe(run, PER_TRANSACTION)} for name, run in (*named, ("Saturated", saturated))]
-    )
+    return format_table([{"Run": name, **describe(run, costs)} for name, run in (*named, ("Saturated", saturated))])
 
 
 def measure_light_load(session: Session) -> str:
     """Transfers at low rates on four validators."""
     with bench_network() as network:
-        lone, paced = (session.run(network, rate, 12) for rate in (5, 50))
+        lone, paced = (session.run(network, rate, 20) for rate in (5, 50))
     # The pace keeps the CPU time per second about constant, so a block's cost is comparable only with one transfer.
     costs = PER_BLOCK | {"CPU per block in V": "cpu_v_per_block"}
     return format_table([describe(lone, costs), describe(paced, PER_BLOCK)])
@@ -127,14 +134,52 @@ def measure_inner_loop(session: Session) -> str:
 
 def measure_data(session: Session) -> str:
     """512-byte data entries on four validators of this node and of CometBFT."""
-    with comet_network() as comet:
-        comet.run(Phase(WARM_UP_RATE, 2 * WARM_UP_SECONDS))
-        runs = [(f"CometBFT {comet.version}", comet.run(Phase(rate, 10 * session.time_scale))) for rate in DATA_RATES]
-    with bench_network("data") as network:
-        runs += [("This node", session.run(network, rate, 10)) for rate in DATA_RATES]
-    costs = {"CPU each in V": "cpu_v_per_tx", "Rejected": "rejected"}
-    runs.sort(key=lambda each: each[1].load.rate)
-    return format_table([{"Node": name, **describe(run, costs)} for name, run in runs])
+    runs: defaultdict[tuple[int, str], list[BenchReport]] = defaultdict(list)
+    for _ in range(DATA_ROUNDS):  # The machine's speed drifts, so the two take turns.
+        with comet_network() as comet:
+            comet.run(Phase(WARM_UP_RATE, 2 * WARM_UP_SECONDS))
+            for rate in DATA_RATES:
+                runs[rate, f"CometBFT {comet.version}"].append(comet.run(Phase(rate, 10 * session.time_scale)))
+        with bench_network("data") as network:
+            for rate in DATA_RATES:
+                runs[rate, "This node"].append(session.run(network, rate, 10))
+    rows: list[Row] = []
+    for (_, name), reports in sorted(runs.items()):
+        medians = [report.load.get_latency_ms(50) or 0 for report in reports]
+        middle = reports[medians.index(statistics.median_low(medians))]
+        row = {"Node": name, **describe(middle, {"CPU each in V": "cpu_v_per_tx"})}
+        del row["Memory in MB"]  # Most of this node's is the interpreter and its imports.
+        rows.append(row | {"p50 of each run": ", ".join(f"{median:.0f}" for median in medians)})
+    return format_table(rows)
+
+
+def measure_latency_stages(session: Session) -> str:
+    """The stages of a data transaction on four validators, in milliseconds."""
+    return format_table(measure_stages("data", DATA_RATES, 10 * session.time_scale))
+
+
+def measure_executors(session: Session) -> str:
+    """Bundles on two external rollups, with one validator and one executor for each rollup."""
+    rows: list[Row] = []
+    for workload, rates in (("geth-bundle", (25, 80)), ("external-bundle", (40, 100))):
+        with bench_network(workload, FEW_ACCOUNTS, 1) as network:
+            for rate in rates:
+                run = session.run(network, rate, MIN_P99_SAMPLES / rate)
+                rows.append({"Workload": workload, **describe(run, PER_TRANSACTION)})
+    return format_table(rows)
+
+
+def measure_rollups(session: Session) -> str:
+    """A modelled validator's V per transfer beside idle rollups."""
+    results = []
+    rows: list[Row] = []
+    for kind in ("embedded", "data", "evm", "external"):
+        series = [many_rollups.measure(many_rollups.Setup(idle=kind, rollups=count)) for count in ROLLUP_COUNTS]
+        results += series
+        costs = {f"{result.setup.rollups} rollups": result.validator_v_per_tx for result in series}
+        rows.append({"Idle kind": kind, **costs})
+    (session.plots / "cost-rollups.svg").write_text(many_rollups.draw_costs(results))
+    return format_table(rows)
 
 
 def measure_saturation(session: Session) -> str:
@@ -169,7 +214,7 @@ def measure_sizes(session: Session) -> str:
     runs = []
     for size in session.sizes:
         with bench_network("transfer", FEW_ACCOUNTS, size) as network:
-            runs.append(session.run(network, 50, 10))
+            runs.append(session.run(network, 50, 20))
     series = {f"p{each}": [run.load.get_latency_ms(each) or 0 for run in runs] for each in (50, 99)}
     subtitle = f"50 transfers per second, fsync, all validators on {os.cpu_count()} cores"
     chart = draw_series("Latency to a verified certificate", subtitle, "Validators", "ms", session.sizes, series)
@@ -199,9 +244,12 @@ def measure_simulation(session: Session) -> str:
 
 
 SECTIONS: dict[str, Callable[[Session], str]] = {
+    "executors": measure_executors,
+    "rollups": measure_rollups,
     "loop": measure_inner_loop,
     "light": measure_light_load,
     "data": measure_data,
+    "stages": measure_latency_stages,
     "saturation": measure_saturation,
     "overload": measure_three_times_the_peak,
     "single": measure_one_validator,

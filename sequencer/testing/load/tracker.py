@@ -30,6 +30,8 @@ class LoadReport:
     sent: int = 0
     final: int = 0
     """Transactions with a verified outcome, whether commit or abort."""
+    samples: int = 0
+    """The number of measured latencies. It is below `final` if data entries share transactions."""
     final_in_time: int = 0
     """The part of `final` that was verified before the sending period ended."""
     rejections: Counter[str] = field(default_factory=Counter)
@@ -157,6 +159,7 @@ class TxTracker:
                 continue
             record.status = status
             report.final += record.weight
+            report.samples += 1
             if now <= report.started_at + report.seconds:
                 report.final_in_time += record.weight
             report.latencies_ms[round((now - record.scheduled_at) * 10_000) / 10] += record.weight
