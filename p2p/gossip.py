@@ -39,6 +39,8 @@ USEFUL_WORK_WEIGHT: Final = 0.2
 """The fraction of its CPU time that is charged for an accepted message."""
 PACKET_SECONDS: Final = 0.000_3
 """The estimated CPU time for waiting for a packet and for its turn."""
+REFUND_SECONDS: Final = 0.001_5
+"""What a paid message returns to each CPU budget. It also covers a request for a block and a corrected vote."""
 RELAY_SECONDS: Final = 60.0
 RELAYED: Final = "relayed"
 """The address under which untrusted origins are charged for items that a trusted peer forwards."""
@@ -127,6 +129,14 @@ class GossipService:
         """Forward the gossip of a validator or seed peer to the others for `RELAY_SECONDS`."""
         if peer_id in self._router.upstream:
             self._router.upstream[peer_id] = trio.current_time() + RELAY_SECONDS
+
+    def refund(self, peer_id: str) -> None:
+        """Reduce an untrusted peer's debts for gossip and for its connection. It cannot save refunds for later."""
+        connection = self._connections.get(peer_id)
+        if connection is not None and peer_id not in self._trusted:
+            self._counters["gossip_refunded"] += 1
+            Quota(self._budget, connection.address, peer_id).charge(-REFUND_SECONDS)
+            connection.muxer.quota.charge(-REFUND_SECONDS)
 
     @property
     def peer_count(self) -> int:

@@ -162,6 +162,10 @@ class Libp2pNetwork:
         await self._gossip.publish(self._topics[topic], data)
         return True
 
+    def refund_gossip(self, peer_id: str) -> None:
+        if self._gossip is not None:
+            self._gossip.refund(peer_id)
+
     def accept_responses_from(self, name: str) -> None:
         follower = self._followers.get(name)
         if follower is not None and (session := follower.get_session("open")) is not None:

@@ -283,6 +283,9 @@ class Network(Protocol):
             ConfigurationError: The data exceeds 64 KiB.
         """
 
+    def refund_gossip(self, peer_id: str) -> None:
+        """Credit an untrusted peer's CPU budgets with the cost of one small gossip message that a fee has paid for."""
+
     def accept_responses_from(self, name: str) -> None:
         """Let a connected follower send messages of the `open` stream's full size, so that it can serve blocks."""
 

@@ -55,7 +55,7 @@ class WorkBudget:
         )
 
     def charge(self, address: str, peer_id: str, cost: float, now: float) -> None:
-        """Record work that the peer has caused."""
+        """Record work that the peer has caused. A negative cost is a refund, which only cancels debt."""
         busy = self._busy_until = {key: until for key, until in self._busy_until.items() if until > now}
         busy.setdefault((address, peer_id), now)
         addresses = [other for other, _ in busy]

@@ -265,6 +265,7 @@ async def _run_services(
         is_item_wanted=replica.wants_gossiped_item,
         is_item_overdue=replica.is_overdue,
         is_worth_gossiping=replica.is_worth_gossiping,
+        find_paid_work=replica.find_paid_work,
         followers=followers,
         log=log,
         recorder=recorder,

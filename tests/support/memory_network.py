@@ -149,6 +149,9 @@ class MemoryNetwork:
         self.banned_until[name] = trio.current_time() + seconds
         self._hub.disconnect(self.name, self._get_peer_id(name))
 
+    def refund_gossip(self, peer_id: str) -> None:
+        self.counters["gossip_refunded"] += 1
+
     def accept_responses_from(self, name: str) -> None:
         """Do nothing, because this network has one size limit for all peers."""
 

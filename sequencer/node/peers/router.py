@@ -42,7 +42,7 @@ from sequencer.node.peers.fallback import CHECK_SECONDS, FallbackRotation
 from sequencer.node.peers.follower_server import FollowerServer
 from sequencer.node.peers.gossip import OtherDirectoryError, check_gossiped_items
 from sequencer.node.peers.peer_limiter import PeerLimiter
-from sequencer.node.peers.verdict_gossip import VerdictValidator
+from sequencer.node.peers.verdict_gossip import PaidVotes, VerdictValidator
 from sequencer.protocol.chain.epoch_change import Membership
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.errors import DecodeError, PeerError
@@ -62,8 +62,9 @@ from sequencer.protocol.host.peer_messages import (
     get_stream,
     peek_message_type,
 )
+from sequencer.protocol.items.attestation import Attestation
 from sequencer.protocol.items.item import CheckedItem
-from sequencer.protocol.primitives import ValidatorId
+from sequencer.protocol.primitives import Digest, Height, ValidatorId
 from sequencer.replica.attestation.attestation_pool import concerns_other_rollups
 
 if TYPE_CHECKING:
@@ -103,6 +104,7 @@ class MessageRouter:
         is_item_wanted: Callable[[bytes], bool],
         is_item_overdue: Callable[[bytes], bool],
         is_worth_gossiping: Callable[[Collection[CheckedItem]], bool],
+        find_paid_work: Callable[[Attestation], Digest | Height | None],
         followers: FollowerServer,
         log: FilteringBoundLogger,
         recorder: WireRecorder | None,
@@ -115,6 +117,7 @@ class MessageRouter:
         self._is_item_overdue = is_item_overdue
         self._is_worth_gossiping = is_worth_gossiping
         self._verdicts = VerdictValidator(get_genesis)
+        self._paid_votes = PaidVotes(find_paid_work)
         self._followers = followers
         self._log = log
         self._recorder = recorder
@@ -278,7 +281,7 @@ class MessageRouter:
     async def on_gossip(self, event: GossipArrived) -> ValidationResult:
         try:
             if event.topic == "verdicts":
-                return await self._receive_votes(event.data)
+                return await self._receive_votes(event)
             is_useful = await self._receive_items(event.data)
         except PeerError:
             self.counters["gossip_messages_invalid"] += 1
@@ -311,14 +314,16 @@ class MessageRouter:
             self._event_queue.put_nowait(ItemsGossiped(tuple(checked), checked))
         return self._is_worth_gossiping(checked.values()) if checked else bool(overdue)
 
-    async def _receive_votes(self, data: bytes) -> ValidationResult:
+    async def _receive_votes(self, event: GossipArrived) -> ValidationResult:
         """Queue a message's executor votes, and return who should get it next (A14)."""
         await self.wait_for_capacity("verdicts")
-        votes, is_new = self._verdicts.unpack(data)
+        votes, verified = self._verdicts.unpack(event.data)
         self.counters["gossip_verdicts_received"] += len(votes)
         self._event_queue.put_nowait(ExecutorVotesReceived(votes))
-        if not is_new:
+        if verified is None:
             return ValidationResult.IGNORE
+        if self._paid_votes.claim(verified):
+            self._network.refund_gossip(event.peer_id)
         # A node that is cut off may reach the validators only through its followers (F9).
         if self._is_cut_off or any(concerns_other_rollups(vote.attestation) for vote in votes):
             return ValidationResult.ACCEPT

@@ -11,19 +11,53 @@ import time
 from collections import Counter, OrderedDict
 from collections.abc import Callable, Sequence
 from secrets import choice
-from typing import TypeAlias
+from typing import NamedTuple, TypeAlias
 
 from p2p.network import Network
 from sequencer.node.peers.gossip import GossipBatcher, decode_gossip_message
 from sequencer.protocol.chain.genesis import Genesis, ItemRules
 from sequencer.protocol.codec import decode, encode
 from sequencer.protocol.crypto.signatures import verify_ed25519
-from sequencer.protocol.items.attestation import ExecutorVote
+from sequencer.protocol.items.attestation import Attestation, ExecutorVote
+from sequencer.protocol.primitives import Digest, Height, RollupId
 
 Votes: TypeAlias = tuple[ExecutorVote, ...]
 VoteTransform: TypeAlias = Callable[[Votes], Votes]
 
 MAX_SEEN_VOTES = 16_384
+
+
+class ReceivedVotes(NamedTuple):
+    """The contents of a valid gossip message."""
+
+    votes: Votes
+    verified: ExecutorVote | None
+    """The new vote whose signature was checked, or None if the message only repeats recent votes."""
+
+
+class PaidVotes:
+    """Recognizes each executor's first vote on work that has paid a fee.
+
+    The executors of a registered rollup are untrusted peers, and a few busy ones would exhaust the CPU budget that all
+    such peers share. Their users have paid for these votes, so the network refunds their cost.
+    """
+
+    def __init__(self, find_paid_work: Callable[[Attestation], Digest | Height | None]) -> None:
+        self._find_paid_work = find_paid_work
+        self._claimed: OrderedDict[tuple[RollupId, int, Digest | Height], None] = OrderedDict()
+
+    def claim(self, vote: ExecutorVote) -> bool:
+        """Return whether a verified vote deserves a refund."""
+        work = self._find_paid_work(vote.attestation)
+        if work is None:
+            return False
+        key = vote.attestation.rollup, vote.executor, work
+        if key in self._claimed:
+            return False
+        self._claimed[key] = None
+        if len(self._claimed) > MAX_SEEN_VOTES:
+            self._claimed.popitem(last=False)
+        return True
 
 
 class VerdictValidator:
@@ -34,8 +68,8 @@ class VerdictValidator:
         self._seen: OrderedDict[int, None] = OrderedDict()
         """The hashes of recent votes. Python's hash of bytes is keyed, so a peer cannot construct collisions."""
 
-    def unpack(self, data: bytes) -> tuple[Votes, bool]:
-        """Return the votes in a message and whether any is new. Raises `PeerError` if the message is invalid.
+    def unpack(self, data: bytes) -> ReceivedVotes:
+        """Return the votes in a message. Raises `PeerError` if the message is invalid.
 
         One random new vote is verified before the rest is decoded, so a forged message costs about one signature
         check. The replica verifies the other votes after discarding duplicates.
@@ -43,13 +77,15 @@ class VerdictValidator:
         genesis = self._get_genesis()
         entries = dict.fromkeys(decode_gossip_message(data, genesis.directory_digest))
         new = [entry for entry in entries if hash(entry) not in self._seen]
+        verified = None
         if new:
-            decode(choice(new), ExecutorVote, "vote").verify(genesis, verify_ed25519)
+            verified = decode(choice(new), ExecutorVote, "vote")
+            verified.verify(genesis, verify_ed25519)
         votes = tuple(decode(entry, ExecutorVote, "vote") for entry in entries)
         self._seen.update(dict.fromkeys(map(hash, new)))
         while len(self._seen) > MAX_SEEN_VOTES:
             self._seen.popitem(last=False)
-        return votes, bool(new)
+        return ReceivedVotes(votes, verified)
 
 
 class VerdictGossip:

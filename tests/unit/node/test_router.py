@@ -91,6 +91,7 @@ class RouterHarness:
             is_item_wanted=lambda item: item not in (b"unwanted", b"overdue"),
             is_item_overdue=lambda item: item == b"overdue",
             is_worth_gossiping=lambda checked: self.is_worth_gossiping,
+            find_paid_work=lambda attestation: None if attestation == VOTES[0].attestation else 9,
             followers=self.followers,
             log=wrap_logger(None, [self.log]),
             recorder=WireRecorder(wrap_logger(None, [self.wire_log])),
@@ -341,3 +342,13 @@ async def test_A14_roots_and_heartbeats_are_forwarded_only_to_validators(nursery
     await nursery.start(harness.router.run, harness.event_queue)
     result = await harness.router.on_gossip(GossipArrived("peer", pack(*VOTES[2:]), "verdicts"))
     assert result is ValidationResult.ACCEPT_FOR_VALIDATORS
+
+
+async def test_only_an_executors_first_vote_on_paid_work_is_refunded(nursery: trio.Nursery) -> None:
+    harness = RouterHarness(EXTERNAL_GENESIS)
+    await nursery.start(harness.router.run, harness.event_queue)
+    refunds = []
+    for vote in VOTES:  # The harness finds no paid work for the first, and the same for all others.
+        await harness.router.on_gossip(GossipArrived("peer", pack(vote), "verdicts"))
+        refunds.append(harness.own.counters["gossip_refunded"])
+    assert refunds == [0, 1, 1, 1]

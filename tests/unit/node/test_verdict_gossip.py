@@ -91,7 +91,8 @@ def test_malformed_message_is_rejected(data: bytes) -> None:
 
 def test_repeated_votes_are_delivered_but_are_not_new() -> None:
     validator = VerdictValidator(lambda: EXTERNAL_GENESIS)
-    assert [validator.unpack(pack(*VOTES)) for _ in range(2)] == [(VOTES, True), (VOTES, False)]
+    assert validator.unpack(pack(*VOTES)).verified in VOTES
+    assert validator.unpack(pack(*VOTES)) == (VOTES, None)
 
 
 def test_forged_vote_cannot_hide_among_repeated_ones() -> None:

@@ -59,3 +59,12 @@ async def test_cpu_time_of_other_tasks_is_not_measured(monkeypatch: pytest.Monke
     async with trio.open_nursery() as nursery:
         nursery.start_soon(work, 100)
         assert await measure_cpu(work(1)) == ("done", 3)
+
+
+def test_refund_cancels_debt_but_cannot_be_saved_for_later() -> None:
+    budget = WorkBudget(TOTAL, PER_ADDRESS, PER_PEER)
+    budget.charge("address", "peer", -10, now=0)
+    budget.charge("address", "peer", 1, now=0)
+    assert budget.get_delay("address", "peer", now=0) > 0
+    budget.charge("address", "peer", -1, now=0)
+    assert budget.get_delay("address", "peer", now=0) == 0
