@@ -274,6 +274,9 @@ class AttestationPool:
                     yield certificate._replace(urgent_height=self._get_urgent_height(attestation))
                 elif isinstance(attestation, VerdictAttestation) and rejection.reason is not Reason.PENDING_FULL:
                     self._certified.pop(attestation.digest, None)
+                elif attestation.KIND is AttestationKind.ROOT and attestation.number <= self._state.height:
+                    # These roots are not early, so the log has them already or the rollup is dormant.
+                    self._certified.pop(attestation.digest, None)
 
     def _get_urgent_height(self, attestation: Attestation) -> Height | None:
         deadline = None

@@ -13,11 +13,13 @@ import trio
 from examples.mixed import HOLDER, KEY, OTHER_KEY, SUPPLY, deploy_token
 from sequencer.node.home.home import change_setting
 from sequencer.protocol.ethereum.transaction import Transaction, sign_transaction
+from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.items.wrapper import COURIER_KEY
 from sequencer.sdk import BundleBuilder, operation
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.errors import ResponseError
 from sequencer.sdk.evm import Call, EvmClient, RevertedError
+from sequencer.testing.devnet.traffic.signer import Payer, Signer
 from tests.support.node_cluster import NodeCluster
 
 ROLLUPS = "left:evm:executors=1,right:evm:executors=1,inner:evm,alpha"
@@ -106,6 +108,28 @@ async def test_A39_plain_transactions_beyond_the_gas_budget_all_run_and_are_arch
     courier = Transaction(chain_id=evm.get_rollup("left").chain_id, gas=21_000, to=RECIPIENT, max_fee_per_gas=10**10)
     with pytest.raises(ResponseError, match="courier"):
         await evm.request("left", "eth_sendRawTransaction", sign_transaction(courier, COURIER_KEY).raw)
+
+
+async def test_A36_stolen_leg_in_a_plain_wrapper_gets_no_receipt_and_no_report(
+    cluster: NodeCluster, evm: EvmClient
+) -> None:
+    item = await evm.sign_bundle([Call(name, RECIPIENT, key=KEY, value=5) for name in ("left", "right")])
+    stolen = item.transactions[0]
+    with pytest.raises(ResponseError, match="seq_sendRawBundle"):
+        await evm.request("left", "eth_sendRawTransaction", stolen.raw)
+    thief = Payer(cluster.accounts["alice"], 0, 0)
+    wrapper = Signer(cluster.genesis).wrap_plain(evm.get_rollup("left"), [stolen], thief)
+    await evm.client.send(wrapper)
+    assert (await evm.client.wait_for_final(wrapper.id, SECONDS)).status is Status.COMMIT
+    async with cluster.nodes["left-0"].client as executor:
+        await executor.wait_for_final(wrapper.id, SECONDS)
+    assert (await evm.request("left", "seq_getRawBundle", wrapper.id))["legs"] == []
+    for method in ("eth_getTransactionReceipt", "seq_getRawBundle"):
+        assert await evm.request("left", method, stolen.hash) is None
+
+    await evm.submit(item)
+    assert (await evm.wait(item, SECONDS)).is_committed
+    assert [await evm.get_balance(name, RECIPIENT) for name in ("left", "right")] == [5, 5]
 
 
 async def test_H5_encrypted_calls_run_on_external_rollups(cluster: NodeCluster, evm: EvmClient) -> None:
