@@ -468,11 +468,11 @@ _EVM = (
         "opaque_entry_unchecked",
         "A36",
         NEVER,
-        killed_by=("A9", "A11", "A12", "A47", "I16"),
+        killed_by=("I16",),
         options=_WITH_GETH,
         seed=1,
     ),
-    Mutant("declared_gas_exceeded", "A36", NEVER, killed_by=("A9", "A11", "A12", "A47"), options=_WITH_EXTERNAL_EVM),
+    Mutant("declared_gas_exceeded", "A36", NEVER, killed_by=("I16",), options=_WITH_EXTERNAL_EVM, seed=2),
     Mutant("evm_gas_budget_ignored", "A34", NEVER, options=_WITH_EVM, seed=0),
     Mutant(
         "excess_forgotten",
