@@ -21,6 +21,7 @@ from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.light import VerifiedReceipt
 from sequencer.sdk import Account, BundleBuilder, Client, request_funds, sign_bundle
 from sequencer.testing.devnet import Devnet
+from sequencer.testing.rpc import call
 from tests.support.devnet import DevnetProcess, start_devnet
 
 
@@ -88,6 +89,25 @@ def test_trace_of_a_bundle_sent_to_the_executor_shows_its_whole_path(devnet: Dev
     assert (trace["batched_by"], "received") in observations
     path = "published by gamma-0.*received by.*ordered.*beta verdict yes.*gamma verdict yes.*gamma-0.*committed"
     assert re.search(path, " ".join(trace["steps"]))
+
+
+@pytest.mark.slow
+def test_executor_follows_test_controls_and_samples_can_be_mined_by_hand(devnet: DevnetProcess) -> None:
+    chain = f"{devnet.ready['rpc']}/evm/evm-a"
+    snapshot = call(chain, "evm_snapshot")
+    call(chain, "evm_increaseTime", 10**6)
+    call(chain, "anvil_mine", "0x3")
+    call(chain, "anvil_loadState", call(chain, "anvil_dumpState"))
+    assert call(chain, "evm_revert", snapshot)
+    call(chain, "anvil_reset")
+    call(chain, "evm_setAutomine", False)
+    try:
+        *_, evm_sample = (devnet.call(devnet.ready["control"], "sample_send", outcome="commit") for _ in range(3))
+        call(chain, "evm_mine")
+        assert call(chain, "seq_getRawBundle", evm_sample)["status"] == "committed"
+        assert devnet.run_json("example", "external_swap")["passed"]
+    finally:
+        call(chain, "evm_setAutomine", True)
 
 
 def test_example_message_passes(devnet: DevnetProcess) -> None:
