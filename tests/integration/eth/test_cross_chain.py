@@ -226,7 +226,12 @@ async def test_system_transaction_is_traced_like_the_same_call_made_on_its_chain
         assert actual == expected
     replayed = await on_b("trace_replayTransaction", digest, ["stateDiff"])
     assert replayed["stateDiff"] == strip((await on_b("trace_call", direct, ["stateDiff"], before))["stateDiff"])
-    assert [int(each["action"]["value"], 16) for each in await on_b("trace_block", "latest")] == [0, 0, 1, 0]
+    assert [int(each["action"]["value"], 16) for each in await on_b("trace_block", transaction["blockNumber"])] == [
+        0,
+        0,
+        1,
+        0,
+    ]
     assert [
         int(each["action"]["value"], 16) for each in await node.call("trace_transaction", source["transactionHash"])
     ] == [1_000, 0, 0]
