@@ -455,7 +455,7 @@ _ENCRYPTION = (
 )
 
 _WITH_EVM = SimulationOptions(evm="always", faults=())
-_WITH_GETH = SimulationOptions(geth="always", faults=())
+_WITH_GETH = SimulationOptions(evm="always", geth="always", faults=())
 _WITH_EXTERNAL_EVM = SimulationOptions(evm="always", external="always", faults=())
 _EVM = (
     Mutant("evm_abort_reverts_one_rollup", "A32", Edit("$_.items()", "list($MATCH)[-1:]"), options=_WITH_EVM, seed=0),
