@@ -13,14 +13,17 @@ from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.mailbox import Message
 from sequencer.protocol.ethereum.state import read_account, read_storage
 from sequencer.protocol.ethereum.vault import LOCK_SIGNATURE, RELEASE_SIGNATURE, VAULT_ADDRESS
+from sequencer.protocol.host.execution_api import GethAccount
 from sequencer.protocol.items.attestation import Verdict, VerdictAttestation, compute_assumption
 from sequencer.protocol.items.inbox import Deposit, encode_inbox_item
+from sequencer.protocol.items.wrapper import COURIER, read_wrapper
 from sequencer.protocol.primitives import RollupId
 from sequencer.protocol.results.claims import WITHDRAWALS_ADDRESS, ClaimKind
 from sequencer.protocol.state.solvency_proof import iterate_payable
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.bridge.vault import LEG_GAS, list_backed_rollups
 from sequencer.testing.devnet.l1.anvil import Anvil
+from sequencer.vm.geth.contents import BlockContents
 from tests.support.core.inbox import make_next_range
 from tests.support.init_network import ATTACKER, GWEI, HONEST, OTHER, InitNetwork
 from tests.support.tools import needs_engine, needs_foundry
@@ -130,3 +133,17 @@ def test_backing_is_claimed_for_the_escrow_chains_recovery_address(net: Network)
     (proof,) = iterate_payable(net.engine.claims, OTHER)
     assert proof.claim.kind is ClaimKind.REMAINDER
     assert proof.claim.amount * GWEI // ETHER == 7
+
+
+def test_requests_for_advances_add_no_more_transactions_than_their_declared_gas_covers(net: Network) -> None:
+    """geth simulates at most 5,000 transactions, and the largest block has declared gas for 4,761."""
+    release = encode_call(RELEASE_SIGNATURE, 1, 0, bytes(20), bytes(32))
+    legs = [net.transaction(CORRUPT, ATTACKER, to=VAULT_ADDRESS, data=release, gas=30_000, nonce=i) for i in range(4)]
+    wrapper = net.wrap(net.keys["bob"], *legs, decide_within=20)
+    assert net.run(wrapper) == ["PENDING"]
+    accounts = {
+        address: GethAccount(0, ETHER, address == VAULT_ADDRESS) for address in (ATTACKER, COURIER, VAULT_ADDRESS)
+    }
+    contents = BlockContents(CORRUPT, accounts, base_fee=GWEI, timestamp=0)
+    assert contents.add(read_wrapper(wrapper.bundle, net.genesis.item_rules, (CORRUPT,))) is None
+    assert 21_000 * len(contents.transactions) <= wrapper.bundle.declared_gas[CORRUPT]

@@ -83,7 +83,8 @@ class BlockContents:
         for leg in wrapper.legs:
             if leg.rollup == self._rollup:
                 permits = [make_permit(len(leg.messages))] if leg.messages else []
-                advances = self._list_advances(leg.transaction)
+                # An advance declares no gas, so only the gas of a delivery makes room for it in the block.
+                advances = self._list_advances(leg.transaction) if deliveries else []
                 yield from ((leg, step) for step in (*deliveries, *permits, *advances, leg.transaction))
                 deliveries = []
             deliveries += [make_delivery(*each) for each in leg.list_keyed_messages() if each[1].chain_id == chain_id]

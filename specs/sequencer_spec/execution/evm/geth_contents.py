@@ -84,10 +84,11 @@ def _list_transactions(block: OpenBlock, legs: Sequence[WrappedTransaction]) -> 
     due = []
     for position, rollup, transaction, messages in legs:
         if rollup == block.rollup.id:
+            has_delivery = bool(due)
             if messages:
                 data = keccak(b"permit(uint256)")[:4] + len(messages).to_bytes(32)
                 due.append(replace(courier, gas=PERMIT_GAS, data=data))
-            if wei := get_requested_advance(transaction):
+            if has_delivery and (wei := get_requested_advance(transaction)):
                 vault = block.senders[VAULT_ADDRESS]
                 if vault.has_code and vault.balance >= wei:
                     due.append(replace(courier, gas=21_000, to=transaction.sender, value=wei))

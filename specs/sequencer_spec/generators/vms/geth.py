@@ -111,15 +111,27 @@ def _list_cases() -> Iterator[Case]:
     )
     yield _make_case("The courier delivers and permits the declared messages", "-", exchange)
     cost = wrappers.RELEASE_COST
+
+    def request(advance: int) -> list[Leg]:
+        return wrap(other, wrappers.release(GETH, advance), take, messages={0: [inward]})
+
     yield _make_case(
         "The courier pays an advance that the vault covers, but not in a plain wrapper",
         "- INSUFFICIENT INSUFFICIENT -",
         [wrappers.make_plain_leg(wrappers.release(GETH, cost), rollup=GETH)],
-        *(wrap(other, wrappers.release(GETH, advance)) for advance in (cost - 1, cost + 1, cost)),
+        *(request(advance) for advance in (cost - 1, cost + 1, cost)),
         vault=Sender(1, cost, True),
     )
-    request = wrap(other, wrappers.release(GETH, cost))
-    yield _make_case("A vault without code grants no advance", "INSUFFICIENT", request, vault=Sender(0, cost, False))
+    yield _make_case(
+        "The courier pays no advance without a delivery since the previous leg",
+        "INSUFFICIENT INSUFFICIENT",
+        wrap(other, wrappers.release(GETH, cost)),
+        wrap(other, take, wrappers.release(GETH, cost), messages={0: [inward]}),
+        vault=Sender(1, cost, True),
+    )
+    yield _make_case(
+        "A vault without code grants no advance", "INSUFFICIENT", request(cost), vault=Sender(0, cost, False)
+    )
     for name, code, transaction in (
         ("reverts", "REVERT", pay(GETH, to=_REVERT)),
         ("halts", "HALT", pay(GETH, to=_HALT)),

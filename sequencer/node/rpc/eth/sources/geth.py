@@ -165,16 +165,17 @@ class GethSource(ForwardedSource):
         return self._base_fee
 
     async def run_steps(self, steps: Sequence[api.LegStep]) -> api.StepResult:
-        if problem := await self._check_admission(steps):
+        advances = await self._list_advances(steps)
+        if problem := await self._check_admission(steps, advances):
             return api.StepResult(*problem)
         calls, delivered = list[Json](), set[bytes]()
-        for step in steps:
+        for step, advance in zip(steps, advances, strict=True):
             for key, payload in step.inbox:
                 if key not in delivered:
                     delivered.add(key)
                     data = encode_call("deliver(bytes32,bytes)", key, payload)
                     calls.append({"from": COURIER, "to": MAILBOX_ADDRESS, "input": data})
-            if advance := await self._find_advance(step.call):
+            if advance:
                 calls.append(
                     {
                         "from": COURIER,
@@ -197,24 +198,33 @@ class GethSource(ForwardedSource):
         results = from_json(simulated["calls"], list[_CallResult], "result")
         return _describe(next((each for each in results if each.error), results[-1]))
 
+    async def _list_advances(self, steps: Sequence[api.LegStep]) -> list[int]:
+        """Return the wei that the courier would pay before each leg, which it does only after a delivery (A57)."""
+        advances = []
+        delivered = set[bytes]()
+        for step in steps:
+            arriving = {key for key, _ in step.inbox} - delivered
+            advances.append(await self._find_advance(step.call) if arriving else 0)
+            delivered |= arriving
+        return advances
+
     async def _find_advance(self, call: api.CallObject) -> int:
-        """Return the wei that the courier would pay a leg's sender before the leg (A57)."""
         if wei := read_advance(call.to or b"", call.input or call.data or b""):
             vault = await self.read_account(VAULT_ADDRESS)
             if can_advance(wei, vault_balance=vault.balance, vault_has_code=vault.code_hash != EMPTY_CODE_HASH):
                 return wei
         return 0
 
-    async def _check_admission(self, steps: Sequence[api.LegStep]) -> Problem | None:
+    async def _check_admission(self, steps: Sequence[api.LegStep], advances: Sequence[int]) -> Problem | None:
         """Apply the checks with which a block admits transactions. They read the accounts at the parent (A38)."""
         accounts, costs = dict[bytes, Account](), Counter[bytes]()
-        for step in steps:
+        for step, advance in zip(steps, advances, strict=True):
             call = step.call
             sender = call.sender or bytes(20)
             nonce, balance, code_hash = account = accounts.get(sender) or await self.read_account(sender)
             accounts[sender] = account._replace(nonce=nonce + 1)
             costs[sender] += (call.gas or 0) * (call.max_fee_per_gas or 0) + (call.value or 0)
-            costs[sender] -= await self._find_advance(call)
+            costs[sender] -= advance
             problem = None
             if not step.is_admitted:
                 problem = (
