@@ -83,7 +83,8 @@ def make_genesis(
         parameters = replace(parameters, jail_min_views=min_views if options.has_jailing(seed) else NEVER_JAIL_VIEWS)
     rollups = allocation.rollups
     if options.has("evm", seed):
-        rollups += make_evm_rollups(is_funded=not options.has("l1", seed))
+        has_vault = options.has("external", seed) or options.has("geth", seed)
+        rollups += make_evm_rollups(is_funded=not options.has("l1", seed), has_vault=has_vault)
         rollups += make_external_evm_rollups(scheme) if options.has("external", seed) else ()
         parameters = parameters if options.parameters else draw_gas_budget(rng, parameters)
     genesis = Genesis(

@@ -38,6 +38,7 @@ from sequencer.testing.divergence import (
     States,
     find_divergence,
 )
+from sequencer.testing.simulation.evm.vault_program import run_simulated_code
 from sequencer_spec.encoding import decode
 from sequencer_spec.encoding import encode as encode_spec_object
 from sequencer_spec.ethereum import EvmTerms, decode_transaction
@@ -48,7 +49,6 @@ from sequencer_spec.execution.plugins import PluginVm
 from sequencer_spec.execution.state import ChainState, Environment
 from sequencer_spec.execution.upgrade import resume
 from sequencer_spec.execution.vm import BlockPosition
-from sequencer_spec.generators.evm_programs import run_program
 from sequencer_spec.types import (
     attestation,
     block,
@@ -131,7 +131,7 @@ class ReferenceInterpreter(ChainState):
             return None if result is None else translate(result, steps.StepResult)
 
         environment = Environment(
-            run_program, replay if replay_evm_step else None, plugins={PLUGIN_VM: PluginVm("amm")}
+            run_simulated_code, replay if replay_evm_step else None, plugins={PLUGIN_VM: PluginVm("amm")}
         )
         if check_plaintext is not None:
             environment = replace(environment, check_plaintext=check)

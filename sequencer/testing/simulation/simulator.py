@@ -65,6 +65,7 @@ from sequencer.testing.simulation.core import Core
 from sequencer.testing.simulation.encryption import EncryptingClients, make_decryption_key
 from sequencer.testing.simulation.evm.checkers import EvmBlockChecker, EvmChecker
 from sequencer.testing.simulation.evm.clients import EvmClients
+from sequencer.testing.simulation.evm.vault import VaultTransfers
 from sequencer.testing.simulation.evm.wrappers import WrapperClients
 from sequencer.testing.simulation.executors.behaviours import Executor
 from sequencer.testing.simulation.executors.cluster import ExecutorCluster
@@ -427,9 +428,11 @@ class Simulation:
         self.evm_clients = EvmClients(self.scheduler, rng, self.history, self.reference, self.encrypting)
         self.evm_checker = EvmChecker(self.history)
         rng, workload = random.Random(f"{self.seed}/wrappers"), self.users.workload
-        self.wrappers = WrapperClients(self.scheduler, rng, workload, self.reference, self.evm_checker.counts)
+        counts = self.evm_checker.counts
+        vault = VaultTransfers(self.history, random.Random(f"{self.seed}/vault"), counts)
+        self.wrappers = WrapperClients(self.scheduler, rng, workload, self.reference, vault=vault, counts=counts)
         self._end_checks.append(partial(self.wrappers.check_end, self.history))
-        return self.evm_checker, self.execution, EvmBlockChecker(self.history, self.reference), self.wrappers
+        return self.evm_checker, self.execution, EvmBlockChecker(self.history, self.reference), self.wrappers, vault
 
     def _make_encryption_observers(self, scheme: SimulatedScheme, workload: Workload) -> tuple[Observer, ...]:
         rng = random.Random(f"{self.seed}/encryption")

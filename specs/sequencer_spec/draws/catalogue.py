@@ -113,7 +113,7 @@ DRAWS = [
     _log(
         "execution_wrappers",
         "wrappers",
-        "A36 A38 A47 A48",
+        "A36 A38 A47 A48 A57",
         Feature.EVM | Feature.EXTERNAL | Feature.EXECUTOR,
         Feature.CONGESTION | Feature.INBOX | Feature.OPTIMISTIC,
     ),

@@ -10,6 +10,7 @@ import pytest
 from sequencer.cli.common import ExitCode
 from sequencer.cli.main import main
 from sequencer.protocol import native
+from sequencer.protocol.items.courier import make_advance
 from sequencer.testing.simulation.options import SimulationOptions
 from sequencer.testing.simulation.runner import run_seed
 from tests.support.tools import needs_engine
@@ -61,3 +62,27 @@ def test_command_without_the_engine_says_so_and_refuses_only_an_explicit_request
     assert "without EVM rollups: cargo is missing" in captured.err
     assert main([*command, "--evm", "always"]) == ExitCode.ERROR
     assert "cargo is missing" in "".join(capsys.readouterr())
+
+
+@pytest.mark.slow
+@needs_engine
+def test_A57_transfers_through_the_vault_keep_their_backing() -> None:
+    unseen = {"vault_deposits_committed", "vault_withdrawals_committed", "vault_attacks_aborted"}
+    unseen |= {"plain_advance_requests_committed", "evm_backings_checked", "geth_backings_checked"}
+    for seed in range(10):
+        result = run_seed(seed, SimulationOptions(faults=(), geth="always", init_economics="always", external="always"))
+        assert result.violations == ()
+        unseen -= {name for name, count in result.evm.items() if count}
+        if not unseen:
+            break
+    assert not unseen
+
+
+@pytest.mark.slow
+@needs_engine
+def test_A57_checker_reports_a_courier_that_advances_too_much(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("sequencer.vm.geth.contents.make_advance", lambda to, wei: make_advance(to, 2 * wei))
+    results = (
+        run_seed(seed, SimulationOptions(faults=(), geth="always", init_economics="always")) for seed in range(10)
+    )
+    assert any(violation.rule == "A57" for result in results for violation in result.violations)

@@ -10,6 +10,7 @@ from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS, SystemTransac
 from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS
 from sequencer.protocol.ethereum.state import read_account, read_storage
 from sequencer.protocol.ethereum.transaction import Transaction, decode_transaction, get_address
+from sequencer.protocol.ethereum.vault import VAULT_ADDRESS
 from sequencer.protocol.items.evm_bundle import ENCRYPTED_BUDGET, BudgetId
 from sequencer.protocol.items.inbox import INBOX_COUNT_KEY
 from sequencer.protocol.items.outcome import Reason, Status
@@ -108,7 +109,7 @@ class EvmChecker(Observer):
             self.counts["delegations"] += bool(leg.authorizations)
             if leg.to == CALLS_ADDRESS:
                 self._expect_call(included.item_id, leg, is_committed)
-            elif leg.data and leg.to != MAILBOX_ADDRESS:
+            elif leg.data and leg.to not in (MAILBOX_ADDRESS, VAULT_ADDRESS):
                 self._markers.append(
                     (included.item_id, rollup, leg.to, int.from_bytes(leg.data[:MARKER_BYTES]), is_committed)
                 )

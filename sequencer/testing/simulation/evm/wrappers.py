@@ -27,8 +27,9 @@ from sequencer.protocol.primitives import Address, Digest, RollupId
 from sequencer.protocol.results.executed import Decision, ExecutedBlock
 from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.client import RETRY_US, START_US, STOP_US, Client
-from sequencer.testing.simulation.evm.allocation import GETH_ROLLUP, WRAPPING_KEYS
+from sequencer.testing.simulation.evm.allocation import ESCROW_ROLLUP, GETH_ROLLUP, WRAPPING_KEYS
 from sequencer.testing.simulation.evm.clients import GENEROUS_FEE
+from sequencer.testing.simulation.evm.vault import VaultTransfer, VaultTransfers
 from sequencer.testing.simulation.executors.behaviours import Executor
 from sequencer.testing.simulation.executors.geth import SimulatedGeth
 from sequencer.testing.simulation.executors.workload import make_marked_leg
@@ -63,6 +64,7 @@ class _Draft(NamedTuple):
     """The name under which its outcome is counted."""
     legs: tuple[Leg, ...]
     decide_within: int = 0
+    transfer: VaultTransfer | None = None
 
 
 class WrapperClients(Observer):
@@ -74,9 +76,12 @@ class WrapperClients(Observer):
         rng: random.Random,
         workload: Workload,
         reference: ReferenceInterpreter,
+        *,
+        vault: VaultTransfers,
         counts: Counter[str],
     ) -> None:
         self._scheduler, self._rng, self._workload, self._reference = scheduler, rng, workload, reference
+        self._vault = vault
         self._counts = counts
         self._rules = workload.genesis.item_rules
         self._embedded = list(self._rules.evm_rollups.values())
@@ -92,9 +97,12 @@ class WrapperClients(Observer):
     def start(self, client: Client, executors: Sequence[Executor]) -> None:
         """Schedule each user's first submission."""
         self._client = client
+        self._executors = executors
         self._geths = {node.index: node.geth for node in executors if node.geth is not None}
         for key, payer in zip(WRAPPING_KEYS, self._workload.accounts, strict=False):
             self._scheduler.call_at(START_US + self._rng.randrange(RETRY_US), self._submit, _User(key, payer))
+        if self._external:
+            self._scheduler.call_at(START_US, self._withdraw, _User(b"", self._workload.accounts[len(WRAPPING_KEYS)]))
 
     def on_executed(self, node: SimulatedNode, block: ExecutedBlock) -> None:
         for decision in block.decisions:
@@ -105,6 +113,7 @@ class WrapperClients(Observer):
 
     def check_end(self, history: RunHistory) -> None:
         """Check that each execution client has run all legs of the committed bundles, and no others (I16)."""
+        self._vault.check_executors(self._executors)
         for node, geth in self._geths.items():
             results = {each.hash: each.is_success for block in geth.blocks for each in block.head.receipts}
             found = [
@@ -128,10 +137,33 @@ class WrapperClients(Observer):
         sequence = self._reference.sequences.get((user.payer, NONCE_KEY), 0)
         if not any(each.id in self._kinds for each in user.pending) and self._scheduler.now_us <= STOP_US:
             user.nonces = {rollup: self._read_nonce(rollup, get_address(user.key)) for rollup in self._rules.chain_ids}
-            drafts = [draft for _ in range(self._rng.randint(1, 3)) for draft in self._draw_wrappers(user)]
+            drafts = list(self._draw_vault_wrappers(user)) if self._external else []
+            drafts += [draft for _ in range(self._rng.randint(1, 3)) for draft in self._draw_wrappers(user)]
             user.pending = [self._sign(user, number, draft) for number, draft in enumerate(drafts, sequence)]
             self._client.send([self._client.describe(signed, is_owed=False) for signed in user.pending])
         self._scheduler.call_after(self._rng.randint(RETRY_US // 3, RETRY_US), self._submit, user)
+
+    def _draw_vault_wrappers(self, user: _User) -> Iterator[_Draft]:
+        if self._rng.random() < 0.15:
+            yield _Draft("plain_advance_requests", (self._vault.draw_plain_request(user.payer),))
+        if self._rng.random() < 0.7:
+            transfer = self._vault.draw_deposit(user.payer, user.key, user.nonces[ESCROW_ROLLUP])
+            user.nonces[ESCROW_ROLLUP] += bool(transfer.backing_change)
+            yield self._draft_transfer(transfer)
+
+    def _withdraw(self, sponsor: _User) -> None:
+        """Send withdrawals with a payer of their own, because the users' wrappers often wait long for gas."""
+        if self._scheduler.now_us > STOP_US:
+            return
+        if self._vault.can_withdraw and not any(signed.id in self._kinds for signed in sponsor.pending):
+            sequence = self._reference.sequences.get((sponsor.payer, NONCE_KEY), 0)
+            signed = self._sign(sponsor, sequence, self._draft_transfer(self._vault.draw_withdrawal(sponsor.payer)))
+            sponsor.pending = [signed]
+            self._client.send([self._client.describe(signed, is_owed=False)])
+        self._scheduler.call_after(RETRY_US // 2, self._withdraw, sponsor)
+
+    def _draft_transfer(self, transfer: VaultTransfer) -> _Draft:
+        return _Draft(transfer.kind, transfer.legs, self._rules.min_decide_within + 200, transfer)
 
     def _draw_wrappers(self, user: _User) -> Iterator[_Draft]:
         rng = self._rng
@@ -158,9 +190,11 @@ class WrapperClients(Observer):
         return structs.replace(leg, entries=tuple(entries))
 
     def _sign(self, user: _User, sequence: int, draft: _Draft) -> SignedBundle:
-        kind, legs, within = draft
+        kind, legs, within, transfer = draft
         bundle = Bundle(self._rules.network_id, user.payer, NONCE_KEY, sequence, 0, FOREVER, within, (), legs)
         self._kinds[bundle.id] = kind
+        if transfer is not None:
+            self._vault.track(bundle.id, transfer)
         if within and GETH_ROLLUP in bundle.rollups:
             read = read_wrapper(bundle, self._rules).legs
             self._geth_legs[bundle.id] = [leg.transaction.hash for leg in read if leg.rollup == GETH_ROLLUP]

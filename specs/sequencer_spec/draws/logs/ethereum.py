@@ -14,6 +14,7 @@ from sequencer_spec.ethereum import MIN_BASE_FEE, PAYER_MARKER_ADDRESS, EvmCondi
 from sequencer_spec.evm_calls import CALLS_ADDRESS
 from sequencer_spec.evm_mailbox import MAILBOX_ADDRESS, Message
 from sequencer_spec.execution.claims import GWEI, WITHDRAWALS_ADDRESS
+from sequencer_spec.execution.evm.vault import RELEASE_SELECTOR, VAULT_ADDRESS
 from sequencer_spec.generators.evm_programs import MARKER_CONTRACT, encode_crossing, encode_send, encode_take
 from sequencer_spec.generators.execution.devnet import BATCH
 from sequencer_spec.generators.execution.wrappers import bind_legs, make_plain_leg
@@ -170,6 +171,10 @@ def _draw_transaction(log: Log, rollup: Rollup, earlier: Sequence[Transaction], 
         delegate = rng.choice((MARKER_CONTRACT, bytes(20)))
         authorization = authorize("carol", rng.near(own_nonce), delegate, rng.choice((0, rollup.chain_id, 2**50)))
         transaction = replace(transaction, type=4, authorizations=(authorization,))
+    if rng.chance(0.1):
+        held = _read_account(log, rollup, VAULT_ADDRESS)[1]
+        advance = rng.near(held) if rng.chance(0.3) else rng.integer(0, held)
+        return replace(transaction, to=VAULT_ADDRESS, data=RELEASE_SELECTOR + advance.to_bytes(32) + bytes(96))
     marker = rng.randbytes(33 if rng.chance(0.15) else 32)  # The contract reverts after a surplus byte.
     others = [evm.chain_id for evm in log.state.evms.values() if evm.chain_id != rollup.chain_id]
     if rng.chance(0.2):

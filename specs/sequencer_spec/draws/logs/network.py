@@ -12,8 +12,10 @@ from sequencer_spec.draws.committees import draw_powers
 from sequencer_spec.draws.sampler import Sampler
 from sequencer_spec.encoding import U32_MAX, U64_MAX
 from sequencer_spec.ethereum import get_address
+from sequencer_spec.evm_mailbox import MAILBOX_ADDRESS
 from sequencer_spec.execution.claims import WITHDRAWALS_ADDRESS
 from sequencer_spec.execution.evm.rollup import Account
+from sequencer_spec.execution.evm.vault import VAULT_ADDRESS
 from sequencer_spec.execution.quotas import Quotas
 from sequencer_spec.execution.vm import BALANCE_VMS, State, measure
 from sequencer_spec.generators.evm_programs import PROGRAMS, WITHDRAWAL_PROGRAM
@@ -251,6 +253,9 @@ def _draw_ethereum_state(rng: Sampler, features: Feature, security: Security | N
     if Feature.INBOX not in features or security is Security.ATTESTED:
         for sender in SENDERS:
             state[f"a/{sender.hex()}"] = Account(rng.integer(0, 300), rng.integer(10**15, 10**27)).to_bytes()
+        # Nodes do not interpret the vault's code, so any program that succeeds can stand for it (A57).
+        vault = Account(1, rng.integer(10**15, 10**27), keccak(PROGRAMS[MAILBOX_ADDRESS]))
+        state[f"a/{VAULT_ADDRESS.hex()}"] = vault.to_bytes()
     return state
 
 
