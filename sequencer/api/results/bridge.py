@@ -43,3 +43,5 @@ class BridgeStatusResponse(Struct, frozen=True):
     """Whether the contract has been frozen. Ether transfers above `anchored_height` are then void (B10)."""
     reader: L1ReaderStatus | None
     """None if the node has no `l1.url`."""
+    backings: dict[str, Amount]
+    """By name, the gwei that the vault holds for each attested Ethereum rollup that has any (A57)."""

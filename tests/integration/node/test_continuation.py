@@ -31,9 +31,10 @@ from sequencer.sdk.errors import ResponseError
 from sequencer.sdk.evm import Call, EvmClient
 from sequencer.testing.devnet.l1.anvil import Anvil
 from tests.support.cli import JsonCli
+from tests.support.geth import needs_geth
 from tests.support.node_cluster import NAMES, NodeCluster
 from tests.support.terminal import Terminal
-from tests.support.tools import needs_foundry
+from tests.support.tools import TOOL_PATH, needs_foundry
 from tests.support.waiting import wait_until
 
 
@@ -364,3 +365,70 @@ async def test_U5_continuation_keeps_contracts_and_takes_over_the_bridge_with_a_
         head = await evm.request("evm-a", "eth_getBlockByNumber", "latest", False)
         assert int(head["gasLimit"], 16) > cluster.genesis.parameters.evm_block_gas_limit
         assert await withdraw(bridge, 3 * ETHER) == 3 * ETHER
+
+
+@pytest.mark.slow
+@needs_foundry
+@needs_geth
+@pytest.mark.timeout(400)
+async def test_A57_ether_that_attested_rollups_received_before_an_upgrade_is_withdrawn_after_it(
+    tmp_path: Path,
+    nursery: trio.Nursery,
+    capsys: pytest.CaptureFixture[str],
+    monkeypatch: pytest.MonkeyPatch,
+    l1_anvil: Anvil,
+) -> None:
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
+    monkeypatch.setenv("PATH", TOOL_PATH)
+    old = tmp_path / "old"
+    new = tmp_path / "new"
+    cli = Commands(capsys)
+    executors = {"on-geth": "on-geth-0", "on-evm": "on-evm-0"}
+    names = ("a", *executors.values())
+    payer_key = derive_key(5)
+    owner_key = b"\x57" * 32
+    owner = get_address(owner_key)
+    l1 = ("--l1", l1_anvil.url)
+    paying = (*l1, "--l1-key", "0x" + payer_key.hex())
+    validators = ("--validators", "a=127.0.0.1:21000")
+    rollups = "escrow:evm,on-geth:geth:executors=1,on-evm:evm:executors=1"
+    options = ("--rollups", rollups, "--param", "epoch_ms=2000", "--recovery-address", "0x" + owner.hex())
+    await cli("init", "--home", old, *validators, *options, *paying)
+    cluster = NodeCluster(tmp_path / "unused", nursery, ("a",))
+
+    change_setting(old / "a", "l1.poll_seconds", "0.2")
+    await start_continuation(cluster, old, *names)
+    for rollup, executor in executors.items():
+        async with cluster.nodes[executor].client as client, L1Client(l1_anvil.url) as endpoint:
+            await (await Bridge.connect(client, endpoint)).deposit(payer_key, rollup, owner, 5 * ETHER)
+    await cluster.kill(*names)
+    last_epoch = EpochChangeStore(old / "a" / "epochs", Disk()).end + 1
+    for name in names:
+        change_setting(old / name, "upgrade.last_epoch", str(last_epoch))
+    await cluster.start(*names)
+    await wait_for_stop(cluster, *names)
+    await cluster.kill(*names)
+
+    await cli("node", "export", "--home", old / "a", "--output", tmp_path / "export")
+    export = ("--export", tmp_path / "export")
+    source = (*export, "--predecessor", old / "genesis.bin")
+    genesis = ("--genesis", new / "genesis.bin")
+    await cli("init", "--home", new, *validators, *source, *l1)
+    for executor in executors.values():
+        await cli("node", "upgrade", "--home", old / executor, *genesis, "--output", new / executor)
+    approved = await cli("bridge", "approve", "--home", old / "a", *genesis, *export)
+    await cli("bridge", "hand-over", approved["approval"], *genesis, *source, *paying)
+
+    (new / "a" / "relayer.key").write_text(derive_key(6).hex())
+    for setting, value in (("relayer_key_file", "relayer.key"), ("turn_seconds", "0"), ("poll_seconds", "0.2")):
+        change_setting(new / "a", f"l1.{setting}", value)
+    await start_continuation(cluster, new, *names)
+    await cluster.wait_for_height(await cluster.get_height("a") + 3, *names)
+    for rollup, executor in executors.items():
+        async with cluster.nodes[executor].client as client, L1Client(l1_anvil.url) as endpoint:
+            bridge = await Bridge.connect(client, endpoint)
+            height = await bridge.start_withdrawal(owner_key, rollup, owner, 3 * ETHER)
+            await bridge.wait_until_anchored(height, WAIT_SECONDS)
+            assert await bridge.collect(payer_key, owner) == 3 * ETHER
+            assert round((await client.get_bridge_status()).backings[rollup] / ETHER, 2) == 2
+    await cluster.kill(*names)

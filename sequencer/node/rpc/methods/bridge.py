@@ -10,9 +10,12 @@ from sequencer.api.results.bridge import BridgeStatusResponse
 from sequencer.api.results.submissions import Finality
 from sequencer.node.rpc.dispatch import CallContext, handles
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
+from sequencer.protocol.ethereum.state import make_storage_key
+from sequencer.protocol.ethereum.vault import VAULT_ADDRESS, compute_backing_slot
 from sequencer.protocol.items import inbox
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE
 from sequencer.protocol.results.proofs import Receipt
+from sequencer.sdk.bridge.vault import find_escrow_chain
 
 
 @handles(methods.BRIDGE_STATUS)
@@ -33,6 +36,7 @@ async def get_bridge_status(call: CallContext, params: NoParams) -> BridgeStatus
         anchored_height=_read_amount(call, inbox.ANCHORED_HEIGHT_KEY),
         is_frozen=bool(_read_amount(call, inbox.BRIDGE_FROZEN_KEY)),
         reader=call.backend.get_l1_reader_status(),
+        backings=_read_backings(call),
     )
 
 
@@ -43,6 +47,21 @@ async def get_finality(call: CallContext, proof: bytes | None) -> Finality | Non
     receipt = Receipt.from_bytes(proof)
     decided_height = receipt.chain.commitments[receipt.decided_after].height
     return "anchored" if decided_height <= _read_amount(call, inbox.ANCHORED_HEIGHT_KEY) else "certified"
+
+
+def _read_backings(call: CallContext) -> dict[str, Amount]:
+    genesis = call.backend.genesis
+    escrow = find_escrow_chain(genesis)
+    if escrow is None:
+        return {}
+    state = call.backend.get_executed_state()
+    backings = {}
+    for rollup in genesis.rollups:
+        if rollup.supports.vault:
+            key = make_storage_key(VAULT_ADDRESS, compute_backing_slot(rollup.chain_id))
+            if isinstance(wei := state.read_state(call.backend.stored_height, escrow.id, key).value, bytes):
+                backings[rollup.name] = Amount(int.from_bytes(wei) // inbox.WEI_PER_GWEI)
+    return backings
 
 
 def _read_amount(call: CallContext, key: str) -> int:

@@ -24,6 +24,7 @@ export async function updateBridge() {
         formatDuration(bridge.reader?.freezable_in_seconds),
       ]],
     ),
+    ...describeBackings(bridge),
     ...own.map(([problem, text]) => html("p", { class: "note" }, code(problem), ` ${text}`)),
     html("p", { class: "note" }, "Contract ", code(bridge.contract.slice(0, 10)), ` on chain ${bridge.l1_chain_id}. `,
       bridge.is_frozen ? "Ether transfers above the anchored height are void." : "Only finalized L1 blocks count."),
@@ -37,6 +38,11 @@ function describeState({ is_frozen: isFrozen, reader }, problems) {
   if (problem) return statusLabel("unhealthy", PROBLEM_LABELS[problem]);
   if (reader?.state === "unavailable") return statusLabel("slow", "L1 unreachable");
   return statusLabel("healthy", "Open");
+}
+
+function describeBackings({ backings }) {
+  const rows = Object.entries(backings).map(([rollup, gwei]) => [rollup, `${formatEther(gwei)} ether`]);
+  return rows.length > 0 ? [table(["Attested rollup", "Deposits in the vault"], rows)] : [];
 }
 
 function describeInbox({ inbox_count: executed, reader }) {
