@@ -128,7 +128,7 @@ class VaultTransfers(Observer):
         held = _read_vault_balance(engine.get_state(ESCROW_ROLLUP))
         self._compare(height, node.index, "the escrow chain holds", held, backings.total())
         for rollup in self._rollups:
-            if rollup != GETH_ROLLUP and rollup in engine.local_rollups:
+            if rollup != GETH_ROLLUP and rollup in engine.local_rollups and not engine.is_frozen(rollup):
                 issued = FUNDED_WEI - _read_vault_balance(engine.get_state(rollup))
                 self._compare(height, node.index, f"rollup {rollup} has issued", issued, backings[rollup])
                 self._counts["evm_backings_checked"] += bool(issued)

@@ -81,7 +81,7 @@ def _admit(block: OpenBlock, transaction: Transaction) -> str:
 def _list_transactions(block: OpenBlock, legs: Sequence[WrappedTransaction]) -> Iterator[tuple[int, Transaction]]:
     """Yield each leg on the rollup after the courier's transactions for it, which still lack a nonce."""
     courier = Transaction(chain_id=block.rollup.chain_id, max_fee=block.base_fee, to=MAILBOX_ADDRESS, sender=COURIER)
-    due = []
+    due: list[Transaction] = []
     for position, rollup, transaction, messages in legs:
         if rollup == block.rollup.id:
             has_delivery = bool(due)
