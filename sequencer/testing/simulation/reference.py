@@ -38,7 +38,7 @@ from sequencer.testing.divergence import (
     States,
     find_divergence,
 )
-from sequencer.testing.simulation.evm.vault_program import run_simulated_code
+from sequencer.testing.simulation.vault_program import run_simulated_code
 from sequencer_spec.encoding import decode
 from sequencer_spec.encoding import encode as encode_spec_object
 from sequencer_spec.ethereum import EvmTerms, decode_transaction

@@ -11,8 +11,8 @@ from sequencer.protocol.chain.kinds import EVM_VM, GETH_VM, MIN_GAS_PER_SECOND
 from sequencer.protocol.ethereum.state import list_account_entries
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.ethereum.vault import VAULT_ADDRESS
-from sequencer.testing.simulation.evm.vault_program import VAULT_PROGRAM
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
+from sequencer.testing.simulation.vault_program import VAULT_PROGRAM
 from sequencer_spec.generators.evm_programs import PROGRAMS
 
 USER_KEYS = tuple(sha256(f"evm user {index}".encode()).digest() for index in range(5))
