@@ -70,6 +70,13 @@ def test_A13_restarted_executors_lift_the_suspension_whatever_their_clocks_show(
     assert result.external["recoveries_checked"] == 2
 
 
+@pytest.fixture
+def frequent_roots(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make executors sign roots at every other height too, so that they always have something to attest."""
+    are_due = root_schedule._are_due
+    monkeypatch.setattr(root_schedule, "_are_due", lambda engine, own: engine.height % 2 == 0 or are_due(engine, own))
+
+
 def restart_executor_far_behind() -> Simulation:
     """Stop all executors for 120 blocks, and let the first catch up."""
     parameters = replace(PARAMETERS, pace_ms=100, idle_ms=100, commitment_interval_ms=200)
@@ -87,12 +94,14 @@ def restart_executor_far_behind() -> Simulation:
     return simulation
 
 
+@pytest.mark.usefixtures("frequent_roots")
 def test_A13_executor_attests_nothing_while_it_downloads_old_blocks() -> None:
     simulation = restart_executor_far_behind()
     assert not simulation.history.violations
     assert simulation.executors.nodes[0].store.durable.height > 120
 
 
+@pytest.mark.usefixtures("frequent_roots")
 def test_A13_lagging_votes_are_reported_even_if_no_response_proves_the_lag(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(NodeStore, "_prove_head", lambda *_: None)
     violation = restart_executor_far_behind().history.violations[0]
@@ -141,6 +150,7 @@ def test_A9_executor_that_signs_two_verdicts_under_one_assumption_is_reported(mo
     assert "two verdicts" in run_seed(HONEST_SEED, CALM).violations[0].detail
 
 
+@pytest.mark.usefixtures("frequent_roots")
 def test_A14_certificate_that_waits_behind_transactions_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Lanes, "add_certificate", Lanes.add_item)
     # Only some schedules put a certificate and a transaction into one batch.
