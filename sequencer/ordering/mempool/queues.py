@@ -35,7 +35,7 @@ MAX_AGE_MS = 120_000
 MAX_SUCCESSORS = 16
 """How far a sequence number may be ahead of the first one that is not ready."""
 MAX_EVM_SUCCESSORS = 1_024
-"""The same for paced transactions, counted from the first missing nonce. Scripts send hundreds in any order."""
+"""The same for transactions that wait for gas or decryption. Scripts send hundreds of those in any order."""
 MAX_TXS_PER_SEQUENCE = 2
 """Limit per sequence number, enough for a transaction and its cancellation. Only one of them pays a fee (A18)."""
 
@@ -111,7 +111,7 @@ def _may_wait(entry: MempoolEntry, queues: Mapping[QueueKey, SequenceQueue]) -> 
 
 
 def _get_max_successors(entry: MempoolEntry) -> int:
-    return MAX_EVM_SUCCESSORS if entry.is_paced else MAX_SUCCESSORS
+    return MAX_SUCCESSORS if entry.pacer is None and entry.decryption_pacer is None else MAX_EVM_SUCCESSORS
 
 
 class TransactionQueues:
@@ -183,8 +183,11 @@ class TransactionQueues:
         if entry.was_accepted or entry.stage is EntryStage.BATCHED or list_conflicts(entry, queues):
             return False
         # Another node has already taken a gossiped bundle from its client, so only memory limits those.
-        if entry.window is self._client_window and self._slot_pacer.is_overloaded(entry.bundle):
-            return True
+        if entry.window is self._client_window:
+            if self._slot_pacer.is_overloaded(entry.bundle):
+                return True
+            if follows_gap(entry, queues) and self._slot_pacer.is_busy(entry.bundle):
+                return True  # Its predecessor was probably refused, and the client should not take this one for sent.
         return self._exceeds_share(entry, 1 / 4) and not self._slot_pacer.admits(entry.bundle)
 
     def _get_waiting_share(self, entry: MempoolEntry, queues: Mapping[QueueKey, SequenceQueue]) -> float:

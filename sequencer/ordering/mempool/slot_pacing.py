@@ -57,6 +57,11 @@ class SlotPacer:
         """Return whether the bundle may enter the backlog."""
         return all(self._backlog[rollup] < self._get_share(bundle, rollup) for rollup in bundle.rollups)
 
+    def is_busy(self, bundle: Bundle) -> bool:
+        """Return whether the bundle's rollups are close enough to overload that a client may just have been refused."""
+        has_queue = self._submitted[bundle.rollups] >= MAX_HELD_BUNDLES
+        return has_queue or any(map(self.state.are_slots_scarce, bundle.rollups))
+
     def is_overloaded(self, bundle: Bundle) -> bool:
         """Return whether a client must wait before this node takes the bundle."""
         excess = self._submitted[bundle.rollups] - MAX_HELD_BUNDLES

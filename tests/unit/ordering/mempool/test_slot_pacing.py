@@ -57,3 +57,18 @@ def test_O12_bundle_that_loses_its_slot_to_another_lane_is_ordered_again_a_few_t
         node.execute(own=(bundle,), rejected=(bundle,))
     assert node.in_lane == [bundle.id] * MAX_SLOT_MISSES
     assert node.mempool.dropped.get(bundle.id) is not None
+
+
+def test_O12_successor_of_a_refused_bundle_is_refused_although_a_slot_has_become_free() -> None:
+    node = MempoolHarness()
+    node.accounts.free_slots = 0
+    node.submit(*make_bundles(MAX_HELD_BUNDLES))
+    first = make_bundle(sequence=0, decide_within=10)
+    second = make_bundle(sequence=1, decide_within=10)
+    node.submit(first)
+    node.accounts.free_slots = 10
+    node.execute()
+    node.submit(second)
+    assert node.mempool.size == MAX_HELD_BUNDLES
+    node.submit(first, second)
+    assert node.mempool.size == MAX_HELD_BUNDLES + 2
