@@ -39,12 +39,14 @@ def format_steps(receipt: Mapping[str, Any]) -> list[str]:
     steps += [f"depends on bundle {dependency}" for dependency in receipt["deps"] or ()]
     steps += [f"{wait['rollup']} waited for the earlier bundle {wait['id']}" for wait in receipt["waited_for"]]
     embedded = {leg["rollup"]: leg for leg in receipt["legs"] or () if leg["source"] == "embedded"}
-    steps += [f"{_format_verdict(leg)}, computed by the validators" for leg in embedded.values()]
+    steps += [f"{_format_verdict(leg, receipt)}, computed by the validators" for leg in embedded.values()]
     for certificate in receipt["certificates"]:
         signers = ", ".join(certificate["signers"])
         ignored = "" if certificate["accepted"] else f" (ignored: {describe_code(certificate['rejection_reason'])})"
-        steps.append(f"height {certificate['height']}: {_format_verdict(certificate)}, signed by {signers}{ignored}")
-    steps += map(format_failure, receipt["failures"])
+        verdict = _format_verdict(certificate, receipt)
+        steps.append(f"height {certificate['height']}: {verdict}, signed by {signers}{ignored}")
+    steps += _format_failures(receipt)
+    steps += _format_missing_verdicts(receipt)
     if receipt["decided_at"] is not None:
         steps.append(f"height {receipt['decided_at']['height']}: {receipt['status']}")
     steps.append(explain(receipt))
@@ -131,8 +133,41 @@ def print_outcome(result: Mapping[str, object], as_json: bool) -> None:
         raise Exit(ExitCode.CHECK_FAILED)
 
 
-def _format_verdict(entry: Mapping[str, Any]) -> str:
+def _is_abort_reason(receipt: Mapping[str, Any], rollup: str, reason: str) -> bool:
+    """Return whether the bundle aborted for this reason, which the explanation at the end of the trace then states."""
+    return bool(receipt["reason"] == f"NO:{rollup}:{reason}")
+
+
+def _format_verdict(entry: Mapping[str, Any], receipt: Mapping[str, Any]) -> str:
     from sequencer.api.errors import describe_failure
 
-    reason = f" ({describe_failure(entry['reason'])})" if entry["reason"] else ""
-    return f"{entry['rollup']} verdict {entry['verdict']}{reason}"
+    text = f"{entry['rollup']} verdict {entry['verdict']}"
+    if entry["reason"] and not _is_abort_reason(receipt, entry["rollup"], entry["reason"]):
+        text += f" ({describe_failure(entry['reason'])})"
+    return text
+
+
+def _format_failures(receipt: Mapping[str, Any]) -> list[str]:
+    """Return a line for each failure. The one that aborted the bundle shows only its values."""
+    from sequencer.api.errors import describe_path
+
+    lines = []
+    for failure in receipt["failures"]:
+        reason = f"{failure['code']}@{failure['path'].removeprefix('$.')}"
+        if not _is_abort_reason(receipt, failure["rollup"], reason):
+            lines.append(format_failure(failure))
+        elif failure["code"] != "UNTAKEN_MESSAGE":
+            place = f"{describe_path(failure['path'])} on {failure['rollup']}"
+            lines.append(escape(f"{place}: expected {failure['expected']}, got {failure['actual']}"))
+    return lines
+
+
+def _format_missing_verdicts(receipt: Mapping[str, Any]) -> list[str]:
+    """Return a line for each rollup that had given no verdict when the bundle aborted."""
+    if receipt["status"] != "aborted" or list_ethereum_legs(receipt):
+        return []
+    certified = {certificate["rollup"] for certificate in receipt["certificates"] if certificate["accepted"]}
+    missing = [leg["rollup"] for leg in receipt["legs"] or () if not leg["verdict"] and leg["rollup"] not in certified]
+    is_timeout = receipt["reason"].startswith("TIMEOUT")
+    ending = "arrived in time" if is_timeout else "was needed, because the bundle aborts anyway"
+    return [f"no verdict from {rollup} {ending}" for rollup in dict.fromkeys(missing)]

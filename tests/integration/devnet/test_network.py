@@ -82,13 +82,16 @@ def test_example_swap_passes_and_appears_in_the_block_output(devnet: DevnetProce
 
 
 def test_trace_of_a_bundle_sent_to_the_executor_shows_its_whole_path(devnet: DevnetProcess) -> None:
-    committed, _ = devnet.run_json("example", "external_swap")["ids"]
+    committed, aborted = devnet.run_json("example", "external_swap")["ids"]
     trace = devnet.run_json("bundle", "trace", committed)
     observations = [(seen["node"], seen["action"]) for seen in trace["gossip"]]
     assert observations[0] == ("gamma-0", "published")
     assert (trace["batched_by"], "received") in observations
     path = "published by gamma-0.*received by.*ordered.*beta verdict yes.*gamma verdict yes.*gamma-0.*committed"
     assert re.search(path, " ".join(trace["steps"]))
+    text = devnet.run("bundle", "trace", aborted).stdout
+    assert "no verdict from gamma was needed" in text
+    assert text.count("below its minimum") == 1
 
 
 @pytest.mark.slow

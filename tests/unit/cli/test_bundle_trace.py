@@ -21,12 +21,34 @@ def test_external_bundle_lists_ordering_waits_verdicts_and_decision_in_order() -
         ("delta", "0x12"),
         ("alpha", "yes"),
         ("height 8", "delta", "yes", "executor-0, executor-1"),
-        ("height 9", "delta", "no (condition 0 of leg 1: the amount is too low)", "executor-0, executor-2"),
+        ("height 9", "delta", "verdict no,", "executor-0, executor-2"),
         ("height 9", "aborted"),
         ("delta refused condition 0 of leg 1: the amount is too low.",),
     ]
     for step, facts in zip(format_steps(receipt), expected, strict=True):
         assert all(fact in step for fact in facts), step
+
+
+def make_receipt_without_certificates(reason: str) -> Any:
+    receipt: Any = to_json(make_bundle_receipt(make_external_trace(), None, EXTERNAL_GENESIS))
+    receipt["legs"][1] |= {"verdict": None, "source": None, "reason": None}
+    return receipt | {"reason": reason, "certificates": []}
+
+
+def test_refusal_is_explained_once_and_needs_no_other_verdict() -> None:
+    path = "legs[0].conditions[0]"
+    receipt = make_receipt_without_certificates(f"NO:alpha:TOO_LOW@{path}")
+    receipt["legs"][0] |= {"verdict": "no", "reason": f"TOO_LOW@{path}"}
+    receipt["failures"] = [{"rollup": "alpha", "code": "TOO_LOW", "path": f"$.{path}", "expected": "5", "actual": "3"}]
+    text = "\n".join(format_steps(receipt))
+    assert text.count("the amount is too low") == 1
+    assert "expected 5, got 3" in text
+    assert "no verdict from delta was needed" in text
+
+
+def test_timeout_names_only_the_rollup_whose_verdict_is_missing() -> None:
+    steps = format_steps(make_receipt_without_certificates("TIMEOUT:delta"))
+    assert [step for step in steps if step.startswith("no verdict")] == ["no verdict from delta arrived in time"]
 
 
 @pytest.mark.parametrize(
