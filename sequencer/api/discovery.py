@@ -1,27 +1,55 @@
-"""Find the description of the user's latest devnet, from which commands take their default RPC URL."""
+"""Find the descriptions of the user's running devnets, from which commands take their defaults.
+
+Each devnet publishes its own discovery file, whose name contains its start time and the id of its process.
+"""
 
 from __future__ import annotations
 
 import json
 import os
 import tempfile
+import time
+from contextlib import suppress
 from pathlib import Path
+from typing import Any
 
 
-def get_discovery_path() -> Path:
-    """Return the path that describes the current user's most recently started devnet."""
+def get_runtime_directory() -> Path:
+    """Return the current user's directory for discovery files and locks."""
     runtime = os.environ.get("XDG_RUNTIME_DIR")
-    directory = Path(runtime) / "sequencer" if runtime else Path(tempfile.gettempdir()) / f"sequencer-{os.getuid()}"
-    return directory / "devnet.json"
+    return Path(runtime) / "sequencer" if runtime else Path(tempfile.gettempdir()) / f"sequencer-{os.getuid()}"
 
 
-def read_published() -> dict[str, object] | None:
-    """Read the discovery file. Return None if it is missing, invalid or owned by another user."""
-    path = get_discovery_path()
+def make_discovery_path() -> Path:
+    """Return the path of the discovery file for a devnet that this process starts now."""
+    return get_runtime_directory() / f"devnet-{time.time_ns()}-{os.getpid()}.json"
+
+
+def list_published() -> list[dict[str, Any]]:
+    """Return the descriptions of the running devnets, the latest first.
+
+    Files that are invalid or belong to another user are ignored. Those that a killed devnet has left are deleted.
+    """
+    devnets = []
+    for path in sorted(get_runtime_directory().glob("devnet-*.json"), reverse=True):
+        with suppress(OSError, ValueError):
+            if path.stat().st_uid != os.getuid():
+                continue
+            if not _is_running(int(path.stem.rpartition("-")[2])):
+                path.unlink()
+            elif isinstance(ready := json.loads(path.read_text()), dict):
+                devnets.append(ready)
+    return devnets
+
+
+def read_published() -> dict[str, Any] | None:
+    """Return the description of the latest running devnet, or None if there is none."""
+    return next(iter(list_published()), None)
+
+
+def _is_running(pid: int) -> bool:
     try:
-        if path.stat().st_uid != os.getuid():
-            return None
-        ready = json.loads(path.read_text())
-    except (OSError, ValueError):
-        return None
-    return ready if isinstance(ready, dict) else None
+        os.kill(pid, 0)  # Signal 0 only checks that the process exists.
+    except OSError:
+        return False
+    return True

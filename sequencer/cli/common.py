@@ -198,11 +198,18 @@ def read_file(path: Path, max_bytes: int) -> bytes:
     return data
 
 
-def find_devnet() -> dict[str, Any]:
-    """Return the description of the user's latest devnet, which is empty if none is running."""
-    from sequencer.api.discovery import read_published
+def find_devnet(url: str | None = None, *, network_id: str | None = None) -> dict[str, Any]:
+    """Return the description of the user's latest running devnet, which is empty if there is none.
 
-    return read_published() or {}
+    If `url` or `network_id` is given, only a devnet that has started the node at that URL, or has that id, counts.
+    """
+    from sequencer.api.discovery import list_published
+
+    for devnet in list_published():
+        urls = [node["rpc"] for role in ("validators", "executors", "full_nodes") for node in devnet.get(role, ())]
+        if (url is None or url in urls) and (network_id is None or network_id == devnet.get("network_id")):
+            return devnet
+    return {}
 
 
 def get_chosen_url(url: str | None) -> str | None:

@@ -20,6 +20,7 @@ from sequencer.cli.common import (
     JsonFlag,
     PassphraseFile,
     RpcUrl,
+    call_node,
     find_devnet,
     get_chosen_url,
     read_file,
@@ -169,15 +170,17 @@ def withdraw(
                 raise CommandError(f"{problem}; fund it or pass --no-collect", "insufficient_funds")
             signer = key if owner is None else wallet.accounts[owner]
             height = await bridge.start_withdrawal(signer, rollup, payee, parse_gwei("AMOUNT", amount), escape=escape)
-            print_diagnostic(f"withdrawn at height {height}; `bridge withdraw --to 0x{payee.hex()}` resumes from here")
+            command = f"`sequencer bridge withdraw --to 0x{payee.hex()}`"
+            next_step = f"once this epoch's checkpoint is on the L1, collect the ether with {command}"
             if not collect:
-                return {"status": "pending", "height": height}
+                return {"status": "withdrawn", "rollup": rollup, "height": height, "next_step": next_step}
+            print_diagnostic(f"withdrawn at height {height}; if you stop waiting, collect later with {command}")
             try:
                 await bridge.wait_until_anchored(height, wait, rollup)
             except L1Error as error:
                 if error.reason != "not_anchored":
                     raise
-                return {"status": "pending", "height": height}
+                return {"status": "pending", "height": height, "next_step": next_step}
         return _describe_payment(payee, await bridge.collect(key, payee))
 
     gwei = amount and parse_gwei("AMOUNT", amount)
@@ -445,6 +448,17 @@ def _choose_payee(text: str | None, key: bytes) -> bytes:
     return get_address(key) if text is None else parse_address("--to", text)
 
 
+def _choose_devnet(url: str | None) -> dict[str, Any]:
+    """Return the devnet that has started the node at `url` or that this node has joined, or else the latest one."""
+    from sequencer.api.discovery import list_published
+
+    devnet = find_devnet(url)
+    if not devnet and len(list_published()) > 1:
+        with suppress(SequencerError):
+            devnet = find_devnet(network_id=call_node(url, "seq_status", {})["network_id"])
+    return devnet or find_devnet()
+
+
 def _run(
     action: Callable[[Bridge], Awaitable[Mapping[str, object]]],
     url: str | None,
@@ -469,7 +483,7 @@ def _run(
     from sequencer.sdk.client import Client
     from sequencer.sdk.errors import ClientError
 
-    ready: dict[str, Any] = find_devnet()
+    ready = _choose_devnet(get_chosen_url(url))
     nodes = [node["rpc"] for group in ("validators", "full_nodes") for node in ready.get(group, ())]
     is_devnet = bool(nodes) and get_chosen_url(url) is None
     genesis_file = genesis_file or (Path(ready["genesis"]) if is_devnet else None)

@@ -236,9 +236,7 @@ def trace(
 
 def _fetch_devnet_gossip(url: str | None, bundle_id: str) -> list[Mapping[str, Any]]:
     """Return what all nodes have observed of a bundle's gossip, or nothing unless the user's devnet has this node."""
-    devnet = find_devnet()
-    urls = [node["rpc"] for role in ("validators", "executors", "full_nodes") for node in devnet.get(role, ())]
-    if resolve_url(url) in urls:
+    if devnet := find_devnet(resolve_url(url)):
         with suppress(SequencerError):
             return list(call_node(devnet["control"], "cluster_gossip", {"id": bundle_id}))
     return []

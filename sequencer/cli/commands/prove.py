@@ -82,7 +82,5 @@ def _select_rollups(genesis: Genesis, names: list[str]) -> list[Rollup]:
 
 
 def _list_default_executors(url: str) -> list[str]:
-    """Return the node itself, followed by the executors of the latest devnet if the node belongs to it."""
-    devnet = find_devnet()
-    nodes = [node["rpc"] for role in ("validators", "full_nodes", "executors") for node in devnet.get(role, ())]
-    return [url, *(node["rpc"] for node in devnet["executors"])] if url in nodes else [url]
+    """Return the node itself, followed by the executors of the devnet that it belongs to, if any."""
+    return [url, *(node["rpc"] for node in find_devnet(url).get("executors", ()))]

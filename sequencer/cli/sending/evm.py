@@ -110,7 +110,7 @@ def send_mixed(
         builder = BundleBuilder(client.client.genesis).add_legs(others.legs)
         return await client.send_bundle([*calls, builder], payer=payer, signers=signers)
 
-    _run_and_print(url, calls, send, as_json, trusted)
+    _run_and_print(url, calls, send, as_json, trusted, file_legs=draft.get("legs", ()))
 
 
 def simulate_legs(url: str | None, legs: Sequence[Leg], as_json: bool) -> None:
@@ -288,8 +288,12 @@ def _run_and_print(
     action: Callable[[EvmClient], Awaitable[Outcome]],
     as_json: bool,
     trusted: Client | None = None,
+    file_legs: Sequence[Mapping[str, Any]] = (),
 ) -> None:
-    """Print the outcome of sending or simulating the calls, and exit with 1 if it is an abort."""
+    """Print the outcome of sending or simulating the calls, and exit with 1 if it is an abort.
+
+    `file_legs` are the legs that follow the calls in a mixed bundle, as its file has them.
+    """
     from sequencer.api.errors import explain_abort
     from sequencer.cli.tracing.remote_revert import explain_remote_revert
     from sequencer.sdk.evm import RevertedError
@@ -307,13 +311,18 @@ def _run_and_print(
         return outcome, names, await explain_remote_revert(client, calls, outcome) or explain_abort(outcome.reason)
 
     outcome, names, reason = _run_with_client(url, run, trusted)
-    _print_outcome(outcome, reason, names, calls, as_json)
+    _print_outcome(outcome, reason, names, calls, file_legs=file_legs, as_json=as_json)
     if not outcome.is_committed:
         raise typer.Exit(ExitCode.CHECK_FAILED)
 
 
 def _print_outcome(
-    outcome: Outcome, reason: str | None, rollups: Sequence[str], calls: Sequence[Call], as_json: bool
+    outcome: Outcome,
+    reason: str | None,
+    rollups: Sequence[str],
+    calls: Sequence[Call],
+    file_legs: Sequence[Mapping[str, Any]],
+    as_json: bool,
 ) -> None:
     from sequencer.api.contracts import CREATE2_DEPLOYER, compute_create2_address
 
@@ -358,6 +367,8 @@ def _print_outcome(
         fields[f"leg {index}"] = "  ".join(
             str(part) for part in (leg["rollup"], leg["hash"], f"{leg['gas_used']} gas", result_text) if part
         )
+    for index, file_leg in enumerate(file_legs, start=len(calls)):
+        fields[f"leg {index}"] = f"{file_leg['rollup']}  {'succeeded' if outcome.is_committed else 'no effect'}"
     print_result(fields)
 
 

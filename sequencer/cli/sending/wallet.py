@@ -24,7 +24,7 @@ from typing import Any, TypeVar
 import trio
 
 from sequencer.api import methods
-from sequencer.api.discovery import get_discovery_path
+from sequencer.api.discovery import get_runtime_directory
 from sequencer.api.encoding import Amount, to_hex, to_json
 from sequencer.api.errors import ErrorCode
 from sequencer.api.keys import read_passphrase
@@ -273,7 +273,7 @@ async def _lock_payer(payer: Address) -> AsyncIterator[None]:
 
     A command proceeds without the lock if necessary. It then only risks being reported as replaced.
     """
-    path = get_discovery_path().with_name(f"payer-{payer[:1].hex()}.lock")
+    path = get_runtime_directory() / f"payer-{payer[:1].hex()}.lock"
     with ExitStack() as stack:
         with suppress(OSError), trio.move_on_after(LOCK_SECONDS):
             path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -308,14 +308,13 @@ def run_with_wallet(
 
 
 async def _fetch_dev_accounts(client: Client) -> Sequence[DevAccount]:
-    """Only a devnet's own nodes serve its accounts, so ask the latest devnet if the client's node has joined that."""
+    """Only a devnet's own nodes serve its accounts, so ask the devnet that the client's node has joined."""
     try:
         return await client.get_dev_accounts()
     except ResponseError as error:
         if error.code != ErrorCode.METHOD_NOT_FOUND:
             raise
-    devnet = find_devnet()
-    if devnet.get("network_id") == f"0x{client.genesis.network_id.hex()}":
+    if devnet := find_devnet(network_id=f"0x{client.genesis.network_id.hex()}"):
         with suppress(ClientError):
             async with Client(devnet["rpc"], client.genesis) as devnet_client:
                 return await devnet_client.get_dev_accounts()

@@ -94,7 +94,7 @@ def example(
         raise Exit(import_module(f"examples.{name}").main(as_json, **options))
     url = resolve_url(url)
     module = import_module(f"examples.{name}")
-    raise Exit(module.main(url, as_json, find_executors(find_devnet(), url)))
+    raise Exit(module.main(url, as_json, find_executors(find_devnet(url), url)))
 
 
 def find_executors(ready: Mapping[str, Any], url: str) -> dict[str, str]:
@@ -129,7 +129,10 @@ def load(
     if not urls:
         validators = find_devnet().get("validators")
         urls = [validator["rpc"] for validator in validators] if isinstance(validators, list) else [DEFAULT_RPC_URL]
-    executors, on_second = list(find_executors(find_devnet(), urls[0]).values()), None if as_json else _print_progress
+    executors, on_second = (
+        list(find_executors(find_devnet(urls[0]), urls[0]).values()),
+        None if as_json else _print_progress,
+    )
     report = trio.run(run_mixed_load, urls, Phase(rate, seconds), bundles, on_second, executors)
     print_result(report.to_json(), as_json)
     _require_clean([report.load])

@@ -13,8 +13,6 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from sequencer.api.discovery import get_discovery_path, read_published
-
 if TYPE_CHECKING:
     from sequencer.node.home.home import Home
     from sequencer.protocol.chain.genesis import Rollup
@@ -99,21 +97,9 @@ def write_ready(path: Path, ready: Mapping[str, object]) -> None:
     partial.replace(path)
 
 
-def publish(ready: Mapping[str, object]) -> None:
+def publish(path: Path, ready: Mapping[str, object]) -> None:
     """Write the discovery file, unless its directory is unwritable or belongs to another user."""
-    path = get_discovery_path()
     with suppress(OSError):
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         if path.parent.stat().st_uid == os.getuid():
             write_ready(path, ready)
-
-
-def is_published(ready: Mapping[str, object]) -> bool:
-    """Return whether the discovery file has these contents."""
-    return bool(read_published() == json.loads(json.dumps(ready)))
-
-
-def unpublish(ready: Mapping[str, object]) -> None:
-    """Remove the discovery file unless a newer devnet has replaced it."""
-    if is_published(ready):
-        get_discovery_path().unlink(missing_ok=True)

@@ -34,7 +34,7 @@ def test_B10_commands_deposit_withdraw_force_and_exit_from_a_home_and_a_proof_fi
     terminal.run("sequencer devnet", "--epoch-seconds 2")
     terminal.enter(f"RPC={terminal.devnet['rpc']} L1_URL={terminal.devnet['l1']['rpc']} KEY={KEY} BOB={BOB}")
     assert terminal.follow("Deposit")["status"].startswith("committed")
-    assert cli("bridge", "withdraw", "alpha", "0.5ether", "--from", "alice", "--no-collect")["status"] == "pending"
+    assert cli("bridge", "withdraw", "alpha", "0.5ether", "--from", "alice", "--no-collect")["status"] == "withdrawn"
     assert [terminal.run(f"withdraw {rollup}")["ether"] for rollup in ("alpha", "evm-a")] == ["1.5", "1"]
     assert cli("bridge", "withdraw")["status"] == "nothing_due"
     assert terminal.follow("Force a transaction")["status"].startswith("committed")

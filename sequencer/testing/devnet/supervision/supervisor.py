@@ -17,6 +17,7 @@ from typing import Any, Protocol
 
 import trio
 
+from sequencer.api.discovery import make_discovery_path
 from sequencer.node.home.home import Home, compute_peer_ids, read_home
 from sequencer.node.http.config import RpcConfig
 from sequencer.node.http.guard import EVM_PATH_PREFIX
@@ -117,6 +118,7 @@ class Supervisor:
     """The number of nodes that `node_add` started. The ready file does not list them."""
     _ready: dict[str, Any] = field(default_factory=dict)
     """Contents of the ready file, once it has been written."""
+    _discovery_path: Path = field(default_factory=make_discovery_path, init=False)
     _timeline: Timeline = field(default_factory=Timeline)
     _totals: Totals = field(default_factory=Totals)
     _height: int = 0
@@ -178,13 +180,11 @@ class Supervisor:
             child.kill()
 
     def _write_ready(self) -> None:
-        is_latest_devnet = not self._ready or ready.is_published(self._ready)
         count = len(self.homes) - self._added
         self._ready = ready.make_ready(self.directory, self.homes[:count], self.children[:count], self._control_url)
         if self.l1 is not None and (config := self.homes[0].genesis.l1) is not None:
             self._ready["l1"] = describe_l1(self.l1, config, self._anvil_url)
-        if is_latest_devnet:
-            ready.publish(self._ready)
+        ready.publish(self._discovery_path, self._ready)
         if self.ready_file is not None:
             ready.write_ready(self.ready_file, self._ready)
 
@@ -265,7 +265,8 @@ class Supervisor:
     async def _stop(self) -> None:
         await stop_nodes(self.children)
         if self._ready:
-            ready.unpublish(self._ready)
+            with suppress(OSError):
+                self._discovery_path.unlink()
             if self.ready_file is not None:
                 # A script that waits for the file would otherwise take it for that of the next run.
                 with suppress(OSError):

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import json
+import subprocess
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from sequencer.api.discovery import read_published
+from sequencer.api.discovery import make_discovery_path, read_published
+from sequencer.cli.commands import bridge
+from sequencer.cli.common import find_devnet
 from sequencer.cli.testing.reporters import TextReporter, suggest_commands
 from sequencer.cli.testing.workloads import find_executors
 from sequencer.testing.devnet import ready
@@ -58,6 +61,7 @@ READY: dict[str, Any] = {
     ],
     "accounts": [{"name": "alice", "address": "0x" + "cd" * 32, "key_file": "/x/accounts/alice.pem"}],
 }
+SECOND = {"rpc": "http://127.0.0.1:9999", "network_id": "0x02"}
 
 
 @pytest.fixture(autouse=True)
@@ -73,17 +77,35 @@ def test_writing_the_ready_file_leaves_no_temporary_file(tmp_path: Path) -> None
     assert list(path.parent.iterdir()) == [path]
 
 
-def test_devnet_is_discoverable_until_unpublished() -> None:
-    ready.publish(READY)
+def test_second_devnet_is_the_default_only_while_it_runs() -> None:
+    first = make_discovery_path()
+    ready.publish(first, READY)
+    second = make_discovery_path()
+    ready.publish(second, SECOND)
+    ready.publish(first, READY)  # A devnet publishes again when it restarts a node.
+    assert read_published() == SECOND
+    second.unlink()
     assert read_published() == READY
-    ready.unpublish(READY)
+    first.unlink()
     assert read_published() is None
 
 
-def test_older_devnet_does_not_unpublish_a_newer_one() -> None:
-    ready.publish({**READY, "rpc": "http://127.0.0.1:9999"})
-    ready.unpublish(READY)
-    assert read_published() is not None
+def test_file_of_a_killed_devnet_is_ignored_and_deleted() -> None:
+    with subprocess.Popen(["true"]) as ended:
+        path = make_discovery_path().with_name(f"devnet-1-{ended.pid}.json")
+    ready.publish(path, READY)
+    assert read_published() is None
+    assert not path.exists()
+
+
+def test_older_devnet_is_found_by_its_own_node_and_by_one_that_has_joined(monkeypatch: pytest.MonkeyPatch) -> None:
+    ready.publish(make_discovery_path(), READY)
+    ready.publish(make_discovery_path(), SECOND)
+    assert find_devnet(READY["executors"][0]["rpc"]) == READY
+    assert find_devnet("http://joined") == {}
+    monkeypatch.setattr(bridge, "call_node", lambda *_: {"network_id": READY["network_id"]})
+    assert bridge._choose_devnet("http://joined") == READY
+    assert bridge._choose_devnet(None) == SECOND
 
 
 def test_executors_are_found_only_for_a_node_of_the_same_devnet() -> None:
