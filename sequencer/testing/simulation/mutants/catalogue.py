@@ -85,7 +85,7 @@ _AGREEMENT = (
     ),
     Mutant("availability_unchecked", "V6", Edit("$_ if $_ else $ACCEPT", "$ACCEPT"), killed_by=("V6", "I8")),
     Mutant("weak_quorum_of_one", "V6", Edit("$_ + 1", "1"), killed_by=("V6", "I8"), seed=0),
-    Mutant("early_block_accepted", "V7", NEVER, options=_byzantine("field_mutator"), seed=2),
+    Mutant("early_block_accepted", "V7", NEVER, options=_byzantine("field_mutator"), seed=4),
     Mutant("vote_before_persist", "V10", Edit("$EFFECTS.append($A)", "$EFFECTS.insert(-1, $A)")),
     # The second edit drops the logged certificate, which would otherwise move the validator to the next view.
     Mutant(
@@ -425,7 +425,7 @@ _EPOCHS = (
         options=_WITH_EPOCHS,
     ),
     Mutant("late_peer_not_greeted", "E6", NEVER, options=_WITH_EPOCHS),
-    Mutant("epoch_change_unverified", "E6", DROP, killed_by=("I20",), options=_byzantine("epoch_forger"), seed=0),
+    Mutant("epoch_change_unverified", "E6", DROP, killed_by=("I20",), options=_byzantine("epoch_forger"), seed=1),
 )
 
 _WITH_ENCRYPTION = SimulationOptions(encrypted="always", faults=())
@@ -464,15 +464,8 @@ _EVM = (
         "evm_abort_burns_no_fee", "A32", Edit("max(0, $PRICE - $_)", "$PRICE"), killed_by=("I27",), options=_WITH_EVM
     ),
     Mutant("mixed_abort_keeps_evm_legs", "A48", Edit("not $DECISION", "$DECISION is None"), options=_WITH_EVM),
-    Mutant(
-        "opaque_entry_unchecked",
-        "A36",
-        NEVER,
-        killed_by=("I16",),
-        options=_WITH_GETH,
-        seed=1,
-    ),
-    Mutant("declared_gas_exceeded", "A36", NEVER, killed_by=("I16",), options=_WITH_EXTERNAL_EVM, seed=2),
+    Mutant("opaque_entry_unchecked", "A36", NEVER, killed_by=("I16",), options=_WITH_GETH, seed=2),
+    Mutant("declared_gas_exceeded", "A36", NEVER, killed_by=("I16",), options=_WITH_EXTERNAL_EVM, seed=5),
     Mutant("evm_gas_budget_ignored", "A34", NEVER, options=_WITH_EVM, seed=0),
     Mutant(
         "excess_forgotten",
