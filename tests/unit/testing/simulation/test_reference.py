@@ -12,9 +12,14 @@ from sequencer.testing.simulation.workload import Workload
 from tests.support.core.execution import ACCOUNTS, GENESIS, sign_token
 from tests.support.repository import ROOT
 
-ALLOWED = ("sequencer_spec", "sequencer.protocol", "sequencer.testing.divergence")
+ALLOWED = (
+    "sequencer_spec",
+    "sequencer.protocol",
+    "sequencer.testing.simulation.vault_program",
+    "sequencer.testing.divergence",
+)
 """The last one only compares two finished results."""
-SOURCES = [ROOT / "sequencer/testing/simulation/reference.py", ROOT / "sequencer/testing/simulation/workload.py"]
+SOURCES = [ROOT / f"sequencer/testing/simulation/{name}.py" for name in ("reference", "vault_program", "workload")]
 
 
 @pytest.mark.parametrize("path", SOURCES, ids=lambda path: path.stem)
