@@ -107,11 +107,14 @@ class BlockStore:
             self._index_tail()
             self._remove_orphan_files()
             # The index can cover unsynced frames, so a power loss can leave a hole before the indexed end.
-            self._writer.rotate_if_damaged()
+            hole = self._writer.rotate_if_damaged()
             self._check = None if self._index.is_checked else IndexCheck(self.index_path)
             if self._check is not None:
                 opened.callback(self._check.close)
             self.check_unordered_batches()
+            if hole is not None:
+                # Votes and blocks will rely on these batches, which a rebuild of the index would not find.
+                self._copy_frames(location for *_, location in self._index.get_unordered_batches() if location > hole)
             self._opened = opened.pop_all()
 
     def _open_index(self) -> BlockIndex:
@@ -301,17 +304,17 @@ class BlockStore:
                 index.prune(query_floor, block_floor)
             expired = index.get_files_below(min(query_floor, block_floor))
             for number in expired:
-                self._copy_live_frames(number)
+                self._copy_frames(index.get_live_frames(number))
                 index.delete_file(number)
         for number in expired:
             self._writer.remove(number)
         return bool(expired)
 
-    def _copy_live_frames(self, number: int) -> None:
-        """Durably copy frames that are still indexed, such as unordered batches, out of an expired file."""
+    def _copy_frames(self, locations: Iterable[FrameLocation]) -> None:
+        """Durably copy indexed frames, such as the unordered batches of an expired file, to the active file."""
         copies = []
         with closing(FileReader(self.directory)) as reader:
-            for frame in map(reader.read, self._index.get_live_frames(number)):
+            for frame in map(reader.read, locations):
                 if frame is None:
                     self.counters["frames_unreadable"] += 1
                 elif (value := self._decode_frame(frame)) is not None:

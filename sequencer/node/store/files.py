@@ -100,12 +100,15 @@ class FileWriter:
         self._end = 0
         return True
 
-    def rotate_if_damaged(self) -> None:
-        """Start a new file if a scan of the active one would stop before its end, and so miss all future frames."""
+    def rotate_if_damaged(self) -> FrameLocation | None:
+        """Start a new file if a scan of the active one would stop before its end, and return where it would stop."""
         with wrap_os_errors("read", self._file.path):
             data = try_read(self._file.path.read_bytes) or b""
-        if sum(frame.length for frame in scan_frames(data)) < self._end:
-            self.rotate_if_full(force=True)
+        scanned = FrameLocation(self.number, sum(frame.length for frame in scan_frames(data)), 0)
+        if scanned.offset >= self._end:
+            return None
+        self.rotate_if_full(force=True)
+        return scanned
 
     def truncate(self, size: int) -> None:
         """Truncate the active file to `size` bytes."""

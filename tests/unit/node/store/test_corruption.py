@@ -6,6 +6,7 @@ import errno
 import os
 import sqlite3
 import sys
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -218,3 +219,19 @@ def test_index_rebuild_recovers_the_blocks_before_a_bad_sector(tmp_path: Path, m
 
     monkeypatch.setattr(os, "pread", fail)
     assert [block.header.height for block in open_store(home).load().blocks][:2] == [1, 2]
+
+
+def test_batch_behind_a_damaged_frame_survives_a_later_rebuild_of_the_index(tmp_path: Path) -> None:
+    home = make_home(tmp_path)
+    chain = ChainBuilder()
+    chain.grow(2)
+    first, second = chain.blocks
+    with closing(open_store(home)) as store:
+        store.perform([PersistBlock(first), StoreExecution(make_executed(first))])
+        store.perform([PersistBatch(batch) for batch in second.batches])
+    corrupt_frame(home, "executed", 1)
+    with closing(open_store(home)) as store:
+        store.perform([PersistBlock(second)])
+    (home / "index.sqlite").unlink()
+    with closing(open_store(home)) as store:
+        assert store.reader.get_block(2) == second
