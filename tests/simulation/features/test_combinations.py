@@ -10,6 +10,7 @@ import pytest
 from sequencer.protocol.light import receipts
 from sequencer.protocol.parameters import Parameters
 from sequencer.replica.attestation import execution_session
+from sequencer.testing.simulation.evm.vault import VaultTransfers
 from sequencer.testing.simulation.features import FEATURES
 from sequencer.testing.simulation.options import SimulationOptions
 from sequencer.testing.simulation.runner import run_seed
@@ -77,6 +78,7 @@ def test_A38_A49_one_seed_reaches_execution_clients_recovery_conditions_and_the_
 def test_I16_executors_that_ignore_their_clients_receipts_are_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("judge", "find_false_yes"):
         monkeypatch.setattr(execution_session, name, lambda *_: None)
+    monkeypatch.setattr(VaultTransfers, "_compare", lambda *_: None)  # It would first report an unbacked advance.
     runs = (run_seed(seed, SimulationOptions(faults=(), geth="always")).violations for seed in range(6))
     assert {each.rule for each in next(filter(None, runs))} == {"I16"}  # Not every seed has a leg that reverts.
 
