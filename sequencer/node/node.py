@@ -270,7 +270,16 @@ async def _run_services(
         log=log,
         recorder=recorder,
     )
-    publisher = Publisher(router, gossip, verdicts, log, replica.engine.commitment, registry, on_block)
+    publisher = Publisher(
+        router=router,
+        gossip=gossip,
+        verdicts=verdicts,
+        log=log,
+        newest=replica.engine.commitment,
+        registry=registry,
+        on_block=on_block,
+        retain_heights=config.storage.retain_heights,
+    )
     core = replica if hooks.wrap_replica is None else hooks.wrap_replica(replica, registry)
     driver = Driver(
         core, store, publisher, get_rules, verify_ed25519_batch, registry, network.coalesce, hooks.get_time_ns

@@ -43,6 +43,7 @@ class Publisher:
         newest: Commitment,
         registry: CollectorRegistry,
         on_block: Callable[[ExecutedBlock], None],
+        retain_heights: int,
     ) -> None:
         self.height: Height = newest.height
         """The highest height that is executed and stored."""
@@ -51,7 +52,7 @@ class Publisher:
         self.update_count = 0
         """The number of blocks, certificates and peer snapshots stored since startup."""
         self.recent = RecentBlocks()
-        self.recent_chain = RecentChain()
+        self.recent_chain = RecentChain(retain_heights)
         self._router = router
         self._gossip = gossip
         self._verdicts = verdicts

@@ -35,7 +35,9 @@ class _RecentBlock(NamedTuple):
 class RecentChain:
     """Consecutive blocks of one epoch that end with the newest executed one."""
 
-    def __init__(self) -> None:
+    def __init__(self, retain_heights: int = MAX_SYNC_BLOCKS) -> None:
+        """`retain_heights` is the store's setting, so that a node does not serve blocks that it reports as pruned."""
+        self._max_blocks = min(retain_heights, MAX_SYNC_BLOCKS)
         self.certificate: CommitmentCertificate | None = None
         """The newest stored commitment certificate."""
         self._blocks: deque[_RecentBlock] = deque()
@@ -64,7 +66,7 @@ class RecentChain:
         self._blocks.append(_RecentBlock(block, size, self._item_count))
         self._item_count += len(executed.results)
         self._bytes += size
-        while len(self._blocks) > MAX_SYNC_BLOCKS or self._bytes > MAX_BYTES:
+        while len(self._blocks) > self._max_blocks or self._bytes > MAX_BYTES:
             self._bytes -= self._blocks.popleft().size
 
     def clear(self) -> None:

@@ -33,7 +33,9 @@ class Node:
         self.engine: ExecutionEngine = self.chain.engine
         self.engine.begin(make_child(self.engine.header), [])
         stub = Mock()
-        self.publisher = Publisher(stub, stub, stub, stub, self.engine.commitment, CollectorRegistry(), stub)
+        self.publisher = Publisher(
+            stub, stub, stub, stub, self.engine.commitment, CollectorRegistry(), stub, retain_heights=100
+        )
         self.statistics = Mock(peers=(), faulty_snapshot_peers={})
         replica: Any = SimpleNamespace(engine=self.engine, get_statistics=lambda: self.statistics)
         settings: dict[str, Any] = {"health": stub, "durability": "os", "executes": None, "accounts": None}
