@@ -148,9 +148,8 @@ class Terminal:
     def get_port(self, documented: int) -> int:
         """Return the port that stands for a documented one. A validator's ports stay consecutive."""
         number, offset = divmod(documented, PORTS_PER_RANGE)
-        while number not in self._ranges:
-            if (first := find_free_addresses(1, PORTS_PER_RANGE)[0].port) not in self._ranges.values():
-                self._ranges[number] = first
+        if number not in self._ranges:
+            self._ranges[number] = find_free_addresses(1, PORTS_PER_RANGE)[0].port
         return self._ranges[number] + offset
 
     def get_address(self, documented: int) -> str:

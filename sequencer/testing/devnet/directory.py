@@ -16,7 +16,7 @@ Each node has a home, the subdirectory that holds its keys, settings and data:
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 
@@ -38,6 +38,7 @@ from sequencer.node.home.home import (
     GENESIS_FILE,
     Home,
     get_p2p_addresses,
+    get_validator_hosts,
     read_home,
     write_config,
     write_home,
@@ -246,11 +247,13 @@ def apply_options(configs: Sequence[NodeConfig], genesis: Genesis, options: RunO
         raise DevnetError("--retain, --retain-bytes: this devnet keeps all history; choose another --home", "usage")
     behaviours = parse_behaviours(options.behaviours, genesis)
     ports = tuple(config.rpc.listen.port for config in configs)
+    taken = _list_configured_ports(configs)
     if options.port is not None or not all(port and is_port_free(port) for port in ports):
-        ports = choose_rpc_ports(len(configs), options.port)
+        ports = choose_rpc_ports(len(configs), options.port, excluded=taken)
     evm_ports = _assign_evm_ports(configs, genesis, options.evm_port, ports)
     changed, executors = [], _list_executors(configs, ports, options.host)
-    for config, port, spare in zip(configs, ports, find_free_addresses(len(configs)), strict=True):
+    spares = find_free_addresses(len(configs), excluded={*taken, *ports})
+    for config, port, spare in zip(configs, ports, spares, strict=True):
         listen = HostPort(options.host or config.rpc.listen.host, port)
         changes = {
             "rpc": replace(config.rpc, listen=listen, evm_ports=evm_ports[config.name]),
@@ -280,6 +283,16 @@ def apply_options(configs: Sequence[NodeConfig], genesis: Genesis, options: RunO
     return changed
 
 
+def _list_configured_ports(configs: Sequence[NodeConfig]) -> set[int]:
+    """Return the ports that the nodes may bind when they start."""
+    ports: set[int] = set()
+    for config in configs:
+        ports.update(host.port for host in get_validator_hosts(config.p2p.listen).values())
+        ports.update(config.rpc.evm_ports.values())
+        ports.add(config.rpc.listen.port)
+    return ports
+
+
 def _assign_evm_ports(
     configs: Sequence[NodeConfig], genesis: Genesis, base: int | None, rpc_ports: Sequence[int]
 ) -> dict[str, dict[str, int]]:
@@ -288,7 +301,9 @@ def _assign_evm_ports(
     if base is not None:
         if not (chains := [rollup.name for rollup in genesis.rollups if rollup.chain_id]):
             raise DevnetError("--evm-port: this devnet has no EVM chain; add NAME:evm to --rollups", "usage")
-        for name, port in zip(chains, choose_rpc_ports(len(chains), base, "--evm-port"), strict=True):
+        taken = {*_list_configured_ports(configs), *rpc_ports}
+        chosen = choose_rpc_ports(len(chains), base, "--evm-port", excluded=taken)
+        for name, port in zip(chains, chosen, strict=True):
             node = next((config for config in configs if config.executor.rollup == name), configs[0])
             assigned[node.name][name] = port
     for port in (port for ports in assigned.values() for port in ports.values()):
@@ -356,10 +371,13 @@ def _check_options(options: RunOptions, validators: Sequence[str]) -> None:
             raise DevnetError(f"--allow-peer {peer_id}: expected a libp2p peer id (12D3Koo... or Qm...)", "usage")
 
 
-def choose_rpc_ports(count: int, base: int | None, option: str = "--port") -> tuple[int, ...]:
+def choose_rpc_ports(
+    count: int, base: int | None, option: str = "--port", *, excluded: Container[int] = ()
+) -> tuple[int, ...]:
     """Return `count` consecutive RPC ports starting at `base`, or raise `DevnetError` if they are unavailable.
 
-    A `base` of 0 picks any free ports. None tries the default ports and falls back to free ones.
+    A `base` of 0 picks any free ports that are not `excluded`. None tries the default ports and falls back to free
+    ones.
     """
     first = DEFAULT_RPC_PORT if base is None else base
     if not 0 <= first <= MAX_PORT + 1 - count:
@@ -370,7 +388,7 @@ def choose_rpc_ports(count: int, base: int | None, option: str = "--port") -> tu
         return ports
     if base:
         raise DevnetError(f"port {busy[0]} is in use{describe_owner(busy[0])}; try {option} 0", "port_busy")
-    return tuple(address.port for address in find_free_addresses(count))
+    return tuple(address.port for address in find_free_addresses(count, excluded=excluded))
 
 
 def _require_p2p_ports(home: Home) -> None:

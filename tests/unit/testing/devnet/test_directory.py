@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import socket
 import stat
+from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
 
@@ -21,7 +22,7 @@ from sequencer.testing.devnet.accounts import FundedAccounts
 from sequencer.testing.devnet.directory import RunOptions, create, resume
 from sequencer.testing.devnet.errors import DevnetError
 from sequencer.testing.devnet.network import DevnetConfig
-from sequencer.testing.devnet.ports import find_free_addresses
+from sequencer.testing.devnet.ports import PortAllocator, find_free_addresses
 from sequencer.testing.devnet.profile import DEVELOPMENT_LIMITS
 
 OPTIONS = RunOptions(0, "os", True, (), ())
@@ -140,6 +141,20 @@ def test_settings_override_the_profile_on_the_nodes_that_have_them(tmp_path: Pat
     nodes = [home.config for home in create(tmp_path, replace(CONFIG, is_development=True), options)]
     assert {(node.rpc.limits.max_requests, node.rpc.listen.host) for node in nodes} == {(7, "0.0.0.0")}
     assert [node.validator.record_wire for node in nodes] == [True, True, False]
+
+
+def test_resume_in_another_process_gives_no_p2p_port_to_an_rpc_server(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("random.SystemRandom.randrange", lambda self, stop: 0)
+    with closing(PortAllocator()) as allocator:
+        monkeypatch.setattr("sequencer.testing.devnet.ports._ALLOCATOR", allocator)
+        create(tmp_path, CONFIG, OPTIONS)
+    with closing(PortAllocator()) as allocator:
+        monkeypatch.setattr("sequencer.testing.devnet.ports._ALLOCATOR", allocator)
+        homes = resume(tmp_path, OPTIONS)
+    p2p_ports = {address.port for home in homes for address in get_p2p_addresses(home).values()}
+    assert p2p_ports.isdisjoint(home.config.rpc.listen.port for home in homes)
 
 
 def test_resume_keeps_edited_settings(tmp_path: Path) -> None:

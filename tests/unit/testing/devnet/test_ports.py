@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import socket
+from contextlib import closing
 
 import pytest
 
@@ -30,6 +31,18 @@ def test_free_ports_are_distinct_and_below_the_ephemeral_range() -> None:
     found = [address.port for address in ports.find_free_addresses(20)]
     assert len(set(found)) == 20
     assert all(ports.MIN_PORT <= port <= ports.MAX_PORT for port in found)
+
+
+def test_separate_searches_never_return_the_same_port() -> None:
+    found = [address.port for _ in range(700) for address in ports.find_free_addresses(1)]
+    assert len(set(found)) == len(found)
+
+
+def test_allocators_that_start_at_the_same_block_share_no_port(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("random.SystemRandom.randrange", lambda self, stop: 0)
+    with closing(ports.PortAllocator()) as first, closing(ports.PortAllocator()) as second:
+        found = [allocator.allocate(1) for _ in range(100) for allocator in (first, second)]
+    assert len(set(found)) == len(found)
 
 
 def test_search_skips_ranges_with_a_port_in_use(monkeypatch: pytest.MonkeyPatch) -> None:
