@@ -33,7 +33,7 @@ from sequencer.testing.devnet.l1.anvil import find_anvil
 
 ROLLUP = "vault"
 FAULTY, WATCHER = ("vault-0", "vault-1"), "vault-2"
-WINDOW_SECONDS, WINDOW_HEIGHTS = 3, 20
+WINDOW_SECONDS = 5
 """A real network waits for an hour. Here the watcher has to answer within 20 blocks."""
 WAIT_SECONDS = 120
 
@@ -41,7 +41,7 @@ WAIT_SECONDS = 120
 def make_devnet() -> Devnet:
     """Describe the network. Its idle blocks come quickly, so that the windows pass soon."""
     options = ["--l1", "anvil", "--epoch-seconds", "2", "--durability", "os"]
-    for parameter in (f"challenge_ms={1_000 * WINDOW_SECONDS}", f"challenge_heights={WINDOW_HEIGHTS}", "idle_ms=200"):
+    for parameter in (f"challenge_ms={1_000 * WINDOW_SECONDS}", "idle_ms=200"):
         options += ["--param", parameter]
     rollups = f"{ROLLUP}:evm:executors=3:security=optimistic"
     return Devnet(1, rollups, byzantine=dict.fromkeys(FAULTY, "forged-transfers"), options=options)

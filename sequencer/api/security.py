@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Literal
+
 from msgspec import Struct
 
 from sequencer.api.encoding import Hex32
@@ -11,15 +13,28 @@ MAX_LISTED_WINDOWS = 16
 
 
 class WindowInfo(Struct, frozen=True):
-    """An assertion that can still be challenged. It becomes final once both of its ends have passed."""
+    """An assertion that can still be challenged."""
 
     segment: int
     steps: int
     asserted_height: int
-    end_height: int
-    end_time_ms: int
+    remaining_ms: int
+    """How much further the window clock must advance before it can become final."""
     accounts: tuple[Hex32, ...]
     """Those that lose their stake if it is false."""
+
+
+class WindowClockInfo(Struct, frozen=True):
+    """The clock that all challenge windows share. It advances only while a challenge can get through."""
+
+    state: Literal["running", "expensive", "cooldown"]
+    """The clock is stopped while uploads are expensive, and during a cooldown of about ten seconds afterwards."""
+    delay_ms: int
+    """All the block time that it has not counted, because of prices or halts."""
+    upload_price: int
+    """As a multiple of the lowest fee."""
+    max_upload_price: int
+    """The highest price at which it runs."""
 
 
 class SecurityInfo(Struct, frozen=True):
@@ -41,6 +56,7 @@ class SecurityInfo(Struct, frozen=True):
     open_windows: int
     windows: tuple[WindowInfo, ...]
     """The oldest 16 of them."""
+    window_clock: WindowClockInfo
     queued_challenges: int
     """Nothing becomes final until these have been replayed."""
     proven_frauds: int

@@ -126,9 +126,7 @@ class Parameters(WireStruct, frozen=True):
     executor_bond: Annotated[int, Meta(ge=1, le=MAX_STAKE_UNIT)] = 1_000_000_000
     """The stake that an account needs for its signatures to count on a secured rollup, in fee units (W5)."""
     challenge_ms: Annotated[int, Meta(ge=1, le=MAX_PERIOD_MS)] = _HOUR_MS
-    """How long an assertion on an optimistic rollup stays open to challenges (W11)."""
-    challenge_heights: Annotated[int, Meta(ge=1, le=10**9)] = 2_000
-    """It also stays open for this many blocks, so that a halt cannot use up the window."""
+    """How long an assertion on an optimistic rollup stays open to challenges, on the window clock (W11)."""
     upload_deposit: Annotated[int, Meta(ge=1, le=MAX_STAKE_UNIT)] = 50_000_000
     """The fee units that are held for an upload, and burned if it proves nothing (W8)."""
 

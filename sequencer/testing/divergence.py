@@ -53,6 +53,7 @@ _SYSTEM_KEYS = {
     "W7": "void voids",
     "W6": "progress segment sender",
     "W8": "upload upload_deposits started completed",
+    "W11": "window_clock",
     "W15": "rewards",
     "W16": "announced",
     "K3": "slashing slashings",

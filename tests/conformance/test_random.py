@@ -18,9 +18,9 @@ import pytest
 from sequencer.cli.main import main
 from sequencer.execution.atomicity.clock import advance_clock
 from sequencer.execution.engine.block_run import BlockRun
-from sequencer.execution.security.assertions import extend_windows
 from sequencer.protocol import native
 from sequencer.protocol.pricing import PriceRule
+from sequencer.protocol.security.window_clock import WindowClock
 from sequencer.testing.conformance import shrinking
 from sequencer.testing.conformance.vectors import read_vectors
 from sequencer_spec.draws.catalogue import DRAWS
@@ -122,11 +122,11 @@ def test_inputs_do_not_depend_on_the_hash_seed_of_the_process() -> None:
 
 BUGS = {
     "clock rounds to nearest": ("external rollups", advance_clock, "// tick_ms", "/ tick_ms; parts = round(parts)"),
-    "one window extended": (
+    "halt counts towards windows": (
         "upgraded optimistic rollups",
-        extend_windows,
-        "progress.asserted)",
-        "progress.asserted)[:1]",
+        WindowClock.advance,
+        "elapsed_ms - step_ms",
+        "0",
     ),
     "deliveries in set order": (
         "embedded rollups",

@@ -134,7 +134,7 @@ VARIANTS = {
     ),
     "bids higher for challenges": Variant(
         "executor_steps",
-        set_constants("replica.attestation", {"watcher.FIRST_BID_DIVISOR": 16, "watcher.RESEND_HEIGHTS": 4}),
+        set_constants("replica.attestation", {"watcher.MAX_CHALLENGE_PRICE": 40, "watcher.RESEND_HEIGHTS": 4}),
     ),
     "relays ranges later": Variant("relay_steps", set_constants("replica.relays", {"inbox_relay.HEIGHTS_PER_RANK": 6})),
 }

@@ -18,7 +18,6 @@ from sequencer.protocol.items.bundle import ANY_PRICE
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.steps import Applied
 from sequencer.protocol.items.transfer import Transfer
-from sequencer.protocol.pricing import MIN_PRICE, Resource
 from sequencer.protocol.security.payments import read_backlog, read_validity
 from sequencer.protocol.security.records import Progress, read_progress
 from sequencer.protocol.security.uploads import (
@@ -29,6 +28,7 @@ from sequencer.protocol.security.uploads import (
     make_announced_legs,
     make_upload_legs,
 )
+from sequencer.protocol.security.window_clock import MAX_STEP_MS
 from sequencer.replica.attestation.watcher import Watcher
 from sequencer.testing.simulated_proofs import SimulatedCircuits, accept_simulated_proofs
 from sequencer.vm.steps import StepVM
@@ -102,9 +102,8 @@ class Network(InitNetwork):
         return ValidityProof((folded.segments,), folded.saved.fold)
 
     def pass_window(self, further_blocks: int = 1) -> None:
-        parameters = self.genesis.parameters
-        for _ in range(parameters.challenge_heights + further_blocks):
-            self.run(step_ms=parameters.challenge_ms // parameters.challenge_heights)
+        for _ in range(self.genesis.parameters.challenge_ms // MAX_STEP_MS + further_blocks):
+            self.run(step_ms=MAX_STEP_MS)
 
 
 @pytest.fixture
@@ -147,8 +146,8 @@ def test_watcher_stops_a_theft_and_is_paid_although_a_copy_of_its_challenge_come
 def test_stream_of_wrong_challenges_delays_finality_only_by_those_within_the_window(net: Network) -> None:
     wrong = replace(net.lie(), witness=())
     net.pass_window(-2)
-    net.run(*net.upload(net.attacker, wrong), *net.upload(net.worker, wrong), step_ms=1_800)
-    assert net.run(*net.upload(net.attacker, wrong), step_ms=1_800) == ["COMMIT"]
+    net.run(*net.upload(net.attacker, wrong), *net.upload(net.worker, wrong), step_ms=MAX_STEP_MS)
+    assert net.run(*net.upload(net.attacker, wrong), step_ms=MAX_STEP_MS) == ["COMMIT"]
     assert (net.progress.final, net.progress.queued_challenges) == (1, 1)
 
 
@@ -252,19 +251,3 @@ def test_Z8_transfers_that_become_final_together_arrive_no_faster_than_they_are_
     net.run(*net.upload(net.worker, net.prove()))
     net.run()
     assert read_validity(net.engine.get_system_value, VALIDITY).steps == 7
-
-
-@pytest.mark.parametrize("is_kept_high", [False, True])
-def test_W13_raised_price_of_uploads_cannot_take_the_deposit_of_a_watcher(net: Network, is_kept_high: bool) -> None:
-    """The watcher has the funds that the guide recommends. It waits out a short rise, and pays a lasting one."""
-    key, rich = Ed25519Signer(RECIPIENT), net.keys["faucet"]
-    net.run(net.bundle(rich, make_leg(0, rich, "pay", key.public_key, 200_000_000)))
-    watcher, (leg,) = Watcher(OPTIMISTIC, key), make_upload_legs(AccountAssertion(net.lie().assertion), rich.public_key)
-    for second in range(240):
-        goal = 50 if is_kept_high else 0 if second else 2_000
-        while net.engine.meters.get_price(0, Resource.UPLOADS) < goal * MIN_PRICE:
-            net.run(*[net.bundle(rich, leg, max_price=ANY_PRICE) for _ in range(8)], step_ms=1)
-        watcher.on_executed(net.engine)
-        net.run(*[item for each in watcher.poll(net.engine.height) for item in each.items], step_ms=1_000)
-        assert net.get_funds(key) > 100_000_000
-    assert net.progress.frauds == 1

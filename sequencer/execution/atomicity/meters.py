@@ -17,6 +17,7 @@ from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.items.evm_bundle import GasDemand
 from sequencer.protocol.pricing import MIN_PRICE, PriceRule, Resource, make_price_rule
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId
+from sequencer.protocol.security.window_clock import read_window_clock
 from sequencer.protocol.state.journal import Journal
 
 _RECORD = Struct(">QQQ")
@@ -107,6 +108,8 @@ class Meters:
 
     def add(self, namespace: RollupId, resource: Resource, amount: int, origin: Origin = Origin.BATCH) -> None:
         """Count a use. A forced item has paid the L1's price instead, so it spends gas but raises no price (B8)."""
+        if resource is Resource.UPLOADS:
+            amount = read_window_clock(self._system.get).count_upload(amount, self.get_price(namespace, resource))
         priced, spent = 0 if origin is Origin.FORCED else amount, amount if resource is Resource.GAS else 0
         if priced or spent:
             _, excess, debt = self._read(namespace, resource)

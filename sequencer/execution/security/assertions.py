@@ -13,15 +13,13 @@ from sequencer.protocol.codec import encode
 from sequencer.protocol.items.attestation import Assertion
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.items.steps import StepResult, Void
-from sequencer.protocol.primitives import Address, RollupId
+from sequencer.protocol.primitives import Address
 from sequencer.protocol.security.records import (
     AssertionRecord,
     make_assertion_key,
     make_effect_key,
     read_assertion,
-    read_progress,
 )
-from sequencer.protocol.state.journal import Journal
 from sequencer.vm.evm.execution import Sliced
 
 MAX_EXCLUSIVE_MS = 60_000
@@ -65,7 +63,8 @@ def admit_assertion(context: RollupContext, assertion: Assertion, accounts: Sequ
         if _has_effect(result):
             # mutant: void_slashed_at_assertion
             system.set(make_effect_key(rollup, step), encode(result))
-    record = AssertionRecord(assertion.digest, *context.block, end_root, tuple(accounts))
+    end_ms = context.window_time_ms + context.parameters.challenge_ms
+    record = AssertionRecord(assertion.digest, context.block.height, end_ms, end_root, tuple(accounts))
     system.set(make_assertion_key(rollup, assertion.segment), encode(record))
     context.set_progress(replace(progress, asserted=progress.asserted + 1, asserted_root=end_root))
     bonds.make_liable(context, accounts)
@@ -85,16 +84,6 @@ def drop_assertions(context: RollupContext, false: Assertion) -> Sliced[None]:
     context.set_progress(replace(progress, frauds=progress.frauds + 1))
 
 
-def extend_windows(system: Journal, rollup: RollupId, duration_ms: int) -> None:
-    """Give the challengers of all open assertions more time."""
-    progress = read_progress(system.get, rollup)
-    for segment in range(progress.final, progress.asserted):
-        if (record := read_assertion(system.get, rollup, segment)) is not None:
-            system.set(
-                make_assertion_key(rollup, segment), encode(replace(record, time_ms=record.time_ms + duration_ms))
-            )
-
-
 def hold(context: RollupContext, segment: int, position: int) -> None:
     """Make an assertion wait for the challenge at this position of the queue, unless that has come too late."""
     record = read_assertion(context.system.get, context.rollup.id, segment)
@@ -104,11 +93,7 @@ def hold(context: RollupContext, segment: int, position: int) -> None:
 
 
 def _is_in_window(context: RollupContext, record: AssertionRecord) -> bool:
-    parameters, block = context.parameters, context.block
-    return (
-        block.time_ms < record.time_ms + parameters.challenge_ms
-        or block.height < record.height + parameters.challenge_heights
-    )
+    return context.window_time_ms < record.end_ms
 
 
 def finalize_next(context: RollupContext, queue_head: int) -> bool:

@@ -10,6 +10,7 @@ from sequencer.protocol.codec import encode
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import RollupId
 from sequencer.protocol.security.records import Progress, Segment, make_progress_key, read_progress, read_segment
+from sequencer.protocol.security.window_clock import read_window_clock
 from sequencer.protocol.state.journal import Journal
 from sequencer.vm.interface import BlockContext
 
@@ -27,6 +28,11 @@ class RollupContext(NamedTuple):
     @property
     def progress(self) -> Progress:
         return read_progress(self.system.get, self.rollup.id)
+
+    @property
+    def window_time_ms(self) -> int:
+        """The time on the window clock."""
+        return read_window_clock(self.system.get).get_time(self.block.time_ms)
 
     def set_progress(self, progress: Progress) -> None:
         self.system.set(make_progress_key(self.rollup.id), encode(progress))

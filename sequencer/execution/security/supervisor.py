@@ -12,7 +12,7 @@ from sequencer.execution.security.step_log import StepLog
 from sequencer.execution.security.uploads import Uploads
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.chain.kinds import Kind
-from sequencer.protocol.codec import decode
+from sequencer.protocol.codec import decode, encode
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.items.attestation import Assertion, ExecutorCertificate, VerdictAttestation
 from sequencer.protocol.items.bundle import Bundle
@@ -24,6 +24,7 @@ from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import Address, RollupId
 from sequencer.protocol.security.records import make_assertion_key
 from sequencer.protocol.security.uploads import AccountAssertion, Announcement, Challenge, UploadContent, ValidityProof
+from sequencer.protocol.security.window_clock import WINDOW_CLOCK_KEY, read_window_clock
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.vm.evm.execution import Sliced
@@ -67,6 +68,15 @@ class Supervisor:
         self.contexts = LazyMap(config.rollups, lambda rollup: config.make_context(rollup, system, block))
         self._uploads = Uploads(system, block, config.parameters.upload_deposit)
         self._vm_factories, self._logs = vm_factories, logs
+        self._system = system
+        self._parameters = config.parameters
+
+    def advance_window_clock(self, elapsed_ms: int, upload_price: int) -> None:
+        """Count the time since the parent block, at whose end uploads had this price. This precedes the items."""
+        previous = read_window_clock(self._system.get)
+        clock = previous.advance(elapsed_ms, upload_price, self._parameters)
+        if clock != previous:
+            self._system.set(WINDOW_CLOCK_KEY, encode(clock))
 
     def check_assertion(self, assertion: Assertion) -> Rejection | None:
         """Return a rejection if a certificate of the assertion would have no effect."""
@@ -183,6 +193,24 @@ class Supervisor:
         is_fraud = yield from challenges.decide_challenge(context, challenge, account, vm)
         # mutant: failed_challenge_refunded
         self._uploads.settle(account, is_refunded=is_fraud)
+        if is_fraud and context.progress.queued_challenges:
+            yield from self._cancel_stale_challenges(context)
+
+    def _cancel_stale_challenges(self, context: RollupContext) -> Sliced[None]:
+        """Refund the queued challenges whose assertions are gone.
+
+        An account has only one upload, so a long queue could otherwise keep a watcher from challenging the next lie.
+        """
+        for position, account in self._uploads.iterate_queued():
+            content = self._decode(account)
+            if (
+                isinstance(content, Challenge)
+                and content.assertion.rollup == context.rollup.id
+                and challenges.find_target(context, content) is None
+            ):
+                self._uploads.cancel(position, account)
+                _count_challenges(context, -1)
+            yield
 
 
 def _count_challenges(context: RollupContext, change: int) -> None:

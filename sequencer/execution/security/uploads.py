@@ -8,11 +8,12 @@ Each account has at most one upload. Besides its `upload/` keys, the system stat
     announced/<digest>  the position after a reserved place
 
 Uploads do not count towards the quota of the system state, so a full state protects no fraud. Their price (A54) and
-their expiry bound them instead.
+their expiry bound them instead. All times are those of the window clock, so no price makes an upload miss a deadline.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import replace
 from struct import Struct
 
@@ -21,6 +22,7 @@ from sequencer.protocol.items.assets import BURNED_KEY, make_fee_balance_key
 from sequencer.protocol.primitives import MAX_VALUE_BYTES, Address, Digest
 from sequencer.protocol.security.records import Upload, make_upload_key, read_upload
 from sequencer.protocol.security.uploads import hash_upload
+from sequencer.protocol.security.window_clock import read_window_clock
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.queue import StateQueue
 from sequencer.vm.evm.execution import Sliced
@@ -41,6 +43,10 @@ class Uploads:
         self._system, self._block, self._deposit = system, block, deposit
         self._started, self._completed = StateQueue(system, "started"), StateQueue(system, "completed")
 
+    @property
+    def _now(self) -> BlockContext:
+        return BlockContext(self._block.height, read_window_clock(self._system.get).get_time(self._block.time_ms))
+
     def add_part(self, account: Address, size: int, offset: int, part: bytes) -> str | None:
         """Store a part, or change nothing and return the reason for which its bundle aborts.
 
@@ -58,7 +64,7 @@ class Uploads:
                 system.add(make_fee_balance_key(account), -self._deposit)
                 system.add(DEPOSITS_KEY, self._deposit)
             upload = Upload(size, 0, self._block.height)
-            self._started.push(_DATED.pack(account, *self._block))
+            self._started.push(_DATED.pack(account, *self._now))
         elif upload is None or (upload.size, upload.received) != (size, offset):
             return "UPLOAD_GAP"
         for start in range(0, len(part), MAX_VALUE_BYTES):
@@ -80,7 +86,7 @@ class Uploads:
     def announce(self, digest: Digest) -> None:
         """Reserve the last place in the queue, unless the digest has one."""
         if not self._system.get(key := _make_announcement_key(digest)):
-            self._completed.push(_DATED.pack(digest, *self._block))
+            self._completed.push(_DATED.pack(digest, *self._now))
             self._system.set(key, self._completed.tail)
 
     def take_place(self, account: Address) -> int | None:
@@ -109,6 +115,17 @@ class Uploads:
             self._completed.pop()
         return entry
 
+    def iterate_queued(self) -> Iterator[tuple[int, Address]]:
+        """Yield the position and the account of each upload that awaits verification."""
+        for position, entry in enumerate(self._completed.iterate(), self._completed.head):
+            if len(entry) != _DATED.size:
+                yield position, entry
+
+    def cancel(self, position: int, account: Address) -> None:
+        """Refund a queued upload. Its place becomes an unused one that is not reserved."""
+        self._completed.set(position, bytes(_DATED.size))
+        self.settle(account, is_refunded=True)
+
     def settle(self, account: Address, is_refunded: bool) -> None:
         """Remove an upload, and return or burn its deposit."""
         self._remove(account, self._get(account))
@@ -127,7 +144,7 @@ class Uploads:
 
     def _has_age(self, entry: bytes, heights: int, duration_ms: int) -> bool:
         start = BlockContext(*_DATED.unpack(entry)[1:])
-        return self._block.height >= start.height + heights and self._block.time_ms >= start.time_ms + duration_ms
+        return self._block.height >= start.height + heights and self._now.time_ms >= start.time_ms + duration_ms
 
     def _get(self, account: Address) -> Upload:
         upload = read_upload(self._system.get, account)

@@ -40,7 +40,9 @@ class Usage(Struct, frozen=True, gc=False):
 
 def list_usage(bundle: Bundle, secured: Mapping[RollupId, Kind]) -> list[Usage]:
     """Return what a bundle reserves at admission. An ordinary transfer reserves nothing."""
-    usage = [] if bundle.sequence else [Usage(SYSTEM_NAMESPACE, Resource.STATE, NONCE_KEY_BYTES)]
+    # The price of state can stay high for days, so it must not keep a watcher from its first challenge.
+    needs_state = bundle.sequence == 0 and not (bundle.nonce_key == 0 and bundle.is_upload)
+    usage = [Usage(SYSTEM_NAMESPACE, Resource.STATE, NONCE_KEY_BYTES)] if needs_state else []
     if not (secured or bundle.legs[0].entries or bundle.declared_gas or bundle.sends):
         return usage
     usage += [Usage(budget, Resource.GAS, gas) for budget, gas in compute_budgeted_gas(bundle, secured).items()]

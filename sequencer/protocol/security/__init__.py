@@ -6,5 +6,6 @@ verdicts like any others, but nothing leaves the rollup on their word alone.
 Validators group the rollup's steps (`protocol.items.steps`) into *segments*. On an optimistic rollup, an *assertion*
 states the result of each step of a segment, and a *challenge* shows that one of those results is false. A segment is
 *final* once its assertion has stood for the challenge window, or once a validity proof covers it. Challenges and proofs
-are larger than an item, so they reach the log in parts, as an *upload*.
+are larger than an item, so they reach the log in parts, as an *upload*. Windows are measured on the *window clock*,
+which advances only while a challenge can get through.
 """

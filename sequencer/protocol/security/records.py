@@ -83,8 +83,9 @@ class AssertionRecord(WireStruct, frozen=True):
 
     digest: Digest
     height: Height
-    """The block that admitted it. The window starts with this block and its time."""
-    time_ms: U64
+    """The block that admitted it."""
+    end_ms: U64
+    """The time on the window clock at which its window ends."""
     end_root: Digest
     accounts: Annotated[tuple[Address, ...], Meta(max_length=MAX_EXECUTORS)]
     """Those that lose their stake if it is false."""

@@ -6,8 +6,6 @@ account of its executor key. That is not the account of its gateway, which users
 
 from __future__ import annotations
 
-from msgspec import structs
-
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.security.assertions import check_assertion, may_assert
 from sequencer.execution.security.context import RollupContext
@@ -17,37 +15,32 @@ from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.crypto.signatures import Signer
 from sequencer.protocol.host.effects import PublishItems
 from sequencer.protocol.items.attestation import Assertion
-from sequencer.protocol.items.bundle import ANY_PRICE, Bundle
+from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.fees import (
     NONCE_KEY_BYTES,
     VERIFICATION_BYTES,
     Usage,
-    compute_fee,
     compute_surcharge,
-    list_usage,
 )
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.secured_bundle import MAX_PART_BYTES, MAX_UPLOAD_BYTES
 from sequencer.protocol.parameters import MAX_ITEM_BYTES, Parameters
-from sequencer.protocol.pricing import MIN_PRICE, Resource, round_price
+from sequencer.protocol.pricing import MIN_PRICE, Resource
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Height, RollupId
 from sequencer.protocol.security.records import Progress, read_assertion, read_upload
 from sequencer.protocol.security.uploads import AccountAssertion, UploadContent, make_announced_legs, make_upload_legs
+from sequencer.protocol.security.window_clock import MAX_CHALLENGE_PRICE
 from sequencer.vm.steps import StepVM
 
 ASSERTION_HEIGHTS = 4
 """An assertion that has not reached the log is signed anew at multiples of this height, as all executors do."""
 RESEND_HEIGHTS = 8
-RESERVED_CHALLENGES = 8
+RESERVED_CHALLENGES = 2
 """A watcher pays for assertions only while it keeps the fees of this many challenges. Anybody can make assertions due
 by sending escapes, and faulty executors can make a challenge stale by challenging themselves first.
 """
-FIRST_BID_DIVISOR = 32
-"""An upload at first offers this part of the balance beyond the deposit. Raising a price for a moment is cheap, so a
-watcher that accepted any price could be left without its deposit.
-"""
 NONCE_KEY = 0
-"""A full system state still lets an account open this nonce key (A28)."""
+"""An upload can open this nonce key however full or expensive the system state is (A28, A54)."""
 
 
 def compute_max_upload_fee(parameters: Parameters, price: int = MIN_PRICE) -> int:
@@ -88,8 +81,9 @@ class Watcher:
         self._follow_fraud(log, context.progress)
         assertion = self._find_assertion(log, context, engine.height)
         fallback = assertion if assertion is not None and may_assert(context, self._account) else None
-        price = engine.meters.get_price(SYSTEM_NAMESPACE, Resource.UPLOADS)
-        self._shortfall = self._find_shortfall(engine, price, is_asserting=fallback is not None)
+        self._shortfall = self._find_shortfall(
+            engine, MAX_CHALLENGE_PRICE * MIN_PRICE, is_asserting=fallback is not None
+        )
         # Most challenges are far below the largest size, so one is worth trying at any price.
         if self._has_upload_ended(engine) and self._find_shortfall(engine, MIN_PRICE, is_asserting=False) is None:
             if log.fraud is not None:
@@ -102,8 +96,6 @@ class Watcher:
                 )
             elif fallback is not None and self._shortfall is None:
                 self._upload(engine, AccountAssertion(fallback))
-        if self._parts:
-            self._raise_bid(engine, context, log.fraud)
         return assertion if assertion is not None and self._is_due(assertion) else None
 
     def _follow_fraud(self, log: StepLog, progress: Progress) -> None:
@@ -151,39 +143,18 @@ class Watcher:
         return assertion.height % ASSERTION_HEIGHTS == 0 and assertion.height >= self._due_since[1] + ASSERTION_HEIGHTS
 
     def _upload(self, engine: ExecutionEngine, content: UploadContent, announces: bool = False) -> None:
-        """Sign the parts. They never expire, because this node may be far behind the block that will order them."""
+        """Sign the parts. They never expire, because this node may be far behind the block that will order them.
+
+        They accept every price at which the window clock runs. A higher price is not worth paying, since it also stops
+        the window.
+        """
         account, network_id = self._account, engine.genesis.network_id
         make_legs = make_announced_legs if announces else make_upload_legs
         legs = enumerate(make_legs(content, account), engine.get_sequence(account, NONCE_KEY))
         bundles = [
-            Bundle(network_id, account, NONCE_KEY, sequence, 0, U64_MAX, 0, (), (leg,)) for sequence, leg in legs
+            Bundle(network_id, account, NONCE_KEY, sequence, 0, U64_MAX, 0, (), (leg,), max_price=MAX_CHALLENGE_PRICE)
+            for sequence, leg in legs
         ]
-        limit = _find_max_price(bundles, self._get_spare_funds(engine) // FIRST_BID_DIVISOR, engine.genesis.parameters)
-        self._sign(bundles, limit, announces)
-
-    def _get_spare_funds(self, engine: ExecutionEngine) -> int:
-        has_deposited = read_upload(engine.get_system_value, self._account) is not None
-        return engine.get_fee_balance(self._account) - (
-            0 if has_deposited else engine.genesis.parameters.upload_deposit
-        )
-
-    def _raise_bid(self, engine: ExecutionEngine, context: RollupContext, false: Assertion | None) -> None:
-        """Sign underpriced parts again once they are worth the price. By the middle of a window, they get all funds."""
-        bundles, funds = [each.bundle for each in self._parts], self._get_spare_funds(engine)
-        usage = list_usage(bundles[0], {})
-        price = round_price(max(engine.meters.get_price(each.namespace, each.resource) for each in usage))
-        if price <= bundles[0].max_price:
-            return
-        if read_upload(engine.get_system_value, self._account) is None:  # A stored part would soon lose the deposit.
-            age_ms = 0 if false is None else _get_age_ms(context, false)
-            funds = min(
-                funds, funds // FIRST_BID_DIVISOR + 2 * funds * age_ms // max(1, context.parameters.challenge_ms)
-            )
-        if (limit := _find_max_price(bundles, funds, context.parameters)) >= price:
-            self._sign(bundles, limit, self._announcement is not None)
-
-    def _sign(self, bundles: list[Bundle], max_price: int, announces: bool) -> None:
-        bundles = [structs.replace(each, max_price=max_price) for each in bundles]
         self._parts = [SignedBundle(bundle, (self._signer.sign(bundle.signing_bytes),)) for bundle in bundles]
         self._announcement, self._next_publication = self._parts[0] if announces else None, 0
 
@@ -198,18 +169,6 @@ class Watcher:
         return [PublishItems((each.item_bytes,)) for each in self._parts]
 
 
-def _find_max_price(bundles: list[Bundle], funds: int, parameters: Parameters) -> int:
-    """Return the highest `max_price` at which some fee units pay for all the bundles, or else 1."""
-    usage = (each for bundle in bundles for each in list_usage(bundle, {}))
-    per_multiple = sum(compute_surcharge(each, 2 * MIN_PRICE, parameters) for each in usage)
-    funds -= sum(compute_fee(structs.replace(each, max_price=ANY_PRICE), parameters) for each in bundles)
-    return min(1 + max(0, funds) // per_multiple, ANY_PRICE) if per_multiple else ANY_PRICE
-
-
-def _get_age_ms(context: RollupContext, false: Assertion) -> int:
-    record = read_assertion(context.system.get, false.rollup, false.segment)
-    return context.parameters.challenge_ms if record is None else max(0, context.block.time_ms - record.time_ms)
-
-
 def _has_time_to_announce(context: RollupContext, false: Assertion) -> bool:
-    return _get_age_ms(context, false) + 2 * ANNOUNCEMENT_MS < context.parameters.challenge_ms
+    record = read_assertion(context.system.get, false.rollup, false.segment)
+    return record is not None and record.end_ms - context.window_time_ms > 2 * ANNOUNCEMENT_MS

@@ -54,7 +54,6 @@ DEVNET_PARAMETERS: dict[str, Any] = {
     "executor_bond": 100_000_000,
     "upload_deposit": 5_000_000,
     "challenge_ms": 20_000,
-    "challenge_heights": 30,
 }
 """A devnet's user accounts can afford every deposit and bond, and transfers leave a secured rollup soon."""
 DEVNET_GAS_PER_SECOND = 100_000_000

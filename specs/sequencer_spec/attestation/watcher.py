@@ -6,11 +6,10 @@ from copy import deepcopy
 from dataclasses import replace
 
 from sequencer_spec.encoding import U64_MAX, encode
-from sequencer_spec.execution.charges import is_underpriced, list_paid_uses
-from sequencer_spec.execution.meters import MIN_PRICE, get_price
 from sequencer_spec.execution.security.challenges import apply_account_assertion
 from sequencer_spec.execution.security.execution import list_executed, make_true_assertion
 from sequencer_spec.execution.security.steps import run_step
+from sequencer_spec.execution.security.window_clock import MAX_CHALLENGE_PRICE
 from sequencer_spec.execution.security.witness import PartialTree
 from sequencer_spec.execution.state import ChainState
 from sequencer_spec.hashing import Tag, hash_tagged
@@ -22,8 +21,7 @@ from sequencer_spec.types.uploads import MAX_UPLOAD_BYTES, AccountAssertion, Ann
 
 RESEND_HEIGHTS = 8
 ANNOUNCEMENT_MARGIN_MS = 20_000
-RESERVED_CHALLENGES = 8
-MAX_PRICE = 2**32 - 1
+RESERVED_CHALLENGES = 2
 
 
 def find_challenge(state: ChainState, rollup: RollupId) -> Challenge | None:
@@ -59,25 +57,19 @@ class Watcher:
         self._due_height = 0
 
     def on_executed(self, state: ChainState) -> None:
-        """Start an upload if one is due, and raise the bid of an underpriced one."""
+        """Start an upload if one is due."""
         sequence = state.sequences.get((self._account, 0), 0)
         while self.parts and self.parts[0].sequence < sequence:
             self.parts, self._due_height = self.parts[1:], 0
-        challenge, window_ms = find_challenge(state, self._rollup), state.parameters.challenge_ms
-        admitted = (
-            state.secured[self._rollup].assertions[challenge.assertion.segment].block if challenge else state.block
-        )
-        age_ms = state.block.time_ms + 1 - admitted.time_ms if challenge else 0  # At the earliest next block.
+        challenge = find_challenge(state, self._rollup)
+        end_ms = state.secured[self._rollup].assertions[challenge.assertion.segment].end_ms if challenge else 0
+        remaining_ms = end_ms - state.window_block.time_ms - 1  # At the earliest next block.
         upload = state.uploads.open.get(self._account)
         funds = state.fee_balances.get(self._account, 0) - (0 if upload else state.parameters.upload_deposit)
         if not self.parts and funds > 0 and not (upload and upload.is_complete):
-            contents = self._choose_uploads(state, challenge, window_ms - age_ms, funds)
+            contents = self._choose_uploads(state, challenge, remaining_ms, funds)
             self.parts = [self._make_part(state, each, number) for number, each in enumerate(contents, sequence)]
-            self.parts, self._due_height = self._bid(state, funds // 32), 0
-        if self.parts and _is_underpriced(state, self.parts[0]):
-            raised = self._bid(state, funds if upload else min(funds, funds // 32 + 2 * funds * age_ms // window_ms))
-            if not _is_underpriced(state, raised[0]):
-                self.parts, self._due_height = raised, 0
+            self._due_height = 0
 
     def publish(self, height: Height, lag: int) -> list[Bundle]:
         """Return the parts to publish now."""
@@ -93,12 +85,7 @@ class Watcher:
             announcement = Announcement(hash_tagged(Tag.UPLOAD, self._account, encode(challenge)))
             return [announcement, challenge] if remaining_ms > ANNOUNCEMENT_MARGIN_MS else [challenge]
         assertion = find_next_assertion(state, self._rollup)
-        max_fee = (
-            MAX_UPLOAD_BYTES
-            * state.parameters.fee_per_byte
-            * get_price(state, SYSTEM_NAMESPACE, "uploads")
-            // MIN_PRICE
-        )
+        max_fee = MAX_UPLOAD_BYTES * state.parameters.fee_per_byte * MAX_CHALLENGE_PRICE
         if assertion is None or funds <= RESERVED_CHALLENGES * max_fee:
             return []
         is_refused = apply_account_assertion(replace(state, secured=deepcopy(state.secured)), self._account, assertion)
@@ -107,19 +94,15 @@ class Watcher:
     def _make_part(self, state: ChainState, content: UploadContent, sequence: int) -> Bundle:
         data = encode(content)
         leg = Leg(SYSTEM_NAMESPACE, self._account, (), (Operation("upload", (len(data), 0)),), None, (data,))
-        return Bundle(state.genesis.network_id, self._account, 0, sequence, 0, U64_MAX, 0, (), (leg,))
-
-    def _bid(self, state: ChainState, funds: int) -> list[Bundle]:
-        """Return the parts with the highest `max_price` at which they cost at most `funds`, or else with 1 (A54)."""
-        fees = {"state": state.parameters.fee_per_state_byte, "uploads": state.parameters.fee_per_byte}
-        step = sum(
-            amount * fees[resource] for each in self.parts for _, resource, amount in list_paid_uses(state, each)
+        return Bundle(
+            state.genesis.network_id,
+            self._account,
+            0,
+            sequence,
+            0,
+            U64_MAX,
+            0,
+            (),
+            (leg,),
+            max_price=MAX_CHALLENGE_PRICE,
         )
-        spare = max(0, funds - sum(map(state.accounts.compute_fee, self.parts)))
-        return [
-            replace(each, max_price=min(1 + spare // step, MAX_PRICE) if step else MAX_PRICE) for each in self.parts
-        ]
-
-
-def _is_underpriced(state: ChainState, part: Bundle) -> bool:
-    return is_underpriced(state, part, list_paid_uses(state, part))

@@ -47,7 +47,8 @@ def is_underpriced(state: ChainState, bundle: Bundle, uses: Sequence[Use]) -> bo
 def list_counted_uses(state: ChainState, bundle: Bundle) -> list[Use]:
     """Return what the meters count when the bundle is admitted (A54)."""
     uses = [(rollup, "gas", gas) for rollup, gas in count_gas(state, bundle).items()]
-    uses.append((SYSTEM, "state", 0 if bundle.sequence else NONCE_KEY_BYTES))
+    if bundle.nonce_key != 0 or not bundle.is_upload:
+        uses.append((SYSTEM, "state", 0 if bundle.sequence else NONCE_KEY_BYTES))
     for source, destination, count in list_known_sends(state, bundle):
         if source in state.secured and destination not in state.rollups.external:
             uses.append((destination, "state", DELIVERY_BYTES * count))

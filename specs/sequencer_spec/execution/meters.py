@@ -43,6 +43,8 @@ def read_meter(state: ChainState, namespace: RollupId, resource: str) -> Meter:
 
 def count_use(state: ChainState, namespace: RollupId, resource: str, amount: int, is_forced: bool = False) -> None:
     """Add a use to a meter. A forced item changes only the debt of gas (A34, A54)."""
+    if resource == "uploads":
+        amount = state.window_clock.count_upload(amount, get_price(state, namespace, resource))
     if amount == 0 or (is_forced and resource != "gas"):
         return
     time_ms, excess, debt = read_meter(state, namespace, resource)

@@ -24,6 +24,7 @@ from sequencer_spec.execution.rollup_table import RollupTable
 from sequencer_spec.execution.security.rollup import SecuredRollup
 from sequencer_spec.execution.security.uploads import Uploads
 from sequencer_spec.execution.security.validity import ValidityRollup
+from sequencer_spec.execution.security.window_clock import WindowClock
 from sequencer_spec.execution.staking import Staking
 from sequencer_spec.execution.transfers import TransferQueues
 from sequencer_spec.execution.vm import BlockPosition, State, write_all
@@ -113,6 +114,7 @@ class ChainState:
     inbox: Inbox
     directory: Directory
     uploads: Uploads
+    window_clock: WindowClock = field(default_factory=WindowClock)
     meters: dict[tuple[RollupId, str], Meter] = field(default_factory=dict)
     """The meters that have been used, by namespace and resource (A54)."""
     bridge: State = field(default_factory=dict)
@@ -171,6 +173,16 @@ class ChainState:
     """The steps of each secured rollup."""
 
     @property
+    def window_block(self) -> BlockPosition:
+        """The current block, with the time of the window clock in place of its own (W11)."""
+        return self.block._replace(time_ms=self.block.time_ms - self.window_clock.delay_ms)
+
+    @property
+    def window_end_ms(self) -> int:
+        """The time on the window clock at which the window of a new assertion ends (W11)."""
+        return self.window_block.time_ms + self.parameters.challenge_ms
+
+    @property
     def height(self) -> Height:
         return self.block.height
 
@@ -218,6 +230,7 @@ class ChainState:
         state |= {f"signers/{digest.hex()}": seats for digest, seats in self.signers.items()}
         for (namespace, resource), meter in self.meters.items():
             state[f"meter/{namespace}/{resource}"] = b"".join(number.to_bytes(8) for number in meter)
+        state |= self.window_clock.entries
         for secured in self.secured.values():
             state |= secured.entries
         return {key: value for key, value in state.items() if value}

@@ -1,4 +1,4 @@
-"""The switch to the genesis of a continuation, and the takeover in its first blocks (U4)."""
+"""The switch to the genesis of a continuation, and the takeover in its first block (U4)."""
 
 from __future__ import annotations
 
@@ -24,16 +24,12 @@ def resume(state: ChainState, genesis: Genesis) -> None:
 
 
 def take_over(state: ChainState, block: BlockPosition) -> None:
-    """Make the changes that precede the items of a continuation's first blocks. `state.block` is still the parent."""
+    """Make the changes that precede the items of a continuation's first block. `state.block` is still the parent."""
     predecessor = state.genesis.predecessor
     if predecessor is None:
         return
-    number = block.height - predecessor.commitment.height
-    if number == 1:
+    if block.height == predecessor.commitment.height + 1:
         state.staking.retire(predecessor.validators, block.time_ms)
         state.staking.register_genesis_validators()
         if state.directory.digest:
             state.directory.record_digest()
-    if number <= state.genesis.committee.max_faulty_leader_run + 1:
-        for secured in state.secured.values():
-            secured.extend_windows(block.time_ms - state.block.time_ms)

@@ -355,7 +355,7 @@ def _list_genesis_cases() -> list[Case]:
         ("An executor's key of small order", "8", with_second_external((1).to_bytes(32, "little"))),
         ("A standard state with an amount", "objects#genesis", replace(GENESIS, ethereum_state=(("c/0", 1),))),
         ("A name of 33 characters in 66 bytes", "objects#genesis", replace(GENESIS, name="é" * 33)),
-        ("A challenge window of no heights", "14", parameters(challenge_heights=0)),
+        ("A challenge window of no time", "14", parameters(challenge_ms=0)),
         ("Another signature scheme", "13", replace(GENESIS, scheme="ed25519-zip215")),
         ("A state quota above 1 TiB", "18", replace(GENESIS, rollups=oversized)),
         ("A continuation that precedes its predecessor", "19", replace(continued, time_ms=GENESIS.time_ms - 1)),

@@ -53,7 +53,6 @@ class Parameters:
     rollup_rent: U64 = 5_000_000_000
     executor_bond: Annotated[int, Range(1, 10**15)] = 1_000_000_000
     challenge_ms: Annotated[int, Range(1, 2**48)] = 3_600_000
-    challenge_heights: Annotated[int, Range(1, 10**9)] = 2_000
     upload_deposit: Annotated[int, Range(1, 10**15)] = 50_000_000
 
     def validate(self) -> None:

@@ -167,7 +167,7 @@ def test_A53_rollups_register_and_get_a_new_executor_after_pruning(tmp_path: Pat
 
 def test_A53_embedded_and_secured_rollups_register_and_a_seat_is_transferred(tmp_path: Path) -> None:
     options = "--validators", "1", "--rollups", "alpha,old:evm", "--epoch-seconds", "1", "--param", "challenge_ms=500"
-    with start_devnet(tmp_path, *options, "--param", "challenge_heights=1") as devnet, ExitStack() as stack:
+    with start_devnet(tmp_path, *options) as devnet, ExitStack() as stack:
         url = devnet.ready["validators"][0]["rpc"]
         client = stack.enter_context(SyncClient(url, read_genesis(Path(devnet.ready["genesis"]))))
         evm = stack.enter_context(SyncEvmClient(url))

@@ -38,7 +38,7 @@ def make_secured_genesis(vm: str = "transfer", **parameters: int) -> Genesis:
     alpha = Rollup(ALPHA, "alpha", "transfer", RollupKind.EMBEDDED, state)
     gamma = Rollup(GAMMA, "gamma", vm, RollupKind.EXTERNAL, state, make_executors(GAMMA))
     gamma = replace(gamma, gas_per_second=MIN_GAS_PER_SECOND, security=Security.OPTIMISTIC)
-    window = {"challenge_ms": WINDOW_MS, "challenge_heights": WINDOW_HEIGHTS}
+    window = {"challenge_ms": WINDOW_MS}
     genesis = make_genesis(parameters=replace(PARAMETERS, executor_bond=BOND, upload_deposit=DEPOSIT))
     balances = sorted((*genesis.fee_balances, *((seat.public_key, 10**9) for seat in SEATS)))
     changed = replace(genesis.parameters, **(window | parameters))

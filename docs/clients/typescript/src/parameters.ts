@@ -46,7 +46,6 @@ export const parameters = c.refine(
     rollupRent: c.u64,
     executorBond: range(1, 10 ** 15),
     challengeMs: range(1, 2 ** 48),
-    challengeHeights: range(1, 1_000_000_000),
     uploadDeposit: range(1, 10 ** 15),
   }),
   (p) =>

@@ -6,27 +6,28 @@ from collections.abc import Iterator
 
 from sequencer.api import methods
 from sequencer.api.methods import NoParams
-from sequencer.api.security import MAX_LISTED_WINDOWS, SecurityInfo, WindowInfo
+from sequencer.api.security import MAX_LISTED_WINDOWS, SecurityInfo, WindowClockInfo, WindowInfo
 from sequencer.execution.engine.executed_state import ExecutedState
 from sequencer.node.rpc.backend import RpcBackend, UnavailableError
 from sequencer.node.rpc.dispatch import CallContext, handles
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.items.outcome import Status
-from sequencer.protocol.parameters import Parameters
-from sequencer.protocol.primitives import ReadState
+from sequencer.protocol.pricing import Resource, round_price
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE
 from sequencer.protocol.results.proofs import Receipt
 from sequencer.protocol.security import records
 from sequencer.protocol.security.records import StepStatus
+from sequencer.protocol.security.window_clock import MAX_CHALLENGE_PRICE, read_window_clock
 
 
 @handles(methods.GET_SECURITY)
 async def get_security(call: CallContext, _: NoParams) -> list[SecurityInfo]:
     """Return the progress of each secured rollup."""
     genesis, state = call.backend.genesis, call.backend.get_executed_state()
-    return [_describe(each, state, genesis.parameters) for each in genesis.rollups if each.supports.steps]
+    return [_describe(each, state) for each in genesis.rollups if each.supports.steps]
 
 
-def _describe(rollup: Rollup, state: ExecutedState, parameters: Parameters) -> SecurityInfo:
+def _describe(rollup: Rollup, state: ExecutedState) -> SecurityInfo:
     read = state.get_system_value
     progress, final_height = (
         records.read_progress(read, rollup.id),
@@ -47,7 +48,8 @@ def _describe(rollup: Rollup, state: ExecutedState, parameters: Parameters) -> S
         void_steps=progress.voids,
         unasserted_segments=progress.closed - progress.asserted,
         open_windows=progress.asserted - progress.final,
-        windows=tuple(_list_windows(read, rollup, range(progress.final, progress.asserted), parameters)),
+        windows=tuple(_list_windows(state, rollup, range(progress.final, progress.asserted))),
+        window_clock=_describe_clock(state),
         queued_challenges=progress.queued_challenges,
         proven_frauds=progress.frauds,
         unbonded_seats=tuple(
@@ -56,12 +58,24 @@ def _describe(rollup: Rollup, state: ExecutedState, parameters: Parameters) -> S
     )
 
 
-def _list_windows(read: ReadState, rollup: Rollup, numbers: range, parameters: Parameters) -> Iterator[WindowInfo]:
+def _describe_clock(state: ExecutedState) -> WindowClockInfo:
+    clock = read_window_clock(state.get_system_value)
+    price = round_price(state.meters.get_price(SYSTEM_NAMESPACE, Resource.UPLOADS))
+    return WindowClockInfo(
+        state="expensive" if price > MAX_CHALLENGE_PRICE else "cooldown" if clock.is_stopped else "running",
+        delay_ms=clock.delay_ms,
+        upload_price=price,
+        max_upload_price=MAX_CHALLENGE_PRICE,
+    )
+
+
+def _list_windows(state: ExecutedState, rollup: Rollup, numbers: range) -> Iterator[WindowInfo]:
+    read = state.get_system_value
+    now_ms = read_window_clock(read).get_time(state.time_ms)
     for number in numbers[:MAX_LISTED_WINDOWS]:
         segment, record = records.read_segment(read, rollup.id, number), records.read_assertion(read, rollup.id, number)
         if segment is not None and record is not None:
-            ends = record.height + parameters.challenge_heights, record.time_ms + parameters.challenge_ms
-            yield WindowInfo(number, len(segment.steps), record.height, *ends, record.accounts)
+            yield WindowInfo(number, len(segment.steps), record.height, max(0, record.end_ms - now_ms), record.accounts)
 
 
 async def describe_steps(backend: RpcBackend, proof: bytes | None) -> dict[str, StepStatus | None]:

@@ -80,8 +80,7 @@ def make_optimistic(genesis: Genesis, random: Random) -> Genesis:
     *others, gamma = genesis.rollups
     seats = tuple(replace(each, account=account) for each, account in zip(gamma.executors, ACCOUNTS, strict=False))
     gamma = replace(gamma, executors=seats, gas_per_second=MIN_GAS_PER_SECOND, security=Security.OPTIMISTIC)
-    challenge_ms, challenge_heights = random.choice(((2_000, 1), (1, 4)))
-    parameters = replace(genesis.parameters, challenge_ms=challenge_ms, challenge_heights=challenge_heights)
+    parameters = replace(genesis.parameters, challenge_ms=random.choice((1_000, 2_000)))
     parameters = replace(parameters, executor_bond=10**7, upload_deposit=10**6)
     return replace(genesis, rollups=(*others, gamma), parameters=parameters)
 

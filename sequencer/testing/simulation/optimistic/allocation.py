@@ -29,7 +29,6 @@ USER_KEYS = tuple(sha256(f"user of the optimistic rollup {index}".encode()).dige
 PAYEE = b"\x77" * 20
 """The L1 address of all withdrawals, including forged ones."""
 WINDOWS_MS = (12_000, 12_000, 20_000, 30_000)
-WINDOW_HEIGHTS = 8
 BOND, DEPOSIT = 10**7, 10**6
 
 
@@ -54,7 +53,7 @@ def add_optimistic_rollup(
         gas_per_second=MIN_GAS_PER_SECOND,
         security=Security.OPTIMISTIC,
     )
-    parameters = replace(genesis.parameters, challenge_ms=rng.choice(WINDOWS_MS), challenge_heights=WINDOW_HEIGHTS)
+    parameters = replace(genesis.parameters, challenge_ms=rng.choice(WINDOWS_MS))
     return replace(
         genesis,
         rollups=(*genesis.rollups, rollup),

@@ -64,9 +64,7 @@ class FinalityChecker(SecuredChecker):
         self._check_reference(system)
 
     def _has_window_passed(self, segment: int) -> bool:
-        parameters, start = self._history.genesis.parameters, self._secured.assertions[segment].block
-        has_time_passed = self._time_ms >= start.time_ms + parameters.challenge_ms
-        return has_time_passed and self._height >= start.height + parameters.challenge_heights
+        return self._secured.assertions[segment].has_window_passed(self._reference.window_block)
 
     def _check_windows(self, progress: Progress) -> None:
         for number in range(self._final, min(progress.final, len(self._secured.assertions))):

@@ -84,7 +84,6 @@ PARAMETER_RANGES = {
     "rollup_rent": (0, 10**9),
     "executor_bond": (1, 10**9),
     "challenge_ms": (500, 12_000),
-    "challenge_heights": (1, 6),
     "upload_deposit": (1, 10**9),
 }
 """Ranges within which a parameter takes effect during a short log."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from sequencer_spec.encoding import DecodeError, convert, decode
 from sequencer_spec.execution.security.bonds import has_bonded_threshold, is_bonded, slash
-from sequencer_spec.execution.security.rollup import compute_chain
+from sequencer_spec.execution.security.rollup import SecuredRollup, compute_chain
 from sequencer_spec.execution.security.steps import replay_step
 from sequencer_spec.execution.state import ChainState
 from sequencer_spec.hashing import Tag, hash_tagged
@@ -21,7 +21,7 @@ def apply_part(state: ChainState, bundle: Bundle) -> str:
     """Store a part and act on its upload if that is complete, or return why the part aborts (W8)."""
     account, leg = bundle.payer, bundle.legs[0]
     size, offset = convert(leg.operations[0].arguments, tuple[int, int])
-    reason = state.uploads.add_part(account, size, offset, leg.entries[0], state.block)
+    reason = state.uploads.add_part(account, size, offset, leg.entries[0], state.window_block)
     if reason or not state.uploads.open[account].is_complete:
         return reason
     place = state.uploads.announced.pop(hash_tagged(Tag.UPLOAD, account, state.uploads.open[account].data), None)
@@ -36,7 +36,7 @@ def apply_part(state: ChainState, bundle: Bundle) -> str:
         return queue_challenge(state, account, content.assertion, place)
     state.uploads.settle(account, is_refunded=True)
     if isinstance(content, Announcement):
-        state.uploads.announce(content.digest, state.block)
+        state.uploads.announce(content.digest, state.window_block)
         return ""
     return apply_account_assertion(state, account, content.assertion)
 
@@ -48,7 +48,7 @@ def queue_challenge(state: ChainState, account: Address, assertion: Assertion, p
         state.uploads.settle(account, is_refunded=True)
         return "UPLOAD_STALE"
     position, target = state.uploads.enqueue(account, place), secured.assertions[assertion.segment]
-    if not target.has_window_passed(state.block, state.parameters):
+    if not target.has_window_passed(state.window_block):
         secured.assertions[assertion.segment] = target._replace(held_until=max(target.held_until, position + 1))
     secured.queued_challenges += 1
     return ""
@@ -73,7 +73,7 @@ def apply_account_assertion(state: ChainState, account: Address, assertion: Asse
     can_seats_assert = has_bonded_threshold(state, assertion.rollup, range(len(keys)))
     if not is_bonded(state, liable) or (can_seats_assert and not is_overdue):
         return "UPLOAD_NOT_ALLOWED"
-    secured.admit_assertion(assertion, [liable], state.block)
+    secured.admit_assertion(assertion, [liable], state.block, state.window_end_ms)
     return ""
 
 
@@ -88,9 +88,23 @@ def verify_challenge(state: ChainState, account: Address, challenge: Challenge) 
         slash(state, target.accounts, "W12", account)
         secured.drop_assertions(challenge.assertion.segment)
         state.uploads.settle(account, is_refunded=True)
+        cancel_stale_challenges(state, secured)
     else:
         state.uploads.settle(account, is_refunded=False)
     return target is not None
+
+
+def cancel_stale_challenges(state: ChainState, secured: SecuredRollup) -> None:
+    """Refund the rollup's queued challenges whose assertions are dropped or final (W12)."""
+    queue = state.uploads.completed.values
+    for index, entry in enumerate(list(queue)):
+        content = decode(state.uploads.open[entry].data, UploadContent) if entry in state.uploads.open else None
+        if not isinstance(content, Challenge) or content.assertion.rollup != secured.rollup.id:
+            continue
+        if secured.find_target(content.assertion) is None:
+            queue[index] = bytes(48)
+            secured.queued_challenges -= 1
+            state.uploads.settle(entry, is_refunded=True)
 
 
 def proves_fraud(state: ChainState, challenge: Challenge) -> bool:

@@ -13,7 +13,6 @@ from sequencer_spec.hashing import ZERO_DIGEST, Tag, hash_tagged
 from sequencer_spec.types.attestation import Assertion
 from sequencer_spec.types.bundle import MAX_DECIDE_WITHIN
 from sequencer_spec.types.genesis import Rollup, Security
-from sequencer_spec.types.parameters import Parameters
 from sequencer_spec.types.primitives import Address, Digest, Height
 from sequencer_spec.types.steps import MAX_SEGMENT_STEPS, Step, StepResult, Void
 
@@ -55,13 +54,14 @@ class AdmittedAssertion(NamedTuple):
     assertion: Assertion
     block: BlockPosition
     accounts: Sequence[Address]
+    end_ms: int = 0
+    """The end of its window on the window clock. A proven segment has no window."""
     held_until: int = 0
     """The position in the queue of uploads after its last timely challenge."""
 
-    def has_window_passed(self, block: BlockPosition, parameters: Parameters) -> bool:
+    def has_window_passed(self, window_block: BlockPosition) -> bool:
         """W11."""
-        has_time_passed = block.time_ms >= self.block.time_ms + parameters.challenge_ms
-        return has_time_passed and block.height >= self.block.height + parameters.challenge_heights
+        return window_block.time_ms >= self.end_ms
 
     @property
     def end_root(self) -> Digest:
@@ -126,7 +126,7 @@ class SecuredRollup:
         for number, segment in enumerate(self.segments[self.final :], self.final):
             state[f"segment/{key}/{number}"] = segment.to_bytes()
         for number, each in enumerate(self.assertions[self.final :], self.final):
-            record = each.assertion.digest, each.block.height, each.block.time_ms, each.end_root, each.accounts
+            record = each.assertion.digest, each.block.height, each.end_ms, each.end_root, each.accounts
             state[f"assertion/{key}/{number}"] = encode((*record, each.held_until))
         for count, (item_id, height) in enumerate(self.voids[remembered:], remembered):
             state |= {
@@ -182,9 +182,11 @@ class SecuredRollup:
             return "STALE"
         return ""
 
-    def admit_assertion(self, assertion: Assertion, accounts: Sequence[Address], block: BlockPosition) -> None:
+    def admit_assertion(
+        self, assertion: Assertion, accounts: Sequence[Address], block: BlockPosition, end_ms: int
+    ) -> None:
         """W10."""
-        self.assertions.append(AdmittedAssertion(assertion, block, accounts))
+        self.assertions.append(AdmittedAssertion(assertion, block, accounts, end_ms))
         self.make_liable(accounts, block.height)
 
     def find_target(self, assertion: Assertion) -> AdmittedAssertion | None:
@@ -196,17 +198,12 @@ class SecuredRollup:
         del self.assertions[segment:]
         self.frauds += 1
 
-    def extend_windows(self, duration_ms: int) -> None:
-        """Move the time of every assertion that is not final (U4)."""
-        for number, each in enumerate(self.assertions[self.final :], self.final):
-            self.assertions[number] = each._replace(block=each.block._replace(time_ms=each.block.time_ms + duration_ms))
-
-    def is_due(self, block: BlockPosition, parameters: Parameters, queue_head: int) -> bool:
+    def is_due(self, window_block: BlockPosition, queue_head: int) -> bool:
         """Return whether the oldest assertion may become final (W11)."""
         if self.final == len(self.assertions):
             return False
         oldest = self.assertions[self.final]
-        return oldest.has_window_passed(block, parameters) and queue_head >= oldest.held_until
+        return oldest.has_window_passed(window_block) and queue_head >= oldest.held_until
 
     def finalize(self) -> Iterator[tuple[StepResult, list[Address]]]:
         """Make the oldest assertion final, and yield each result with the accounts that certified its YES (W7)."""

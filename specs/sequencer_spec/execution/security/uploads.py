@@ -1,4 +1,4 @@
-"""Uploads, their deposits and their queues (W8)."""
+"""Uploads, their deposits and their queues (W8). Blocks have the time of the window clock here (W11)."""
 
 from __future__ import annotations
 

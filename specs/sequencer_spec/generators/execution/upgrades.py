@@ -112,14 +112,16 @@ def _(s: Scenario) -> None:
     s.advance()
 
 
-@UPGRADES.case("downtime does not count towards a challenge window", "U4.3", make=make_secured_genesis)
+@UPGRADES.case(
+    "neither downtime nor a lower challenge_ms ends an open window", "W11.1 W11.4", make=make_secured_genesis
+)
 def _(s: Scenario) -> None:
     s.yes(s.bundle(SEND))
     s.advance(2)
     s.certify(make_true_assertion(s.state, DELTA, 0), "true assertion")
-    _upgrade(s, downtime_ms=60_000)
+    _upgrade(s, downtime_ms=60_000, challenge_ms=1)
     s.advance(5)
-    s.expected_credits = {9: [5]}
+    s.expected_credits = {6: [5]}
 
 
 @UPGRADES.case(

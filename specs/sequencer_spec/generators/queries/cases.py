@@ -203,7 +203,7 @@ def _(s: Scenario) -> None:
     "W10.4 W13.1 W13.2 W13.3",
     make=make_secured_genesis,
     executes=DELTA,
-    challenge_heights=20,
+    challenge_ms=20_000,
 )
 def _(s: Scenario) -> None:
     escape(s, PAY)

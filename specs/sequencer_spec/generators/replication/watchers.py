@@ -69,7 +69,7 @@ def _assert() -> Rows:
         s.block(_lie(s, segment=1)).idle(3).expect_published(),
     )
 
-    s = _start("assertion", challenge_ms=2_000, challenge_heights=2)
+    s = _start("assertion", challenge_ms=2_000)
     s.add(put(OWN), within=0)
     s.block(_lie(s, 2)).idle(5).expect_published().is_negative = True
     yield "No assertion follows a false root, even a final one", "W10.4", s
@@ -82,9 +82,9 @@ def _assert() -> Rows:
     )
     s = _start("upload", 3_000_000, challenge_ms=2_000).idle(2).expect_published()
     yield (
-        "A watcher keeps the fees of eight challenges, and uses them for one",
+        "A watcher keeps the fees of two challenges, and uses them for one",
         "W13.1 W13.4",
-        s.block(_lie(s, 0)).expect_published("upload 0 1 challenge 0"),
+        s.block(_lie(s, 0)).expect_published("upload 0 * challenge 0"),
     )
 
     s = _start("assertion")
@@ -128,9 +128,8 @@ def _challenge() -> Rows:
     half = leg(0, op("upload", 2_048, 0), signer=get_key("own-a"), entries=[bytes(1_024)])
     part = make_bundle(half, network_id=s.genesis.network_id, payer=half.signer)
     s.block(SignedBundle(part, (sign(get_seed("own-a"), part.signing_bytes),)).item_bytes)
-    _raise_price(s)
     yield (
-        "An abandoned upload lends its deposit to a challenge, which then gets all funds",
+        "An abandoned upload lends its deposit to a challenge",
         "W13.1",
         s.block(_lie(s, 0)).expect_published("upload 1 * announcement"),
     )
@@ -141,43 +140,12 @@ def _challenge() -> Rows:
     yield "A watcher keeps its steps across a snapshot that skips none", "W13.1 W13.2", s
 
 
-def _raise_price(s: RollupScenario) -> None:
+def _bid() -> Rows:
+    s = _start("upload")
     for _ in range(44):
         _upload(s, Announcement(fill(9)))
-
-
-def _bid() -> Rows:
-    for name, window_ms, heights in (
-        ("A growing share", 20_000, 1),
-        ("From the middle of the window on, all", 1_500, 1),
-        ("Only a sufficient share", 30_000, 3),
-    ):
-        s = _start("upload", 1_500_000, challenge_ms=window_ms)
-        _raise_price(s)
-        s.block(_lie(s, 0)).expect_published("upload 0 1 ").idle(heights).expect_published(
-            "upload 0"
-        ).block().expect_published()
-        yield f"{name} of the funds raises the bid of an underpriced challenge", "W13.1", s
-    for name, spare, parameters in (
-        ("has ample funds", 10**18, {}),
-        ("pays no surcharge", 10**9, {"fee_per_byte": 0, "fee_per_state_byte": 0}),
-    ):
-        s = _start("upload", spare, **parameters)
-        yield (
-            f"A watcher that {name} accepts the highest price",
-            "W13.1",
-            s.block(_lie(s, 0)).expect_published(f"upload 0 {2**32 - 1}"),
-        )
-    s = _start("upload", 150_000, fee_per_byte=0)
-    yield (
-        "A watcher whose share is below the lowest fee still pays that",
-        "W13.1",
-        s.block(_lie(s, 0)).expect_published("upload 0 1 "),
-    )
-    s = _start("upload", 8_000_000, challenge_ms=2_000).block().expect_published("upload 0 * assertion")
-    _raise_price(s)
-    _raise_price(s)
-    yield "The bid for an assertion does not grow", "W13.4", s.idle(2).expect_published()
+    s.block(_lie(s, 0)).expect_published("upload 0 32 ")
+    yield "A watcher accepts every price at which the window clock runs", "W13.1", s
 
 
 def _skip_steps() -> Rows:

@@ -336,7 +336,7 @@ def test_W13_bound_on_the_fees_covers_the_largest_upload() -> None:
 
 def test_W13_watcher_that_lags_far_behind_still_challenges_but_does_not_flood_its_peers() -> None:
     """Faulty executors can make a watcher lag, by filling the rollup with slow steps."""
-    log, true = start(SecuredLog(make_secured_genesis(challenge_heights=1_000)))
+    log, true = start(SecuredLog(make_secured_genesis(challenge_ms=1_000_000)))
     exchange = AttestationExchange(
         VERIFY, False, ExecutorIdentity(GAMMA, 2, SEATS[2]), log.executor, RankedInclusion(None, 1, None)
     )

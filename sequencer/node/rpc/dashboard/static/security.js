@@ -24,8 +24,15 @@ export async function updateSecurity() {
     ),
     ...rollups.filter(({ unbonded_seats: seats }) => seats.length > 0).map(({ name, unbonded_seats: seats }) =>
       html("p", { class: "note" }, `On ${name}, the signatures of ${seats.join(", ")} do not count, because they have no bond.`)),
-    windows.length > 0 && table(["Open window", "Steps", "Asserted at", "Final from"], windows),
+    windows.length > 0 && html("p", { class: "note" }, describeClock(rollups[0].window_clock)),
+    windows.length > 0 && table(["Open window", "Steps", "Asserted at", "Time left"], windows),
   );
+}
+
+function describeClock({ state, upload_price: price, max_upload_price: limit }) {
+  if (state === "running") return "The window clock is running.";
+  if (state === "cooldown") return "The window clock is stopped for a few more seconds, because uploads were too expensive.";
+  return `The window clock is stopped, because the price of uploads is ${formatNumber(price)}. It runs at up to ${limit}.`;
 }
 
 function describeState({ queued_challenges: challenges, provisional_steps: steps }) {
@@ -33,7 +40,7 @@ function describeState({ queued_challenges: challenges, provisional_steps: steps
   return steps > 0 ? statusLabel("pending", "Provisional") : statusLabel("healthy", "Final");
 }
 
-function describeWindow(name, { segment, steps, asserted_height: asserted, end_height: endHeight, end_time_ms: endMs }) {
-  const end = `height ${formatNumber(endHeight)} and ${new Date(endMs).toLocaleTimeString()}`;
-  return [`${name}, segment ${formatNumber(segment)}`, formatNumber(steps), heightLink(asserted), end];
+function describeWindow(name, { segment, steps, asserted_height: asserted, remaining_ms: remainingMs }) {
+  const timeLeft = `${formatNumber(Math.ceil(remainingMs / 1000))} s`;
+  return [`${name}, segment ${formatNumber(segment)}`, formatNumber(steps), heightLink(asserted), timeLeft];
 }

@@ -6,9 +6,10 @@ from sequencer_spec.generators.case import Case
 from sequencer_spec.generators.execution.security.challenges import CHALLENGES
 from sequencer_spec.generators.execution.security.finality import FINALITY
 from sequencer_spec.generators.execution.security.steps import STEPS
+from sequencer_spec.generators.execution.security.window_clock import WINDOW_CLOCK
 
 
 def list_cases() -> Iterator[Case]:
     """Build the cases."""
-    for suite in (STEPS, FINALITY, CHALLENGES):
+    for suite in (STEPS, FINALITY, CHALLENGES, WINDOW_CLOCK):
         yield from suite.list_cases()

@@ -163,7 +163,7 @@ def _(s: Scenario) -> None:
     "a challenge that proves nothing slashes nobody and loses its deposit",
     "W12.4 W9.2",
     is_negative=True,
-    challenge_heights=20,
+    challenge_ms=20_000,
 )
 def _(s: Scenario) -> None:
     escape(s, PAY)
@@ -219,7 +219,7 @@ def _(s: Scenario) -> None:
 
 
 @CHALLENGES.case(
-    "a challenge of a later lie does not protect an earlier one", "W12.2 W12.3", challenge_heights=6, is_negative=True
+    "a challenge of a later lie does not protect an earlier one", "W12.2 W12.3", challenge_ms=6_000, is_negative=True
 )
 def _(s: Scenario) -> None:
     hostile: State = {balance(ALICE): 10**6}
@@ -239,7 +239,7 @@ def _(s: Scenario) -> None:
 @CHALLENGES.case(
     "fraud drops the later assertions without slashing their signers, and keeps the earlier ones",
     "W12.3",
-    challenge_heights=6,
+    challenge_ms=6_000,
     is_negative=True,
 )
 def _(s: Scenario) -> None:

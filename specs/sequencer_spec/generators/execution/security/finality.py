@@ -141,7 +141,8 @@ def _(s: Scenario) -> None:
     s.expected_credits = {7: [1]}
 
 
-def _show_window(s: Scenario) -> None:
+@FINALITY.case("a window lasts for its time", "W11.1", challenge_ms=4_001)
+def _(s: Scenario) -> None:
     escape(s, PAY)
     s.advance(2)
     add_assertion(s, get_truth(s))
@@ -152,11 +153,7 @@ def _show_window(s: Scenario) -> None:
     expect_progress(s, final=1)
 
 
-FINALITY.case("a window lasts for its heights", "W11.1", challenge_heights=5)(_show_window)
-FINALITY.case("a window lasts for its time", "W11.1", challenge_ms=4_001)(_show_window)
-
-
-@FINALITY.case("at most four segments become final in one block", "W11.3 W15.2", challenge_heights=12, challenge_ms=1)
+@FINALITY.case("at most four segments become final in one block", "W11.3 W15.2", challenge_ms=12_000)
 def _(s: Scenario) -> None:
     for segment in range(5):
         escape(s, PAY)

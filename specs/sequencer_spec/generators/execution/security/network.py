@@ -50,7 +50,7 @@ FAULTY = {BOB, CAROL}
 
 def make_secured_genesis(has_evm: bool = False, is_secured: bool = True, **options: Any) -> Genesis:
     """Make delta and zeta optimistic, and with `has_evm` also the external EVM rollup."""
-    window = {"challenge_ms": 3_000, "challenge_heights": 3, "executor_bond": BOND, "upload_deposit": DEPOSIT}
+    window = {"challenge_ms": 3_000, "executor_bond": BOND, "upload_deposit": DEPOSIT}
     options = {"fee_balances": dict.fromkeys((ALICE, BOB, CAROL, SEAT_KEY), 10**9), **window, **options}
     genesis = wrappers.make_ethereum_genesis(**options) if has_evm else make_genesis(has_executors=True, **options)
 

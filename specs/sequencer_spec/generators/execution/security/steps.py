@@ -222,7 +222,7 @@ def _(s: Scenario) -> None:
 _SHORT_EPOCHS: dict[str, Any] = {"epoch_ms": 1_000, "unbonding_ms": 1_000}
 
 
-@STEPS.case("unbonding does not escape a later challenge", "W5.4 W5.5 W5.6", challenge_heights=300, **_SHORT_EPOCHS)
+@STEPS.case("unbonding does not escape a later challenge", "W5.4 W5.5 W5.6", challenge_ms=300_000, **_SHORT_EPOCHS)
 def _(s: Scenario) -> None:
     false = steal(s)
     run(s, BOB, "unbond", BOND)
