@@ -192,23 +192,6 @@ def test_prover_is_paid_although_a_copy_of_its_proof_comes_first(net: Network) -
     assert net.get_funds(net.user, net.worker) < 2 * funds
 
 
-def test_raised_price_of_uploads_is_reported_and_cannot_drain_a_watcher_through_its_assertions(net: Network) -> None:
-    watcher, rich = Watcher(OPTIMISTIC, net.worker), net.keys["faucet"]
-    net.leave(OPTIMISTIC)
-    net.run(
-        net.bundle(net.worker, make_leg(0, net.worker, "bond", net.genesis.parameters.executor_bond)), step_ms=60_000
-    )
-    (leg,) = make_upload_legs(AccountAssertion(net.make_assertion()), rich.public_key)
-    net.run(*[net.bundle(rich, leg, max_price=ANY_PRICE) for _ in range(370)])
-    watcher.on_executed(net.engine)
-    assert (watcher.poll(net.engine.height), "could not pay" in (watcher.problem or "")) == ([], True)
-    net.run(net.certify(replace(net.make_assertion(), results=(Applied(bytes(32)),))))
-    for _ in range(60):
-        watcher.on_executed(net.engine)
-        net.run(*[item for each in watcher.poll(net.engine.height) for item in each.items], step_ms=1_000)
-    assert net.progress.frauds == 1
-
-
 def test_W4_one_bundle_of_sends_cannot_take_minutes_of_a_budget_at_the_lowest_price(net: Network) -> None:
     leg = make_leg(ALPHA, net.attacker, "send", VALIDITY, "gold", RECIPIENT, 0)
     (result,) = net.run(net.bundle(net.attacker, *[replace(leg, operations=leg.operations * 64)] * 16))

@@ -119,7 +119,7 @@ def test_U4_downtime_does_not_use_up_a_challenge_window() -> None:
     log.run(log.bundle(send(USER, 5)))
     assert log.attest(log.make_assertion()) == ""
     engine = resume(log.validator, make_continuation(log.validator))
-    for step_ms, final in ((10 * WINDOW_MS, 0), *[(1, 0)] * WINDOW_HEIGHTS, (WINDOW_MS, 1)):
+    for step_ms, final in ((10 * WINDOW_MS, 0), *[(1, 0)] * WINDOW_HEIGHTS, (2_000, 0), (1_000, 1)):
         engine.begin(replace(make_child(engine.header), time_ms=engine.time_ms + step_ms), [])
         engine.complete()
         assert read_progress(engine.get_system_value, GAMMA).final == final

@@ -19,9 +19,11 @@ from sequencer.protocol.items.attestation import (
 from sequencer.protocol.items.bundle import Leg, Operation
 from sequencer.protocol.items.secured_bundle import MAX_UPLOAD_BYTES
 from sequencer.protocol.items.steps import Applied, StepResult, Void
+from sequencer.protocol.pricing import MIN_PRICE
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE
 from sequencer.protocol.security.records import read_upload
 from sequencer.protocol.security.uploads import AccountAssertion, Challenge
+from sequencer.protocol.security.window_clock import MAX_CHALLENGE_PRICE, MAX_STEP_MS
 from sequencer.protocol.state.state_tree import iterate_changes
 from sequencer.replica.attestation.attestation_exchange import AttestationExchange
 from sequencer.replica.attestation.attester import ExecutorIdentity
@@ -164,8 +166,8 @@ def test_W11_invalid_challenges_cannot_outlast_the_window() -> None:
     log, true = start()
     log.attest(falsify(true, "hidden void"))
     valid = log.make_challenge()
-    for _ in range(WINDOW_HEIGHTS - 2):
-        log.run(step_ms=WINDOW_MS)
+    for _ in range(WINDOW_HEIGHTS):
+        log.run(step_ms=(WINDOW_MS - 50) // WINDOW_HEIGHTS)
     spam = [part for each in (USER, THIEF, SEATS[0]) for part in log.make_upload(replace(valid, witness=()), each)]
     log.run(*spam, *log.make_upload(valid), *log.make_upload(valid, SEATS[2]))
     balance = log.validator.get_fee_balance(SEATS[2].public_key)
@@ -191,6 +193,9 @@ def test_W8_parts_arrive_in_order_and_an_abandoned_upload_expires(monkeypatch: p
         log.run()
     assert log.validator.get_system_value("upload_deposits") == DEPOSIT
     log.run(step_ms=uploads.UPLOAD_MS)
+    assert log.validator.get_system_value("upload_deposits") == DEPOSIT, "a halt must not count"
+    for _ in range(uploads.UPLOAD_MS // MAX_STEP_MS):
+        log.run(step_ms=MAX_STEP_MS)
     assert not [key for key, _ in log.validator.get_state(SYSTEM_NAMESPACE).get_entries() if key.startswith("upload")]
     assert get_balance(log) == before - DEPOSIT - sum(each.fee for each in results)
 
@@ -248,7 +253,7 @@ def count_mutations_without_effect(seed: int, count: int) -> int:
         part = replace(make_part(len(mutated), 0, 1), entries=(bytes(mutated),))
         replayed += not log.run(log.bundle(part), step_ms=0)[0].reason
         changed = [key for key, _ in iterate_changes(before, log.validator.get_state(SYSTEM_NAMESPACE))]
-        assert all(key.startswith((*allowed, "meter/", "assertion/")) for key in changed), changed
+        assert all(key.startswith((*allowed, "meter/", "assertion/", "window_clock")) for key in changed), changed
         assert log.progress.asserted == 1
     return replayed
 
@@ -312,7 +317,7 @@ def test_W13_fallback_assertions_cannot_drain_what_the_watcher_needs_for_a_chall
     log.run(log.bundle(leg(SEATS[2], "pay", USER.public_key, 1, rollup=SYSTEM_NAMESPACE)))
     payment = log.bundle(leg(SEATS[2], "pay", USER.public_key, 10**8, rollup=SYSTEM_NAMESPACE))
     fee = log.run(payment)[0].fee
-    needed = DEPOSIT + compute_max_upload_fee(log.genesis.parameters)
+    needed = DEPOSIT + compute_max_upload_fee(log.genesis.parameters, MAX_CHALLENGE_PRICE * MIN_PRICE)
     excess = log.validator.get_fee_balance(account) - fee - needed - 100
     log.run(log.bundle(leg(SEATS[2], "pay", USER.public_key, excess, rollup=SYSTEM_NAMESPACE)))
     log.run(log.bundle(send(USER, 1)))
@@ -336,7 +341,7 @@ def test_W13_bound_on_the_fees_covers_the_largest_upload() -> None:
 
 def test_W13_watcher_that_lags_far_behind_still_challenges_but_does_not_flood_its_peers() -> None:
     """Faulty executors can make a watcher lag, by filling the rollup with slow steps."""
-    log, true = start(SecuredLog(make_secured_genesis(challenge_ms=1_000_000)))
+    log, true = start(SecuredLog(make_secured_genesis(challenge_ms=15_000)))
     exchange = AttestationExchange(
         VERIFY, False, ExecutorIdentity(GAMMA, 2, SEATS[2]), log.executor, RankedInclusion(None, 1, None)
     )

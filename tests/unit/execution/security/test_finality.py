@@ -70,15 +70,15 @@ def test_W7_transfer_leaves_once_and_only_after_its_window(restarts: bool) -> No
     assert kinds.isdisjoint({"segment", "assertion", "effect", "signers", "sender", "in_flight", "in_transit"})
 
 
-@pytest.mark.parametrize(("heights", "step_ms"), [(WINDOW_HEIGHTS - 1, 10 * WINDOW_MS), (5 * WINDOW_HEIGHTS, 1)])
-def test_W11_window_needs_both_its_time_and_its_heights(heights: int, step_ms: int) -> None:
+@pytest.mark.parametrize(("heights", "step_ms"), [(2, 10 * WINDOW_MS), (5 * WINDOW_HEIGHTS, 1)])
+def test_W11_neither_halts_nor_fast_blocks_use_up_a_window(heights: int, step_ms: int) -> None:
     log = SecuredLog()
     log.run(log.bundle(send(USER, 7)))
     log.attest(log.make_assertion())
     for _ in range(heights):
         log.run(step_ms=step_ms)
     assert log.progress.final == 0
-    log.run(step_ms=WINDOW_MS)
+    log.pass_window()
     assert log.progress.final == 1
 
 
