@@ -20,10 +20,17 @@ ADJUSTMENT_SECONDS = 16
 STATE_FILL_SECONDS = 90 * 86_400
 """A state that grows at its target fills its quota in this time."""
 MIN_STATE_TARGET = 128
-STATE_TOLERANCE, STATE_ADJUSTMENT = 1 << 20, 1 << 19
-"""In bytes. They do not follow from the target, because one transaction can add many minutes of it."""
+STATE_TOLERANCE_DIVISOR = 16
+"""A launch or an airdrop can add this part of a quota at once at the lowest price."""
+MIN_STATE_TOLERANCE = 1 << 20
+STATE_ADJUSTMENT = 1 << 19
+"""In bytes. It does not follow from the target, because one transaction can add many minutes of that."""
 KEY_TARGET = 250
+KEY_ADJUSTMENT = 1_000 * ADJUSTMENT_SECONDS
+"""In milliseconds. A wait is counted at once when it ends, so this must be several times as long as one wait."""
 DECRYPTION_TARGET = 16
+DECRYPTION_TOLERANCE = 2_048
+"""The bids of a sealed auction can fill 32 blocks at the lowest price."""
 UPLOAD_TARGET = 256 << 10
 
 
@@ -75,13 +82,15 @@ def make_price_rule(resource: Resource, parameters: Parameters, state_quota: int
             return PriceRule(target, parameters.evm_gas_burst + target, ADJUSTMENT_SECONDS * target, exponent)
         case Resource.STATE:
             target = max(MIN_STATE_TARGET, state_quota // STATE_FILL_SECONDS)
-            return PriceRule(target, min(STATE_TOLERANCE, state_quota // 2), STATE_ADJUSTMENT, exponent)
+            # mutant: airdrop_raises_price
+            tolerance = max(state_quota // STATE_TOLERANCE_DIVISOR, min(MIN_STATE_TOLERANCE, state_quota // 2))
+            return PriceRule(target, tolerance, STATE_ADJUSTMENT, exponent)
         case Resource.SLOTS:
             target = 1_000 * parameters.max_pending_items_per_rollup // 2
         case Resource.KEYS:
-            target = KEY_TARGET
+            return PriceRule(KEY_TARGET, KEY_ADJUSTMENT, KEY_ADJUSTMENT, exponent)
         case Resource.DECRYPTIONS:
-            target = DECRYPTION_TARGET
+            return PriceRule(DECRYPTION_TARGET, DECRYPTION_TOLERANCE, ADJUSTMENT_SECONDS * DECRYPTION_TARGET, exponent)
         case Resource.UPLOADS:
             target = UPLOAD_TARGET
     return PriceRule(target, ADJUSTMENT_SECONDS * target, ADJUSTMENT_SECONDS * target, exponent)

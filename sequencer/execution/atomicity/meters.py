@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from sequencer.execution.atomicity.origin import Origin
 from sequencer.execution.atomicity.state_quota import Growth
-from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.items.evm_bundle import GasDemand
 from sequencer.protocol.pricing import MIN_PRICE, PriceRule, Resource, make_price_rule
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId
@@ -48,12 +48,37 @@ def make_meter_rules(genesis: Genesis) -> dict[RollupId, MeterRules]:
     chains = [each for each in genesis.rollups if each.supports.evm_bundles]
     for rollup in genesis.rollups:
         own = rollup.apply_gas_rate(genesis.parameters)
-        prices = {each: make_price_rule(each, own, quotas.get(rollup.id, 0)) for each in _ROLLUP_RESOURCES}
+        quota = _find_priced_quota(genesis, rollup)
+        prices = {resource: make_price_rule(resource, own, quota) for resource in _ROLLUP_RESOURCES}
         if rollup.id not in quotas:
             del prices[Resource.STATE]  # Validators cannot measure an external state.
         writable = frozenset(each.id for each in chains if each.id == rollup.id or rollup.can_call(each))
         rules[rollup.id] = MeterRules(prices, own.evm_gas_per_second, own.evm_gas_burst, writable, congested)
     return rules
+
+
+def _find_priced_quota(genesis: Genesis, rollup: Rollup) -> int:
+    """Return the quota from which the price of a rollup's state follows.
+
+    A call group shares that price, so a registrant must not make it rise sooner by choosing a small quota.
+    """
+    if not rollup.call_group:
+        return rollup.state_quota
+    quotas = (member.state_quota for member in genesis.original.rollups if member.call_group == rollup.call_group)
+    return max(rollup.state_quota, min(quotas, default=0))
+
+
+def reset_prices(genesis: Genesis, system: Journal) -> None:
+    """Lower each excess to its tolerance in an upgrade (U4).
+
+    Under a smaller quota or limit, use at the lowest price would otherwise turn into a price that nobody has paid.
+    """
+    for namespace, rules in make_meter_rules(genesis).items():
+        for resource, rule in rules.prices.items():
+            key = _make_key(namespace, resource)
+            if isinstance(record := system.get(key), bytes):
+                time_ms, excess, debt = _RECORD.unpack(record)
+                system.set(key, _RECORD.pack(time_ms, min(excess, rule.tolerance), debt))
 
 
 def forget_idle_meters(rules: Mapping[RollupId, MeterRules], system: Journal) -> None:

@@ -18,7 +18,7 @@ from sequencer.execution.atomicity.meters import Meters
 from sequencer.execution.atomicity.open_block import OpenBlock
 from sequencer.execution.atomicity.origin import Origin
 from sequencer.execution.atomicity.outcome import ExecutionConfig
-from sequencer.execution.atomicity.pending_item import PendingItem
+from sequencer.execution.atomicity.pending_item import Participant, PendingItem
 from sequencer.execution.atomicity.pending_table import count_slots
 from sequencer.execution.atomicity.state_quota import Growth, sum_growth
 from sequencer.execution.atomicity.system import system_state
@@ -27,8 +27,9 @@ from sequencer.protocol.items import fees
 from sequencer.protocol.items.bundle import MAX_ACCESS_KEYS_PER_LEG, Bundle
 from sequencer.protocol.items.fees import Usage
 from sequencer.protocol.items.outcome import Reason, Rejection
+from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.pricing import MIN_PRICE, Resource, round_price
-from sequencer.protocol.primitives import RollupId
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId
 from sequencer.vm.plugin import compute_max_growth
 
 FREE_TICKS = 3
@@ -71,9 +72,7 @@ def quote_waiting(block: OpenBlock, item: PendingItem, bundle: Bundle) -> tuple[
     if item.origin is Origin.FORCED:
         return Quote(), 0
     config, growth = block.config, dict[RollupId, Growth]()
-    count = count_slots(1, item.is_joint, item.work, item.excess_bytes, config.parameters)
-    count *= max(1, bundle.decide_within // config.blocking_ticks)
-    usage = [Usage(rollup, Resource.SLOTS, count) for rollup in bundle.rollups]
+    usage = [_measure_slots(config, participant, bundle) for participant in item.participants.values()]
     slots = _add_surcharges(block.meters, config, bundle, 0, usage)
     for leg in bundle.legs:
         if not config.is_external[leg.rollup]:
@@ -113,6 +112,28 @@ def release_deposit(block: OpenBlock, item: PendingItem, bundle: Bundle) -> None
     for holder in item.participants.values() if key_fee and ticks else ():
         if holder.waits_elsewhere and holder.dependents:
             block.meters.add_duration(holder.rollup, Resource.KEYS, 1, ticks * block.config.parameters.idle_ms)
+
+
+def release_unused_bytes(meters: Meters, transfer: Transfer, growth: int) -> None:
+    """Take the bytes off the destination's meter that a send has reserved and its delivery has not needed."""
+    is_deposit = transfer.source == SYSTEM_NAMESPACE
+    if not is_deposit and meters.has(transfer.destination, Resource.STATE):
+        meters.add(transfer.destination, Resource.STATE, growth - fees.DELIVERY_BYTES)
+
+
+def _measure_slots(config: ExecutionConfig, participant: Participant, bundle: Bundle) -> Usage:
+    """Return a bundle's slots on one rollup, times the blocking limits for which it can keep them at a raised price."""
+    slots = count_slots(
+        config.parameters,
+        items=1,
+        joint_bundles=participant.item.is_joint,
+        work=bundle.work,
+        excess_bytes=bundle.excess_bytes,
+        sends=participant.send_count,
+        is_embedded_evm=participant.runs_last,
+    )
+    periods = 1 if participant.waits_elsewhere else max(1, bundle.decide_within // config.blocking_ticks)
+    return Usage(participant.rollup, Resource.SLOTS, slots * periods)
 
 
 def _quote_keys(block: OpenBlock, item: PendingItem, bundle: Bundle, ticks: int) -> Quote:

@@ -138,6 +138,14 @@ class Participant:
         """Whether something other than this rollup's own executors can keep the item pending here (A25)."""
         return not self.is_external or self.item.has_deps or self.item.is_mixed or self.find_partner() is not None
 
+    @property
+    def send_count(self) -> int:
+        """The number of the item's sends from this rollup."""
+        bundle = self.item.bundle
+        if bundle is None or not bundle.sends:
+            return 0
+        return sum(count for (source, _), count in bundle.sends.items() if source == self.rollup)
+
     def make_step(self) -> Step:
         """Return the step that a committed item is on a secured rollup (W2)."""
         item = self.item

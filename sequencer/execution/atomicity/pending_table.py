@@ -25,12 +25,13 @@ from sequencer.execution.atomicity.origin import Origin
 from sequencer.execution.atomicity.outcome import ExecutionConfig
 from sequencer.execution.atomicity.pending_item import MULTIPLE_PARTNERS, Participant, PendingItem, compute_access
 from sequencer.execution.atomicity.pending_record import ParticipantRecord, PendingRecord
+from sequencer.execution.transfers.queues import MAX_IN_FLIGHT
 from sequencer.protocol.items.bundle import GAS_PER_WORK, Bundle
 from sequencer.protocol.items.outcome import Reason, Rejection, Status
 from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.lazy_map import LazyMap
 from sequencer.protocol.parameters import Parameters
-from sequencer.protocol.pricing import Resource
+from sequencer.protocol.pricing import MIN_PRICE, Resource
 from sequencer.protocol.primitives import Digest, Height, RollupId
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.vm.interface import BlockContext
@@ -67,10 +68,31 @@ class PendingLimit(StrEnum):
     """Bounds the memory that large waiting bundles occupy."""
 
 
-def count_slots(items: int, joint_bundles: int, work: int, excess_bytes: int, parameters: Parameters) -> int:
-    """Return the largest part of a limit that some items take, as a part of `max_pending_items_per_rollup` (A25)."""
-    joint = joint_bundles * parameters.max_pending_items_per_rollup // parameters.max_joint_bundles_per_rollup
-    return max(items, joint, work // WORK_PER_SLOT, excess_bytes // EXCESS_BYTES_PER_SLOT)
+def count_slots(
+    parameters: Parameters,
+    *,
+    items: int,
+    joint_bundles: int,
+    work: int,
+    excess_bytes: int,
+    edges: int = 0,
+    sends: int = 0,
+    is_embedded_evm: bool = False,
+) -> int:
+    """Return the largest part of a limit that some items take, as a part of `max_pending_items_per_rollup` (A54).
+
+    Every limit that waiting items can exhaust must appear here. Otherwise they could do so at the lowest price.
+    """
+    capacity = parameters.max_pending_items_per_rollup
+    return max(
+        items,
+        joint_bundles * capacity // parameters.max_joint_bundles_per_rollup,
+        work // WORK_PER_SLOT,
+        excess_bytes // EXCESS_BYTES_PER_SLOT,
+        edges // EDGES_PER_SLOT,
+        sends * capacity // MAX_IN_FLIGHT,
+        work * GAS_PER_WORK * capacity // parameters.evm_gas_burst if is_embedded_evm else 0,
+    )
 
 
 class RollupBacklog:
@@ -89,6 +111,7 @@ class RollupBacklog:
         self.edge_count = 0
         self.work = 0
         self.excess_bytes = 0
+        self.send_count = 0
 
     def add(self, participant: Participant) -> None:
         self.index.add(participant)
@@ -99,6 +122,7 @@ class RollupBacklog:
         self.edge_count += len(participant.ancestors)
         self.work += participant.item.work
         self.excess_bytes += participant.item.excess_bytes
+        self.send_count += participant.send_count
         if participant.item.status is Status.PENDING:
             self.undecided[participant.item.id] = participant.item
 
@@ -111,6 +135,7 @@ class RollupBacklog:
         self.edge_count -= len(participant.ancestors)
         self.work -= participant.item.work
         self.excess_bytes -= participant.item.excess_bytes
+        self.send_count -= participant.send_count
 
     def is_congested(self, participant: Participant, parameters: Parameters) -> bool:
         """Return whether capacity is too scarce to let a new item keep its whole deadline (A25)."""
@@ -194,11 +219,35 @@ class PendingTable:
 
     def meter_slots(self, meters: Meters) -> None:
         """Count the slots that were occupied since the previous block, on the rollups that are a quarter full (A54)."""
-        parameters, capacity = self._config.parameters, self._config.parameters.max_pending_items_per_rollup
-        for rollup, each in self.rollups.created.items() if self.items else ():
-            slots = count_slots(each.item_count, each.joint_count, each.work, each.excess_bytes, parameters)
-            if 4 * (slots := max(slots, each.edge_count // EDGES_PER_SLOT)) >= capacity:
+        capacity = self._config.parameters.max_pending_items_per_rollup
+        for rollup, backlog in self.rollups.created.items() if self.items else ():
+            slots = count_slots(
+                self._config.parameters,
+                items=backlog.item_count,
+                joint_bundles=backlog.joint_count,
+                work=backlog.work,
+                excess_bytes=backlog.excess_bytes,
+                edges=backlog.edge_count,
+                sends=backlog.send_count,
+                is_embedded_evm=rollup in self._config.evm_rollups,
+            )
+            if 4 * slots >= capacity:
                 meters.add_duration(rollup, Resource.SLOTS, min(slots, capacity), MAX_METERED_MS)
+
+    def shorten_priced_waits(self, meters: Meters, tick: int) -> None:
+        """Apply the blocking limit to the bundles on each rollup whose slots or keys have a raised price (A54).
+
+        A bundle pays the prices of its admission. With a long deadline, it could go on raising them without paying.
+        """
+        limit = tick + self._config.blocking_ticks
+        for rollup, backlog in self.rollups.created.items() if self.items else ():
+            if not backlog.undecided:
+                continue
+            # mutant: long_wait_keeps_lowest_price
+            if max(meters.get_price(rollup, Resource.SLOTS), meters.get_price(rollup, Resource.KEYS)) > MIN_PRICE:
+                for item in backlog.undecided.values():
+                    if item.deadline > limit and item.bundle is not None and item.participants[rollup].waits_elsewhere:
+                        self._shorten_deadline(item, limit)
 
     def get_records(self) -> Mapping[Digest, PendingRecord]:
         """Return the records by id, which later changes do not affect. It is the same object until an item changes."""
@@ -330,7 +379,13 @@ class PendingTable:
         backlog = self.rollups.created.get(rollup, _EMPTY_BACKLOG)
         if rollup in self._config.evm_rollups and 4 * backlog.work * GAS_PER_WORK >= parameters.evm_gas_burst:
             return True
-        slots = count_slots(backlog.item_count, backlog.joint_count, backlog.work, backlog.excess_bytes, parameters)
+        slots = count_slots(
+            parameters,
+            items=backlog.item_count,
+            joint_bundles=backlog.joint_count,
+            work=backlog.work,
+            excess_bytes=backlog.excess_bytes,
+        )
         return 4 * slots >= parameters.max_pending_items_per_rollup
 
     def add(self, item: PendingItem) -> None:

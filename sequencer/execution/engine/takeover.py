@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from sequencer.execution.atomicity.meters import reset_prices
 from sequencer.execution.staking.genesis import register_validators, retire_validators
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.directory import DIRECTORY_KEY
@@ -10,9 +11,10 @@ from sequencer.protocol.state.journal import Journal
 
 
 def take_over(genesis: Genesis, system: Journal, header: BlockHeader) -> None:
-    """Replace the validators if this is the first block of a continuation."""
+    """Replace the validators and reset the prices if this is the first block of a continuation."""
     if genesis.predecessor is None or header.height != genesis.header.height + 1:
         return
     retire_validators(system, genesis.predecessor.validators, genesis.first_epoch, header.time_ms)
     register_validators(system, genesis)
+    reset_prices(genesis, system)
     system.set(DIRECTORY_KEY, genesis.directory_digest or None)  # It covers quotas and plug-in versions.

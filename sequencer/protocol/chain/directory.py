@@ -335,10 +335,21 @@ def amend_genesis(genesis: Genesis, directory: Sequence[DirectoryEntry]) -> Amen
     return AmendedGenesis(**fields, base=base, directory=tuple(directory))
 
 
+def _compute_funds(genesis: Genesis, rollup: Rollup) -> int:
+    """Return the wei with which a registered rollup's funded address starts (A53).
+
+    In a call group, ether buys the state of other chains and raises their base fee, so it must not be free. The chain
+    gets one gwei per fee unit of its rent, because both buy the same gas, but at least one ether.
+    """
+    if not rollup.call_group or genesis.is_development:
+        return FUNDED_WEI
+    return max(genesis.first_parameters.rollup_rent * EVM_PLACES * 10**9, 10**18)
+
+
 def _make_standard_state(genesis: Genesis, entry: DirectoryEntry) -> tuple[tuple[str, StateValue], ...]:
     """Return the state with which a registered rollup starts (A53)."""
     state = dict(genesis.ethereum_state if entry.rollup.chain_id else ())
     if entry.funded_address:
-        account = read_account(state, entry.funded_address)._replace(balance=FUNDED_WEI)
+        account = read_account(state, entry.funded_address)._replace(balance=_compute_funds(genesis, entry.rollup))
         state[make_account_key(entry.funded_address)] = account.to_bytes()
     return tuple(sorted(state.items()))

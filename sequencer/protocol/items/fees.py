@@ -46,10 +46,10 @@ def list_usage(bundle: Bundle, secured: Mapping[RollupId, Kind]) -> list[Usage]:
     if not (secured or bundle.legs[0].entries or bundle.declared_gas or bundle.sends):
         return usage
     usage += [Usage(budget, Resource.GAS, gas) for budget, gas in compute_budgeted_gas(bundle, secured).items()]
-    for (source, destination), count in bundle.sends.items():
+    for (_, destination), count in bundle.sends.items():
         if destination != SYSTEM_NAMESPACE:
-            # A secured rollup's transfers arrive so much later that they would all be paid before the price rose.
-            usage.append(Usage(destination, Resource.STATE, DELIVERY_BYTES * count, source not in secured))
+            # If only deliveries were counted, any number of sends could be paid for before the price rose.
+            usage.append(Usage(destination, Resource.STATE, DELIVERY_BYTES * count))
             usage.append(Usage(destination, Resource.SLOTS, count, True))
     if bundle.is_encrypted:
         usage.append(Usage(SYSTEM_NAMESPACE, Resource.DECRYPTIONS, 1, True))

@@ -133,7 +133,7 @@ def draw_state_price(rng: Sampler) -> Json:
     return {
         "genesis": to_wire(replace(SMALL_GENESIS, rollups=(rollup,), parameters=parameters)),
         "rollup": rollup.id,
-        "bytes": rng.randint(0, 26 << 19),
+        "bytes": rollup.state_quota // 16 + rng.randint(0, 26 << 19),
         "elapsed_ms": rng.integer(1, 10**8) if rng.option(0.8) else 0,
     }
 

@@ -49,8 +49,8 @@ def list_counted_uses(state: ChainState, bundle: Bundle) -> list[Use]:
     uses = [(rollup, "gas", gas) for rollup, gas in count_gas(state, bundle).items()]
     if bundle.nonce_key != 0 or not bundle.is_upload:
         uses.append((SYSTEM, "state", 0 if bundle.sequence else NONCE_KEY_BYTES))
-    for source, destination, count in list_known_sends(state, bundle):
-        if source in state.secured and destination not in state.rollups.external:
+    for _, destination, count in list_known_sends(state, bundle):
+        if destination not in state.rollups.external:
             uses.append((destination, "state", DELIVERY_BYTES * count))
     if bundle.is_upload:
         (size, offset), length = bundle.legs[0].operations[0].arguments, len(bundle.legs[0].entries[0])
@@ -62,9 +62,7 @@ def list_counted_uses(state: ChainState, bundle: Bundle) -> list[Use]:
 def list_paid_uses(state: ChainState, bundle: Bundle) -> list[Use]:
     """Return what the bundle pays for when it is admitted (A54)."""
     uses = [*list_counted_uses(state, bundle), (SYSTEM, "decryptions", int(bundle.is_encrypted))]
-    for source, destination, count in list_known_sends(state, bundle):
-        if source not in state.secured and destination not in state.rollups.external:
-            uses.append((destination, "state", DELIVERY_BYTES * count))
+    for _, destination, count in list_known_sends(state, bundle):
         uses.append((destination, "slots", count))
     return [use for use in uses if use[2] > 0]
 

@@ -272,5 +272,7 @@ class Directory:
         if entry.funded_address:
             key = f"a/{entry.funded_address.hex()}"
             account = bytes(state.get(key, bytes(40) + keccak(b"")))
-            state[key] = account[:8] + FUNDED_WEI.to_bytes(32) + account[40:]
+            is_bought = entry.rollup.call_group and not self._genesis.is_development
+            wei = max(16 * self._genesis.first_parameters.rollup_rent * 10**9, 10**18) if is_bought else FUNDED_WEI
+            state[key] = account[:8] + wei.to_bytes(32) + account[40:]
         return replace(entry.rollup, state=tuple(sorted(state.items())))

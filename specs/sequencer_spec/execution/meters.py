@@ -19,6 +19,14 @@ def get_budget_parameters(state: ChainState, namespace: RollupId) -> Parameters:
     return get_gas_parameters(state.genesis.get_rollup(namespace), state.genesis)
 
 
+def get_priced_quota(state: ChainState, namespace: RollupId) -> int:
+    """Return a namespace's quota, but at least the smallest one that the genesis has in its call group (A54)."""
+    group = 0 if namespace == SYSTEM else state.genesis.get_rollup(namespace).call_group
+    members = [rollup for rollup in state.genesis.rollups if group and rollup.call_group == group]
+    quotas = [member.state_quota for member in members if member.id not in state.directory.requests]
+    return max(state.quotas.limits[namespace], min(quotas, default=0))
+
+
 def get_constants(state: ChainState, namespace: RollupId, resource: str) -> tuple[int, int, int]:
     """Return a meter's target per second, tolerance and adjustment (A54)."""
     if resource == "gas":
@@ -26,10 +34,14 @@ def get_constants(state: ChainState, namespace: RollupId, resource: str) -> tupl
         target = (parameters.evm_gas_per_second + 1) // 2
         return target, parameters.evm_gas_burst + target, 16 * target
     if resource == "state":
-        quota = state.quotas.limits[namespace]
-        return max(128, quota // 7_776_000), min(2**20, quota // 2), 2**19
+        quota = get_priced_quota(state, namespace)
+        return max(128, quota // 7_776_000), max(quota // 16, min(2**20, quota // 2)), 2**19
+    if resource == "keys":
+        return 250, 16_000, 16_000
+    if resource == "decryptions":
+        return 16, 2_048, 256
     slots = 500 * state.parameters.max_pending_items_per_rollup
-    target = {"slots": slots, "keys": 250, "decryptions": 16, "uploads": 2**18}[resource]
+    target = {"slots": slots, "uploads": 2**18}[resource]
     return target, 16 * target, 16 * target
 
 
@@ -58,6 +70,13 @@ def count_duration(state: ChainState, namespace: RollupId, resource: str, count:
     """Add a use that lasted until now, but at most since the meter's time (A54)."""
     age_ms = state.block.time_ms - state.meters.get((namespace, resource), Meter()).time_ms
     count_use(state, namespace, resource, count * min(duration_ms, age_ms))
+
+
+def reset_prices(state: ChainState) -> None:
+    """Lower each stored excess to its tolerance, in the first block after an upgrade (A54)."""
+    for (namespace, resource), meter in state.meters.items():
+        _, tolerance, _ = get_constants(state, namespace, resource)
+        state.meters[namespace, resource] = meter._replace(excess=min(meter.excess, tolerance))
 
 
 def compute_gas_excess(state: ChainState, namespace: RollupId) -> int:

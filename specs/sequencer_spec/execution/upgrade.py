@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from sequencer_spec.execution.evm.rollup import compute_gas_limit
+from sequencer_spec.execution.meters import reset_prices
 from sequencer_spec.execution.state import ChainState
 from sequencer_spec.execution.vm import BlockPosition
 from sequencer_spec.types.genesis import Genesis
@@ -31,5 +32,6 @@ def take_over(state: ChainState, block: BlockPosition) -> None:
     if block.height == predecessor.commitment.height + 1:
         state.staking.retire(predecessor.validators, block.time_ms)
         state.staking.register_genesis_validators()
+        reset_prices(state)
         if state.directory.digest:
             state.directory.record_digest()

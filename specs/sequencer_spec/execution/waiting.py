@@ -8,6 +8,7 @@ from sequencer_spec.execution.charges import Use, compute_surcharge
 from sequencer_spec.execution.entry import LogEntry
 from sequencer_spec.execution.fees import count_excess_bytes, count_work
 from sequencer_spec.execution.limits import (
+    DECLARED_GAS_PER_WORK,
     EDGES_PER_ITEM,
     EXCESS_BYTES_PER_ITEM,
     WORK_PER_ITEM,
@@ -15,7 +16,7 @@ from sequencer_spec.execution.limits import (
     list_partners,
     list_reached_limits,
 )
-from sequencer_spec.execution.meters import count_duration
+from sequencer_spec.execution.meters import MIN_PRICE, count_duration, get_price
 from sequencer_spec.execution.state import ChainState
 from sequencer_spec.execution.transfers import MAX_IN_FLIGHT, count_sends
 from sequencer_spec.types.bundle import Bundle
@@ -97,13 +98,17 @@ def count_held_keys(state: ChainState, entry: LogEntry) -> None:
             count_duration(state, rollup, "keys", 1, ticks * state.parameters.idle_ms)
 
 
-def count_slots(state: ChainState, entries: Sequence[LogEntry]) -> int:
-    """Return the slots that some items take, apart from their dependency edges (A54)."""
+def count_slots(state: ChainState, entries: Sequence[LogEntry], rollup: RollupId) -> int:
+    """Return the slots that some items take on a rollup, apart from their dependency edges (A54)."""
     slots, joint_slots = state.parameters.max_pending_items_per_rollup, state.parameters.max_joint_bundles_per_rollup
+    work = sum(count_work(entry.bundle) for entry in entries)
+    sends = [source for entry in entries if entry.bundle for source, _ in count_sends(entry.bundle).elements()]
     return max(
         len(entries),
         sum(each.is_joint for each in entries) * slots // joint_slots,
-        sum(count_work(each.bundle) for each in entries) // WORK_PER_ITEM,
+        work // WORK_PER_ITEM,
+        work * DECLARED_GAS_PER_WORK * slots // state.parameters.evm_gas_burst if rollup in state.evms else 0,
+        sends.count(rollup) * slots // MAX_IN_FLIGHT,
         sum(count_excess_bytes(each.bundle) for each in entries) // EXCESS_BYTES_PER_ITEM,
     )
 
@@ -111,7 +116,20 @@ def count_slots(state: ChainState, entries: Sequence[LogEntry]) -> int:
 def list_slot_uses(state: ChainState, entry: LogEntry, bundle: Bundle) -> list[Use]:
     """Return what a bundle pays for when it becomes pending (A54)."""
     periods = max(1, bundle.decide_within // state.genesis.blocking_ticks)
-    return [(rollup, "slots", count_slots(state, [entry]) * periods) for rollup in bundle.rollups]
+    uses = []
+    for rollup in bundle.rollups:
+        slots = count_slots(state, [entry], rollup)
+        uses.append((rollup, "slots", slots if waits_elsewhere(state, entry, rollup) else slots * periods))
+    return uses
+
+
+def shorten_priced_waits(state: ChainState) -> None:
+    """At the start of a block, bound the waits on the rollups whose slots or keys have a raised price (A54)."""
+    for rollup in {rollup for entry in state.entries for rollup in entry.rollups}:
+        if max(get_price(state, rollup, "slots"), get_price(state, rollup, "keys")) > MIN_PRICE:
+            for entry in state.entries:
+                if entry.bundle is not None and rollup in entry.access and waits_elsewhere(state, entry, rollup):
+                    entry.limit_deadline(state.tick + state.genesis.blocking_ticks)
 
 
 def count_occupied_slots(state: ChainState) -> None:
@@ -119,6 +137,7 @@ def count_occupied_slots(state: ChainState) -> None:
     capacity = state.parameters.max_pending_items_per_rollup
     for rollup in {rollup for entry in state.entries for rollup in entry.rollups}:
         backlog = [each for each in state.entries if rollup in each.access and not each.is_resolved(rollup)]
-        slots = max(count_slots(state, backlog), sum(len(each.parents[rollup]) for each in backlog) // EDGES_PER_ITEM)
+        edges = sum(len(entry.parents[rollup]) for entry in backlog)
+        slots = max(count_slots(state, backlog, rollup), edges // EDGES_PER_ITEM)
         if 4 * slots >= capacity:
             count_duration(state, rollup, "slots", min(slots, capacity), 1_000)

@@ -69,15 +69,35 @@ def _(s: Scenario) -> None:
     s.yes(s.hold(within=6))
 
 
+@PRICES.case(
+    "a raised price of slots shortens the wait of a bundle that has paid the lowest one",
+    "A54.5",
+    max_pending_items_per_rollup=4,
+    max_joint_bundles_per_rollup=1,
+)
+def _(s: Scenario) -> None:
+    s.hold(within=256, max_price=1, expect="TIMEOUT:*")
+    s.bundle(put(DELTA, "kv/b"), within=256, max_price=1, expect="PENDING")
+    s.advance(30)
+
+
+@PRICES.case("waiting sends take slots on their source", "A54.3")
+def _(s: Scenario) -> None:
+    sends = leg(ALPHA, *send(amount=1).operations * 64)
+    s.bundle(*[sends] * 4, put(DELTA), expect="PENDING")
+    s.advance(2, restart=True)
+
+
 @PRICES.case("a slow bundle that blocks another raises the price of keys", "A54.3 A54.4", idle_ms=1_000)
 def _(s: Scenario) -> None:
     unnoticed = s.hold(within=20)
     s.advance(9)
     s.yes(unnoticed)
-    blocking = s.hold(within=20, max_price=1)
-    s.bundle(put(ALPHA))
-    s.advance(9, restart=True)
-    s.yes(blocking)
+    for _ in range(4):
+        blocking = s.hold(within=20, max_price=1)
+        s.bundle(put(ALPHA))
+        s.advance(9, restart=True)
+        s.yes(blocking)
     s.hold(max_price=1, expect="UNDERPRICED")
     slow = s.hold()
     s.bundle(put(ALPHA), max_price=1)

@@ -140,6 +140,14 @@ def _(s: Scenario) -> None:
     assert directory.NEW + 1 in s.state.base
 
 
+@UPGRADES.case("a smaller quota does not turn earlier growth into a raised price", "U4.2 A54", rollup_room=9_000)
+def _(s: Scenario) -> None:
+    s.bundle(put(GAMMA, value=bytes(1_000)), put(GAMMA, "kv/b", value=bytes(1_000)), max_price=1)
+    rollups = (replace(rollup, state_quota=2_400) if rollup.id == GAMMA else rollup for rollup in s.genesis.rollups)
+    _upgrade(s, rollups=tuple(rollups))
+    s.bundle(put(GAMMA, "kv/c"), max_price=1)
+
+
 @UPGRADES.case(
     "an embedded EVM rollup continues with the new gas limit", "U4.1 A33", make=wrappers.make_ethereum_genesis
 )

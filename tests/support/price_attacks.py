@@ -1,0 +1,249 @@
+"""Attacks on the metered resources of a network from `init` (A54).
+
+Each attack returns the items of the next block. The last item is that of an ordinary user, who pays the current price.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import count
+from typing import Any, TypeAlias
+
+from sequencer.api.contracts import CREATE2_DEPLOYER
+from sequencer.protocol.crypto.signatures import Ed25519Signer
+from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS
+from sequencer.protocol.ethereum.hashing import keccak
+from sequencer.protocol.ethereum.state import read_account
+from sequencer.protocol.ethereum.transaction import Transaction
+from sequencer.protocol.items.assets import make_balance_key
+from sequencer.protocol.items.attestation import Verdict, VerdictAttestation, compute_assumption
+from sequencer.protocol.items.bundle import ANY_PRICE, AccessMode, Bundle, Leg, Operation
+from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.wrapper import make_plain_leg
+from sequencer.protocol.pricing import MIN_PRICE, Resource
+from tests.support.init_network import ATTACKER, GWEI, HONEST, PENNILESS, InitNetwork, make_leg, sign
+
+ALPHA, BETA, EVM_A, EVM_B, ATTESTED, EXTERNAL_EVM, OPTIMISTIC, OPTIMISTIC_EVM, VALIDITY = range(1, 10)
+ROLLUPS = (
+    "alpha:transfer{quota},beta,evm-a:evm{quota},evm-b:evm{quota},"
+    "attested:transfer:executors=1,external:evm:executors=1,"
+    "optimistic:transfer:executors=1:security=optimistic,opt-evm:evm:executors=1:security=optimistic,"
+    "validity:transfer:executors=1:security=validity"
+)
+SMALL_QUOTA = 16 << 20
+"""Its tolerance is one MiB. A test would need minutes to use up that of a default quota."""
+FILL = bytes.fromhex("5b5f195a556175305a115f57")
+"""Initcode that writes new slots until little gas is left."""
+Items: TypeAlias = list[SignedBundle | Transaction | bytes]
+
+
+class Network(InitNetwork):
+    """The attacker has the richest account, and the user an ordinary one."""
+
+    def __init__(self, *options: str, max_price: int = ANY_PRICE, has_default_quotas: bool = False) -> None:
+        if has_default_quotas:
+            super().__init__("--rollups", ROLLUPS.format(quota=""), *options)
+        else:
+            rollups = ROLLUPS.format(quota=f":state_quota={SMALL_QUOTA}")
+            super().__init__("--rollups", rollups, "--param", f"system_state_quota={SMALL_QUOTA}", *options)
+        self.max_price = max_price
+        """The highest price that the attacker accepts."""
+        self.attacker, self.user = self.keys["faucet"], self.keys["bob"]
+        self.names: Iterator[bytes] = (number.to_bytes(32) for number in count(1))
+
+    def attack(self, *legs: Leg, **changes: object) -> SignedBundle:
+        return self.bundle(self.attacker, *legs, nonce_key=0, max_price=self.max_price, **changes)
+
+    def attack_chain(self, **changes: Any) -> Transaction:
+        if self.max_price != ANY_PRICE:
+            changes |= {"max_fee_per_gas": self.max_price * GWEI, "max_priority_fee_per_gas": 0}
+        return self.transaction(EVM_A, ATTACKER, **changes)
+
+    def get_multiple(self, namespace: int, resource: Resource) -> float:
+        """Return a price as a multiple of the lowest one."""
+        return self.engine.meters.get_price(namespace, resource) / MIN_PRICE
+
+    def get_funds(self) -> int:
+        """Return the attacker's fee units, including its deposits, plus its gwei."""
+        held = sum(
+            each.deposit
+            for each in self.engine.pending
+            if each.bundle and each.bundle.payer == self.attacker.public_key
+        )
+        ether = read_account(self.engine.get_state(EVM_A), ATTACKER).balance
+        return self.engine.get_fee_balance(self.attacker.public_key) + held + ether // 10**9
+
+    def pay(self, rollup: int, to: bytes = b"") -> SignedBundle:
+        return self.bundle(
+            self.user, make_leg(rollup, self.user, "transfer", "gold", to or self.attacker.public_key, 1)
+        )
+
+    def encrypted(self, payer: Ed25519Signer, gas: int) -> Leg:
+        return Leg(0, payer.public_key, (), (Operation("decrypt", (gas,)),), None, (b"junk",))
+
+    def plain(self, payer: Ed25519Signer, rollup: int, sender: bytes, gas: int) -> Leg:
+        return make_plain_leg(rollup, [sign(self.transaction(rollup, sender, gas=gas))], payer.public_key)
+
+    def hold(self, payer: Ed25519Signer, key: str) -> tuple[Leg, Leg]:
+        return make_leg(ALPHA, payer, "read", key, access=((key, AccessMode.WRITE),)), Leg(
+            ATTESTED, payer.public_key, (), (), ()
+        )
+
+    def refuse(self, min_age_ms: int) -> Items:
+        """Return the verdicts with which the attacker's executor ends its bundles of this age."""
+        old = (each.bundle for each in self.engine.pending if self.engine.time_ms - each.time_ms >= min_age_ms)
+        return [self._refuse(bundle) for bundle in old if bundle and bundle.decide_within]
+
+    def refuse_due(self) -> Items:
+        """Return the verdicts that end bundles just before a timeout would suspend the attacker's rollup."""
+        return [self._refuse(bundle) for bundle in self.list_waiting() if self._is_due(bundle)]
+
+    def list_waiting(self) -> list[Bundle]:
+        """Return the bundles that wait for a verdict, oldest first."""
+        return [item.bundle for item in self.engine.pending if item.bundle and item.bundle.decide_within]
+
+    def count_missing(self, goal: int) -> int:
+        """Return how many bundles the attacker sends to keep `goal` waiting. At a raised price, it tries only one."""
+        own = [bundle for bundle in self.list_waiting() if bundle.payer == self.attacker.public_key]
+        missing = goal - sum(not self._is_due(bundle) for bundle in own)
+        return min(missing, 1) if self.engine.describe_prices() else missing
+
+    def _is_due(self, bundle: Bundle) -> bool:
+        deadline = self.engine.get_deadline(bundle.id)
+        return deadline is not None and deadline <= self.engine.height + 1
+
+    def _refuse(self, bundle: Bundle) -> bytes:
+        verdict = Verdict.NO, "REVERT@legs[1]", (), compute_assumption((), ())
+        return self.certify(VerdictAttestation(ATTESTED, bundle.id, *verdict))
+
+
+def burn_gas(net: Network) -> Items:
+    return [net.attack_chain(gas=3_333_000, to=b"", data=b"\xfe"), net.transaction(EVM_A, HONEST)]
+
+
+def declare_mixed_gas(net: Network) -> Items:
+    parts = Leg(ALPHA, net.attacker.public_key, (), (), ()), net.transaction(EVM_A, PENNILESS, gas=8_000_000)
+    return [net.wrap(net.attacker, *parts, max_price=net.max_price), net.transaction(EVM_A, HONEST)]
+
+
+def declare_external_gas(net: Network) -> Items:
+    attacks = [net.attack(net.plain(net.attacker, EXTERNAL_EVM, PENNILESS, 7_400_000)) for _ in range(2)]
+    return [*attacks, net.bundle(net.user, net.plain(net.user, EXTERNAL_EVM, HONEST, 21_000))]
+
+
+def declare_optimistic_gas(net: Network) -> Items:
+    attack = net.attack(net.plain(net.attacker, OPTIMISTIC_EVM, PENNILESS, 8_000_000))
+    return [attack, net.bundle(net.user, net.plain(net.user, OPTIMISTIC_EVM, HONEST, 21_000))]
+
+
+def declare_encrypted_gas(net: Network) -> Items:
+    return [net.attack(net.encrypted(net.attacker, 3_200_000)), net.bundle(net.user, net.encrypted(net.user, 1 << 17))]
+
+
+def fill_decryptions(net: Network) -> Items:
+    attacks = [net.attack(net.encrypted(net.attacker, 0)) for _ in range(48)]
+    return [*attacks, net.bundle(net.user, net.encrypted(net.user, 0))]
+
+
+def send_void_escapes(net: Network) -> Items:
+    leg = Leg(OPTIMISTIC, net.attacker.public_key, (), (Operation("x", ()),) * 64, None)
+    return [*(net.attack(leg, leg, leg) for _ in range(3)), net.pay(OPTIMISTIC)]
+
+
+def send_to_validity_rollup(net: Network) -> Items:
+    leg = make_leg(ALPHA, net.attacker, "send", VALIDITY, "gold", net.attacker.public_key, 1)
+    exit_leg = make_leg(VALIDITY, net.user, "send", ALPHA, "gold", net.user.public_key, 1)
+    return [*(net.attack(leg) for _ in range(8)), net.bundle(net.user, exit_leg)]
+
+
+def grow_rollup(net: Network) -> Items:
+    writes = tuple(Operation("set", (f"kv/{next(net.names).hex()}", bytes(1_000))) for _ in range(32))
+    return [net.attack(Leg(ALPHA, net.attacker.public_key, (), writes, None)), net.pay(ALPHA, next(net.names))]
+
+
+def grow_by_deliveries(net: Network) -> Items:
+    sends = (tuple(Operation("send", (ALPHA, "gold", next(net.names), 1)) for _ in range(64)) for _ in range(4))
+    legs = (Leg(BETA, net.attacker.public_key, (), each, None) for each in sends)
+    return [net.attack(*legs), net.pay(ALPHA, next(net.names))]
+
+
+def grow_system(net: Network) -> Items:
+    attacks = [net.attack(make_leg(0, net.attacker, "pay", next(net.names), 1)) for _ in range(100)]
+    return [*attacks, net.bundle(net.user, make_leg(0, net.user, "pay", next(net.names), 1))]
+
+
+def grow_called_chain(net: Network) -> Items:
+    """The attacker stays below the target of gas, and pays only on the calling chain."""
+    words = net.genesis.get_rollup(EVM_B).chain_id, int.from_bytes(CREATE2_DEPLOYER), 96, 32 + len(FILL)
+    arguments = b"".join(each.to_bytes(32) for each in words) + next(net.names) + FILL.ljust(32, b"\0")
+    data = keccak(b"call(uint256,address,bytes)")[:4] + arguments
+    attack = net.attack_chain(gas=1_600_000, to=CALLS_ADDRESS, data=data)
+    return [attack, net.transaction(EVM_B, HONEST, to=next(net.names)[-10:] * 2, value=1)]
+
+
+def fill_slots(net: Network) -> Items:
+    verdicts = net.refuse_due()
+    free = 190 - len(net.engine.pending) + len(verdicts)
+    attacks = [
+        net.attack(*net.hold(net.attacker, f"kv/{next(net.names).hex()}"), decide_within=256) for _ in range(free)
+    ]
+    return [*verdicts, *attacks, net.pay(ALPHA)]
+
+
+def hold_key(net: Network) -> Items:
+    key, verdicts = make_balance_key("gold", net.user.public_key), net.refuse_due()
+    is_free = bool(verdicts) or not net.engine.pending
+    leg = Leg(ALPHA, net.attacker.public_key, (), (), ((key, AccessMode.WRITE),))
+    attacks = [net.attack(leg, net.hold(net.attacker, key)[1], decide_within=256)] if is_free else []
+    return [*verdicts, *attacks, net.pay(ALPHA)]
+
+
+def restart_uploads(net: Network) -> Items:
+    def make_part(payer: Ed25519Signer) -> Leg:
+        return Leg(0, payer.public_key, (), (Operation("upload", (640 << 10, 0)),), None, (bytes(60 << 10),))
+
+    return [*(net.attack(make_part(net.attacker)) for _ in range(9)), net.bundle(net.user, make_part(net.user))]
+
+
+def fill_joint_slots(net: Network) -> Items:
+    """Keep all the joint bundles that one partner may have waiting until their deadlines."""
+
+    def make_legs(payer: Ed25519Signer) -> tuple[Leg, Leg]:
+        return net.hold(payer, f"kv/{next(net.names).hex()}")
+
+    verdicts = net.refuse_due()
+    attacks = [net.attack(*make_legs(net.attacker), decide_within=256) for _ in range(net.count_missing(192))]
+    return [*verdicts, *attacks, net.bundle(net.user, *make_legs(net.user), decide_within=10)]
+
+
+def fill_room_for_mixed_bundles(net: Network) -> Items:
+    """Keep a burst of gas waiting on an embedded EVM rollup. At a high gas rate, that stays below the target."""
+
+    def wrap(payer: Ed25519Signer, gas: int, **changes: Any) -> SignedBundle:
+        slow = Leg(ATTESTED, payer.public_key, (), (), ())
+        return net.wrap(payer, slow, net.transaction(EVM_A, PENNILESS, gas=gas), decide_within=10, **changes)
+
+    attacks = [wrap(net.attacker, 2_100_000, max_price=net.max_price) for _ in range(net.count_missing(8))]
+    return [*net.refuse_due(), *attacks, wrap(net.user, 100_000)]
+
+
+def fill_room_for_sends(net: Network) -> Items:
+    """Keep all the sends waiting that two rollups allow between them."""
+
+    def make_legs(payer: Ed25519Signer, count: int) -> tuple[Leg, Leg]:
+        asset = f"a{int.from_bytes(next(net.names))}"  # The bundles share no key, so they do not pay for keys.
+        sends = (Operation("send", (BETA, asset, payer.public_key, 0)),) * count
+        return Leg(ALPHA, payer.public_key, (), sends, None), Leg(ATTESTED, payer.public_key, (), (), ())
+
+    attacks = [net.attack(*make_legs(net.attacker, 64), decide_within=256) for _ in range(net.count_missing(12))]
+    return [*net.refuse_due(), *attacks, net.bundle(net.user, *make_legs(net.user, 1), decide_within=10)]
+
+
+def hold_keys_in_turn(net: Network) -> Items:
+    """Have many slow bundles admitted at once, and then let one after the other block an item."""
+    waiting = net.list_waiting()
+    if waiting:
+        attacks = [net.attack(waiting[0].legs[0])]
+    else:
+        attacks = [net.attack(*net.hold(net.attacker, f"kv/{number}"), decide_within=256) for number in range(24)]
+    return [*attacks, *net.refuse_due(), net.pay(ALPHA)]
