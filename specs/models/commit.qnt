@@ -8,6 +8,7 @@ module commit {
   pure val GRACE = 6
   pure val BLOCKING = 7
   pure val IDLE_MS = 500
+  pure val CATCH_UP = 3
 
   type Leg = {
     rollup: int,
@@ -19,8 +20,8 @@ module commit {
     output: int,          // The counter after the leg.
     known: int,           // The tick since which the final assumption is known, or 0.
   }
-  /// The time is in milliseconds, and the delay is the system key `clock_delay`.
-  type Block = { height: int, time: int, lagging: bool, delay: int }
+  /// The time is in milliseconds. The last two fields are the system keys `clock_delay` and `clock_backlog`.
+  type Block = { height: int, time: int, lagging: bool, delay: int, backlog: int }
   /// The status is "PENDING", "COMMIT" or the reason of an abort. `within` is `decide_within`.
   type Bundle = { legs: List[Leg], ordered: Block, within: int, deadline: int, status: str }
   /// What a verdict assumes about one ancestor.
@@ -39,12 +40,15 @@ module commit {
   pure def tick(b: Block): int = b.height - b.delay / 1000
   val now = block.tick()
 
-  /// A55: While a bundle waits, a block advances the clock by its share of IDLE_MS, but by at most one tick.
+  pure def lesser(a: int, b: int): int = if (a < b) a else b
+
+  /// A55: While a bundle waits, a block advances the clock by the uncounted time, but by at most one tick.
   pure def child(parent: Block, ms: int, lagging: bool, isWaiting: bool): Block =
-    val share = if (lagging) 0 else 1000 * ms / IDLE_MS
-    val parts = if (share < 4) 4 else if (share > 1000) 1000 else share
+    val uncounted = lesser(parent.backlog + 1000 * ms / IDLE_MS, 1000 * CATCH_UP)
+    val counted = if (lagging) 0 else lesser(uncounted, 1000)
+    val parts = if (counted < 4) 4 else counted
     { height: parent.height + 1, time: parent.time + ms, lagging: lagging,
-      delay: parent.delay + (if (isWaiting) 1000 - parts else 0) }
+      delay: parent.delay + (if (isWaiting) 1000 - parts else 0), backlog: if (isWaiting) uncounted - counted else 0 }
 
   pure def legOn(b: Bundle, r: int): int = b.legs.indices().fold(-1, (a, k) => if (b.legs[k].rollup == r) k else a)
   pure def leg(b: Bundle, r: int): Leg = b.legs[b.legOn(r)]
@@ -105,7 +109,7 @@ module commit {
         l.replaceAt(j, { ...l[j], deadline: b.ordered.tick() + BLOCKING }) else l))
 
   action init =
-    val genesis = { height: 0, time: 0, lagging: false, delay: 0 }
+    val genesis = { height: 0, time: 0, lagging: false, delay: 0, backlog: 0 }
     all {
       log' = [], certificates' = Set(), suspended' = EXTERNAL.mapBy(_ => 0),
       block' = genesis.child(IDLE_MS, false, false), event' = EndBlock(genesis),
@@ -191,10 +195,12 @@ module commit {
   val bounded = log.select(b =>
     b.status == "PENDING" and now > b.ordered.tick() + (if (b.within == 0) BLOCKING else b.within)) == []
 
-  /// Neither fast blocks nor a halt bring a deadline closer than GRACE blocks and GRACE - 1 times IDLE_MS.
+  /// Neither fast blocks nor a halt bring a deadline closer than GRACE blocks and GRACE - 1 times IDLE_MS,
+  /// less the backlog of the bundle's block.
   val enoughTime = log.select(b => and {
     b.status == "PENDING", b.within > 0, b.deadline <= now,
-    block.height - b.ordered.height < GRACE or block.time - b.ordered.time <= (GRACE - 1) * IDLE_MS,
+    block.height - b.ordered.height < GRACE or
+      block.time - b.ordered.time + b.ordered.backlog * IDLE_MS / 1000 <= (GRACE - 1) * IDLE_MS,
   }) == []
 
   val safe = serial and bounded and enoughTime

@@ -19,7 +19,7 @@ from sequencer_spec.types.l1 import L1Vote
 from sequencer_spec.types.primitives import Digest, Epoch, Height, Position, RollupId, Signature, ValidatorIndex, View
 from sequencer_spec.types.vote import Certificate, Vote, VoteKind
 
-PROTOCOL_VERSION = 16
+PROTOCOL_VERSION = 17
 
 
 @dataclass(frozen=True)

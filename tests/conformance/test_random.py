@@ -121,7 +121,7 @@ def test_inputs_do_not_depend_on_the_hash_seed_of_the_process() -> None:
 
 
 BUGS = {
-    "clock rounds to nearest": ("external rollups", advance_clock, "// tick_ms", "/ tick_ms; parts = round(parts)"),
+    "clock rounds to nearest": ("external rollups", advance_clock, "// tick_ms", "/ tick_ms; elapsed = round(elapsed)"),
     "halt counts towards windows": (
         "upgraded optimistic rollups",
         WindowClock.advance,

@@ -9,6 +9,7 @@ import subprocess
 import sys
 from collections import Counter
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 from statistics import median
 
@@ -17,6 +18,9 @@ import pytest
 from sequencer.api.keys import read_key
 from sequencer.execution.proofs import build_receipt
 from sequencer.node.home.key_sets import read_key_set
+from sequencer.ordering.consensus.leader import Leader, Parent
+from sequencer.ordering.consensus.view_record import ViewRecord
+from sequencer.protocol.chain.block import FLAG_LAGGING, BlockHeader
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.vote import Vote
 from sequencer.protocol.codec import encode
@@ -25,13 +29,14 @@ from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.host import effects, events
 from sequencer.protocol.host.peer_messages import DecryptionShares, PeerMessage
 from sequencer.protocol.host.recovery import RecoveredState
-from sequencer.protocol.items.bundle import ANY_PRICE, Leg
+from sequencer.protocol.items.bundle import ANY_PRICE, AccessMode, Leg
 from sequencer.protocol.items.encrypted_bundle import make_encrypted_bundle
 from sequencer.protocol.items.evm_bundle import encode_evm_item
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.items.wrapper import make_plain_leg
 from sequencer.protocol.light.receipts import verify_receipt
+from sequencer.protocol.primitives import Instant
 from sequencer.protocol.share_allocation import allocate_shares
 from sequencer.replica.replica import Replica
 from tests.support.core.committee import START_MS
@@ -41,14 +46,18 @@ from tests.support.tools import needs_engine
 
 pytestmark = needs_engine
 
-ALPHA, BETA, EVM, EXTERNAL_EVM = range(1, 5)
+ALPHA, BETA, EVM, EXTERNAL_EVM, DEAD = range(1, 6)
 
 
 @pytest.fixture(scope="module")
 def home(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    home = tmp_path_factory.mktemp("cluster") / "network"
-    validators = ",".join(f"val{index}=127.0.0.1:{9_000 + 10 * index}" for index in range(4))
-    options = [f"--home={home}", f"--validators={validators}", "--rollups=alpha,beta,evm:evm,external:evm:executors=1"]
+    return init_network(tmp_path_factory.mktemp("cluster") / "network", size=4)
+
+
+def init_network(home: Path, size: int) -> Path:
+    validators = ",".join(f"val{index}=127.0.0.1:{9_000 + 10 * index}" for index in range(size))
+    rollups = "alpha,beta,evm:evm,external:evm:executors=1,dead:executors=1"
+    options = [f"--home={home}", f"--validators={validators}", f"--rollups={rollups}"]
     options += ["--open-registration", *(f"--alloc=0x{each.hex()}" for each in (HONEST, ATTACKER))]
     subprocess.run([sys.executable, "-m", "sequencer", "init", *options], capture_output=True, check=True, timeout=120)
     return home
@@ -162,6 +171,58 @@ def test_no_share_of_an_encrypted_bundle_is_released_before_its_block_is_final(h
     assert (all(disk.batches for disk in cluster.disks.values()), released) == (True, set())
     cluster.wait(plaintext.id)
     assert len(released) >= 3
+
+
+STALLING_HEADERS = {
+    "ahead and lagging": (500, FLAG_LAGGING),
+    "backdated and lagging": (-10_000, FLAG_LAGGING),
+    "so far ahead that voters wait until the last moment": (1_900, FLAG_LAGGING),
+    "so far ahead that the view fails": (10_000, 0),
+}
+"""By how many milliseconds faulty leaders shift the timestamps of their blocks, and which flag they add."""
+
+
+@pytest.mark.parametrize("attack", STALLING_HEADERS)
+@pytest.mark.parametrize(
+    "faulty", [1, pytest.param(2, marks=pytest.mark.slow), pytest.param(3, marks=pytest.mark.slow)]
+)
+def test_faulty_leaders_in_a_row_at_most_double_the_wait_behind_a_dead_rollup(
+    home: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, attack: str, faulty: int
+) -> None:
+    size = 3 * faulty + 1
+    shift_ms, flag = STALLING_HEADERS[attack]
+    propose = Leader._propose
+
+    def propose_falsely(leader: Leader, record: ViewRecord, parent: Parent, header: BlockHeader, now: Instant) -> None:
+        parent_header = leader._state.tree.get(parent.digest)
+        assert parent_header is not None
+        if header.view % size < faulty:
+            time_ms = max(parent_header.time_ms + 1, now.wall_ms + shift_ms)
+            header = replace(header, time_ms=time_ms, flags=header.flags | flag)
+        propose(leader, record, parent, header, now)
+
+    monkeypatch.setattr(Leader, "_propose", propose_falsely)
+    cluster = Cluster(home if size == 4 else init_network(tmp_path / "network", size))
+    wallet = cluster.wallet
+    alice = wallet.keys["alice"]
+    bob = wallet.keys["bob"]
+
+    def run_under_load(is_done: Callable[[], object]) -> int:
+        """Send ten transactions per second, and return the virtual milliseconds until the condition holds."""
+        start_ms = cluster.now_ms
+        while not is_done() and cluster.now_ms < start_ms + 30_000:
+            cluster.send(wallet.write())
+            cluster.run(cluster.now_ms + 100)
+        return cluster.now_ms - start_ms
+
+    held = Leg(ALPHA, alice.public_key, (), (), ((f"balance/gold/{bob.public_key.hex()}", AccessMode.WRITE),))
+    cluster.send(wallet.bundle(alice, held, Leg(DEAD, alice.public_key, (), (), ()), decide_within=256))
+    run_under_load(lambda: wallet.engine.pending)
+    payment = cluster.send(wallet.bundle(bob, make_leg(ALPHA, bob, "transfer", "gold", bytes(32), 1)))
+    run_under_load(lambda: wallet.engine.get_deadline(payment))
+    waited_ms = run_under_load(lambda: cluster.has_committed(payment))
+    promised_ms = cluster.genesis.blocking_ticks * cluster.genesis.parameters.idle_ms
+    assert promised_ms // 2 <= waited_ms <= 2 * promised_ms
 
 
 def flood_with_mixed_bundles(wallet: Wallet, number: int) -> SignedBundle | Transaction:

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from sequencer.protocol.items.bundle import AccessMode
+from sequencer.protocol.crypto.signatures import Ed25519Signer
+from sequencer.protocol.items.bundle import AccessMode, Leg
+from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.outcome import Status
 from tests.support.init_network import InitNetwork, make_leg
 
-ALPHA, DEAD = 1, 2
+ALPHA, DEAD, BETA = range(1, 4)
 FASTEST_MS = 25
 
 
@@ -33,6 +36,38 @@ def test_halt_of_a_day_times_out_nobody(network: InitNetwork) -> None:
     network.run(bundle := network.bundle(alice, make_leg(DEAD, alice, "set", "kv/a", 1), decide_within=6))
     network.run(step_ms=86_400_000)
     assert network.engine.get_deadline(bundle.id) == network.engine.height + 5
+    for _ in range(10):
+        network.run(step_ms=1)
+    assert network.engine.get_deadline(bundle.id) == network.engine.height + 2
+
+
+@pytest.mark.parametrize("new_limit", [6, 10, 20])
+def test_every_deadline_fires_after_upgrades_that_change_the_blocking_limit(new_limit: int) -> None:
+    network = InitNetwork("--rollups", "alpha,dead:executors=1,beta", has_ether=False)
+    alice = network.keys["alice"]
+    bob = network.keys["bob"]
+
+    def hold(owner: Ed25519Signer, ticks: int) -> SignedBundle:
+        balance = f"balance/gold/{owner.public_key.hex()}"
+        held = Leg(ALPHA, alice.public_key, (), (), ((balance, AccessMode.WRITE),))
+        return network.bundle(alice, held, Leg(DEAD, alice.public_key, (), (), ()), decide_within=ticks)
+
+    def send() -> SignedBundle:
+        return network.bundle(alice, make_leg(BETA, alice, "send", ALPHA, "gold", alice.public_key, 1))
+
+    def pay(payer: Ed25519Signer) -> SignedBundle:
+        return network.bundle(payer, make_leg(ALPHA, payer, "transfer", "gold", bytes(32), 1))
+
+    assert network.run(hold(alice, 256), send()) == ["PENDING", "COMMIT"]
+    network.upgrade("max_blocking_ticks=15")
+    network.run()
+    network.upgrade(f"max_blocking_ticks={new_limit}")
+    assert network.run(send(), hold(bob, new_limit), payment := pay(alice)) == ["COMMIT", "PENDING", "PENDING"]
+    for _ in range(new_limit):
+        network.run(step_ms=500)
+    assert not network.engine.pending
+    assert network.engine.get_decided_status(payment.id) is Status.COMMIT
+    assert network.run(pay(bob)) == ["COMMIT"]
 
 
 def test_halt_of_a_day_does_not_raise_the_price_of_held_keys(network: InitNetwork) -> None:

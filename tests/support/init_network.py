@@ -14,7 +14,9 @@ from typing import Any
 from msgspec.structs import replace
 
 from sequencer.api.keys import read_key
+from sequencer.execution.continuation.export import VerifiedExport
 from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.node.genesis.continuation import Continuation, generate_continuation
 from sequencer.node.rpc.eth.fees import suggest_tip
 from sequencer.protocol.chain.block import FLAG_CLOSING, BlockHeader
 from sequencer.protocol.chain.genesis import Genesis
@@ -88,7 +90,8 @@ class InitNetwork:
     def __init__(self, *options: str, executes: Collection[RollupId] = (), has_ether: bool = True) -> None:
         funds = [f"--alloc=0x{each.hex()}" for each in (HONEST, ATTACKER, OTHER) if has_ether]
         genesis, self.keys, self.l1_key = run_init(*funds, *options)
-        self.engine = ExecutionEngine(genesis, frozenset(executes))
+        self._executes = frozenset(executes)
+        self.engine = ExecutionEngine(genesis, self._executes)
         self.block: ExecutedBlock
         """The latest one."""
         self._unordered = Counter[tuple[Address, int]]()
@@ -140,6 +143,14 @@ class InitNetwork:
         return make_executor_certificate(
             ExecutorVote(attestation, seat, key.sign(message)) for seat, key in signers
         ).item_bytes
+
+    def upgrade(self, *parameters: str) -> None:
+        """Continue the network as `sequencer init --export` does, with these NAME=VALUE parameters."""
+        last = self.engine
+        original = last.genesis.original
+        export = VerifiedExport(original, last.commitment, (), original.committee, last.capture_snapshot())
+        genesis = generate_continuation(Continuation(export, parameters=parameters), ["val0"]).genesis
+        self.engine = ExecutionEngine.restore(genesis, last.take_snapshot(), genesis.header, self._executes)
 
     def run(self, *items: SignedBundle | Transaction | bytes, step_ms: int = 150, closes: bool = False) -> list[str]:
         """Execute one block, and return the reason or else the status of each item."""

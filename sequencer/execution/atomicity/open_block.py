@@ -17,6 +17,7 @@ from sequencer.execution.atomicity.runner import BundleRunner
 from sequencer.execution.atomicity.system.operations import SystemOperations
 from sequencer.execution.security.supervisor import Supervisor
 from sequencer.protocol.chain.block import BlockHeader
+from sequencer.protocol.chain.deadlines import compute_catch_up_ticks
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.item import CheckedItem
@@ -46,6 +47,7 @@ class OpenBlock:
         items: Iterable[CheckedItem],
     ) -> None:
         """`vms` are those of the rollups that this node executes, and `items` those of the block's batches."""
+        self._genesis = genesis
         self.config = config
         self.context = context
         self.parent_states = parent_states
@@ -75,9 +77,21 @@ class OpenBlock:
 
     def advance_clock(self, header: BlockHeader, parent_ms: int) -> None:
         """Count the time since the parent's timestamp. Without this call, the block takes a whole tick."""
-        if self.table.items:
-            clock.advance_clock(self.system, header, parent_ms, self.config.parameters.idle_ms)
-            self.tick = self._read_tick()
+        if not self.table.items:
+            clock.set_backlog(self.system, 0)
+            return
+        clock.advance_clock(
+            self.system,
+            header,
+            parent_ms=parent_ms,
+            tick_ms=self.config.parameters.idle_ms,
+            catch_up_ticks=compute_catch_up_ticks(self._genesis.committee.max_faulty_leader_run),
+        )
+        self.tick = self._read_tick()
+        if header.height == self._genesis.header.height + 1:
+            # These items have waited under an earlier genesis, whose limit may have been longer (U4).
+            # mutant: old_blocking_limit_kept
+            self.table.apply_blocking_limit(self.tick)
 
     def _read_tick(self) -> int:
         return self.context.height - clock.count_delay(self.system.get(clock.CLOCK_DELAY_KEY))

@@ -304,6 +304,17 @@ class PendingTable:
                 item.deadline = min(item.deadline, limit)
         self.add(item)
 
+    def apply_blocking_limit(self, tick: int) -> None:
+        """Shorten the deadline of every item that blocks another one, as if it had started to block at `tick` (U4).
+
+        `defer` shortens only the deadlines of direct ancestors, and relies on their own ancestors being due no later.
+        """
+        limit = tick + self._config.blocking_ticks
+        for item in self.items.values():
+            is_blocking = any(holder.dependents and holder.waits_elsewhere for holder in item.participants.values())
+            if is_blocking and item.deadline > limit:
+                self._shorten_deadline(item, limit)
+
     def _shorten_deadline(self, item: PendingItem, deadline: int) -> None:
         if item.status is Status.PENDING:
             self._unindex_deadline(item)
@@ -408,8 +419,9 @@ class PendingTable:
                     self._dependents[dep][item.id] = item
 
     def find_due(self, tick: int) -> PendingItem | None:
-        """Return the earliest undecided bundle whose deadline is `tick`, if any."""
-        return self._due[tick][0] if tick in self._due else None
+        """Return the undecided item that is first in the log among those whose deadline is at most `tick`, if any."""
+        firsts = (items[0] for deadline, items in self._due.items() if deadline <= tick)
+        return min(firsts, key=_POSITION, default=None)
 
     def on_decided(self, item: PendingItem) -> list[PendingItem]:
         """Tell the items that wait for a newly decided one, and return those that may now be decidable."""

@@ -12,6 +12,7 @@ from msgspec import Meta, structs
 
 from sequencer.protocol.chain.block import BlockHeader, make_genesis_header
 from sequencer.protocol.chain.commitment import Commitment
+from sequencer.protocol.chain.deadlines import compute_min_decide_within
 from sequencer.protocol.chain.kinds import (
     MAX_CALL_GROUP,
     MAX_CHAIN_ID,
@@ -33,7 +34,6 @@ from sequencer.protocol.ethereum.pin import PIN_KEY, Pin
 from sequencer.protocol.parameters import (
     BATCH_OVERHEAD_BYTES,
     MAX_COMMITTEE_SIZE,
-    MAX_DECIDE_WITHIN,
     MAX_LANES_MEMORY_BYTES,
     MAX_STATE_QUOTA,
     Parameters,
@@ -60,8 +60,6 @@ DEVELOPMENT_TIME_MS = 1_767_225_600_000
 MAX_GENESIS_BYTES = 24 << 20
 MAX_ALLOWED_ACCOUNTS = 1_024
 MAX_STANDARD_ENTRIES = 256
-MIN_DECISION_HEIGHTS = 5
-"""The blocks needed to decide a bundle on an external rollup under honest leaders, including one spare (A21)."""
 
 _Name: TypeAlias = Annotated[str, Meta(pattern=NAME_PATTERN.pattern)]
 _Ordered = TypeVar("_Ordered", int, bytes, str)
@@ -447,7 +445,7 @@ class Genesis(WireStruct, frozen=True, dict=True):
             self.hash,
             frozenset(rollup.id for rollup in self.rollups if not rollup.supports.attestations),
             {rollup.id: rollup.executor_set for rollup in self.rollups if rollup.supports.attestations},
-            min(MAX_DECIDE_WITHIN, self.committee.max_faulty_leader_run + MIN_DECISION_HEIGHTS),
+            compute_min_decide_within(self.committee.max_faulty_leader_run),
             {rollup.id: rollup.supports for rollup in self.rollups},
             {rollup.chain_id: rollup.id for rollup in self.rollups if rollup.supports.evm_bundles},
             {rollup.chain_id: rollup.supports for rollup in self.rollups if rollup.chain_id},
@@ -467,7 +465,7 @@ class Genesis(WireStruct, frozen=True, dict=True):
 
     @property
     def blocking_ticks(self) -> int:
-        """The number of heights for which a pending bundle may delay another item (A25)."""
+        """The number of ticks for which a pending bundle may delay another item (A25)."""
         return max(self.parameters.max_blocking_ticks, self.item_rules.min_decide_within)
 
     def get_committee(self, epoch: Epoch) -> Committee:

@@ -37,7 +37,7 @@ from sequencer.protocol.primitives import Digest, Epoch, Height, Position, Rollu
 from sequencer.protocol.share_allocation import MAX_BLOCK_SHARE_BYTES, ValidatorShares
 from sequencer.protocol.state.state_tree import MAX_DEPTH
 
-PROTOCOL_VERSION = 16
+PROTOCOL_VERSION = 17
 MAX_MESSAGE_BYTES = 4 << 20
 MAX_VOTES_MESSAGE_BYTES = 1 << 20
 MAX_FIXED_SIZE_MESSAGE_BYTES = 256

@@ -8,7 +8,6 @@ from sequencer_spec.hashing import Tag, hash_tagged
 
 HEIGHTS_PER_RANK = 2
 SEEN_HEIGHTS = 8
-URGENT_HEIGHTS = 4
 
 
 @dataclass(frozen=True)
@@ -28,7 +27,7 @@ class Includer:
     validators: int
     index: int
     epoch: int
-    faulty_run: int
+    min_decide_within: int
     first_heights: dict[bytes, int] = field(default_factory=dict)
     """The executed height at which the validator first held each certificate."""
     seen_heights: dict[bytes, int] = field(default_factory=dict)
@@ -44,7 +43,7 @@ def compute_rank(includer: Includer, subject: bytes) -> int:
 
 def is_due(includer: Includer, certificate: Certificate, height: int) -> bool:
     """Return whether the validator's turn has come, or the deadline is so near that all validators add it."""
-    if certificate.deadline - height <= includer.faulty_run + URGENT_HEIGHTS:
+    if certificate.deadline - height < includer.min_decide_within:
         return True
     rank, seen = compute_rank(includer, certificate.subject), includer.seen_heights.get(certificate.subject)
     if rank > 0 and seen is not None and height < seen + SEEN_HEIGHTS:

@@ -118,7 +118,7 @@ def draw_certificate_inclusion(rng: Sampler) -> Json:
         "validators": validators,
         "index": rng.randrange(validators),
         "epoch": rng.integer(0, 2**32),
-        "faulty_run": rng.randint(1, 6),
+        "min_decide_within": rng.randint(6, 11),
         "held": held,
         "first_height": first_height,
         "last_height": first_height + 14,

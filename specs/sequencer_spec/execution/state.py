@@ -121,6 +121,8 @@ class ChainState:
     """The exit addresses and the roots of the latest ether tree and baseline, by system key (S5, S7, S12)."""
     clock_delay: int = 0
     """The thousandths of a tick by which the deadline clock trails the height (A55)."""
+    clock_backlog: int = 0
+    """The thousandths of a tick that have passed, but that no block has counted yet (A55)."""
     suspended: dict[RollupId, Height] = field(default_factory=dict)
     changed: dict[RollupId, Height] = field(default_factory=dict)
     """The latest height at which each external rollup changed (A49)."""
@@ -225,6 +227,7 @@ class ChainState:
         state |= self.inbox.entries | self.directory.entries | self.uploads.entries | self.development
         state |= {f"suspended/{rollup}": height for rollup, height in self.suspended.items()}
         state["clock_delay"] = self.clock_delay
+        state["clock_backlog"] = self.clock_backlog
         state |= {f"changed/{rollup}": height for rollup, height in self.changed.items()}
         state |= {f"certified/{rollup}": roots.height for rollup, roots in self.roots.items()}
         state |= {f"signers/{digest.hex()}": seats for digest, seats in self.signers.items()}

@@ -61,6 +61,15 @@ def bound_blocking(state: ChainState, entry: LogEntry) -> None:
         entry.limit_deadline(limit)
 
 
+def bound_inherited_blocking(state: ChainState) -> None:
+    """Apply the blocking limit of a continuation to the items that already block others (U4)."""
+    for entry in state.entries:
+        for rollup, parents in entry.parents.items():
+            for parent in parents:
+                if entry.is_deferred and waits_elsewhere(state, parent, rollup):
+                    parent.limit_deadline(state.tick + state.genesis.blocking_ticks)
+
+
 def compute_due_key_fee(state: ChainState, entry: LogEntry) -> int:
     """Return the key fee of a bundle that is decided now. Only an upgrade can raise it above the deposit (A25)."""
     if not entry.is_deferred:

@@ -10,7 +10,7 @@ SUBJECT, FIRST_HEIGHT, VALIDATORS = fill(9), 10, 4
 
 
 def _run(given: Json) -> Json:
-    includer = Includer(given["validators"], given["index"], given["epoch"], given["faulty_run"])
+    includer = Includer(given["validators"], given["index"], given["epoch"], given["min_decide_within"])
     held = [Certificate(from_hex(each["id"]), from_hex(each["subject"]), each["deadline"]) for each in given["held"]]
     added = {}
     for height in range(given["first_height"], given["last_height"] + 1):
@@ -26,7 +26,8 @@ def _make_input(rank: int, epoch: int = 0, seen: int | None = None, deadline: in
     subjects = changes.pop("subjects", [SUBJECT])
     held = [{"id": to_hex(fill(n)), "subject": to_hex(each), "deadline": deadline} for n, each in enumerate(subjects)]
     heights = {"first_height": FIRST_HEIGHT, "last_height": FIRST_HEIGHT + 14, "seen_height": seen}
-    return {"validators": VALIDATORS, "index": index, "epoch": epoch, "faulty_run": 1, "held": held} | heights | changes
+    validator = {"validators": VALIDATORS, "index": index, "epoch": epoch, "min_decide_within": 6, "held": held}
+    return validator | heights | changes
 
 
 def _list_cases() -> Iterator[Case]:
@@ -35,9 +36,9 @@ def _list_cases() -> Iterator[Case]:
         yield Case(f"Rank {rank} of epoch 0 is rank {(rank - 1) % 4} in epoch 1", "A14.9", _make_input(rank, epoch=1))
     yield Case("Rank 0 ignores a certificate in another lane", "A14.10", _make_input(0, seen=FIRST_HEIGHT))
     yield Case("Rank 1 waits 8 heights for another lane", "A14.10", _make_input(1, seen=FIRST_HEIGHT + 1), True)
-    for faulty_run in (1, 3):
-        given = _make_input(3, seen=FIRST_HEIGHT, deadline=FIRST_HEIGHT + 9, faulty_run=faulty_run)
-        yield Case(f"Nobody waits within {faulty_run + 4} heights of the deadline", "A14.11", given)
+    for minimum in (6, 9):
+        given = _make_input(3, seen=FIRST_HEIGHT, deadline=FIRST_HEIGHT + 9, min_decide_within=minimum)
+        yield Case(f"Nobody waits within {minimum - 1} heights of the deadline", "A14.11", given)
     yield Case(
         "Two certificates on one subject take two heights", "A14.12", _make_input(0, subjects=[SUBJECT] * 2), True
     )
@@ -52,7 +53,7 @@ HANDLERS = (
         Validator `index` of `validators` executes the heights from `first_height` to `last_height` of `epoch`.
         Throughout, it has the executor certificates `held`, each with an `id`, the `deadline` of its bundle and its
         `subject`, which is H(RANK ‖ bundle id ‖ rollup). None reaches the log. At `seen_height`, unless that is null,
-        another validator's batch has a certificate on each subject. `faulty_run` is F of A21. Return, for each
+        another validator's batch has a certificate on each subject. A21 defines `min_decide_within`. Return, for each
         certificate, the executed height at which the validator adds it to its lane, or null, as `added_at`. Of two on
         one subject, it adds the earlier in the list first.
         """,

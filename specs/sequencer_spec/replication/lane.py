@@ -10,7 +10,6 @@ from sequencer_spec.attestation.pool import compute_subject
 from sequencer_spec.consensus.inclusion import (
     HEIGHTS_PER_RANK,
     SEEN_HEIGHTS,
-    URGENT_HEIGHTS,
     Includer,
     compute_rank,
 )
@@ -48,11 +47,11 @@ def on_batch(node: Node, batch: Batch) -> None:
 
 def list_certificates(node: Node) -> Iterator[Candidate]:
     """Yield the executor certificates (A14)."""
-    state, margin = node.ledger.state, node.genesis.committee.max_faulty_leader_run + URGENT_HEIGHTS
+    state = node.ledger.state
     for certificate in node.pool.list_certificates(state):
         attestation, item = certificate.attestation, certificate.item_bytes
         entry = find_undecided(state, attestation.bundle_id) if isinstance(attestation, VerdictAttestation) else None
-        is_urgent = entry is not None and entry.deadline - state.tick <= margin
+        is_urgent = entry is not None and entry.deadline - state.tick < node.genesis.min_decide_within
         yield Candidate(item, compute_subject(attestation), item, HEIGHTS_PER_RANK, is_urgent)
 
 

@@ -290,7 +290,12 @@ class Genesis:
     @property
     def min_decide_within(self) -> int:
         """The shortest timeout of a bundle that touches an external rollup (A21)."""
-        return min(MAX_DECIDE_WITHIN, self.committee.max_faulty_leader_run + 5)
+        return min(MAX_DECIDE_WITHIN, self.committee.max_faulty_leader_run + self.catch_up_ticks + 2)
+
+    @property
+    def catch_up_ticks(self) -> int:
+        """The most uncounted time that the deadline clock remembers (A55)."""
+        return min(2 * self.committee.max_faulty_leader_run + 1, 7)
 
     @property
     def state_quotas(self) -> dict[RollupId, int]:

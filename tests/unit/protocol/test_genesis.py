@@ -163,9 +163,9 @@ def test_A9_executor_threshold_exceeds_the_tolerated_faults(count: int, faults: 
     assert (rollup.executor_set.fault_count, rollup.executor_threshold) == (faults, threshold)
 
 
-def test_A21_minimum_timeout_is_the_longest_faulty_leader_run_plus_five() -> None:
-    sizes = [make_genesis((1,) * size).item_rules.min_decide_within for size in (4, 7)]
-    assert sizes == [6, 7]
+def test_A21_minimum_timeout_grows_with_the_longest_run_of_faulty_leaders() -> None:
+    sizes = [make_genesis((1,) * size).item_rules.min_decide_within for size in (4, 7, 10, 13)]
+    assert sizes == [6, 9, 12, 13]
 
 
 def test_genesis_header_depends_on_the_network_id() -> None:

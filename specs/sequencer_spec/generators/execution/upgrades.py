@@ -83,6 +83,16 @@ def _(s: Scenario) -> None:
     staking.accuse(s, staking.equivocate(s.genesis, "w1", 0), "w1")
 
 
+@UPGRADES.case("a lower blocking limit applies to a bundle that already blocks", "U4.5 A25", has_executors=True)
+def _(s: Scenario) -> None:
+    s.hold(within=256, expect="TIMEOUT:delta", at=8)
+    s.hold("kv/b", within=256, expect="PENDING")
+    s.bundle(put(ALPHA, value=2), at=8)
+    _upgrade(s, max_blocking_ticks=6)
+    s.bundle(put(ALPHA, value=3), at=8)
+    s.advance(7, restart=True)
+
+
 @UPGRADES.case("clients' signatures outlast an upgrade, but executors sign again", "U4.1 G2", has_executors=True)
 def _(s: Scenario) -> None:
     done, waiting = s.bundle(put(GAMMA)), s.hold(at=2)

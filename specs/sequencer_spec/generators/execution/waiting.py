@@ -289,6 +289,31 @@ def _(s: Scenario) -> None:
     s.advance(5)
 
 
+@TIMEOUTS.case("the next block counts the time of a lagging block", "A55.1")
+def _(s: Scenario) -> None:
+    s.bundle(put(DELTA), within=6, expect="TIMEOUT:delta", at=11)
+    for _ in range(5):
+        s.advance(is_lagging=True, interval_ms=499, restart=True)
+        s.advance(interval_ms=1)
+
+
+@TIMEOUTS.case("fast blocks catch up on three ticks of a halt", "A55.1")
+def _(s: Scenario) -> None:
+    s.bundle(put(DELTA), within=6, expect="TIMEOUT:delta", at=10)
+    s.advance(interval_ms=60_000)
+    s.advance(6, interval_ms=1)
+    s.advance(3, interval_ms=500)
+
+
+@TIMEOUTS.case("the backlog of the clock ends with the last waiting item", "A55.2")
+def _(s: Scenario) -> None:
+    bundle = s.bundle(put(DELTA), within=6)
+    s.advance(interval_ms=60_000)
+    s.yes(bundle)
+    s.advance(interval_ms=1)
+    assert s.state.clock_backlog == 0
+
+
 @BLOCKING.case(
     "a quarter of the joint slots shortens only the long deadlines of joint bundles with a dep",
     "A25.2",

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from sequencer.protocol.chain.genesis import MIN_DECISION_HEIGHTS
 from sequencer.protocol.primitives import Digest, Instant
 from sequencer.replica.attestation.attestation_pool import compute_urgent_height
 from sequencer.replica.relays.ranked_inclusion import InclusionCandidate, RankedInclusion
@@ -16,7 +15,8 @@ def _run_inclusion(given: Json) -> Json:
         added_at.setdefault(item_id, height)
         return True
 
-    inclusion, min_decide_within = RankedInclusion(None, 1, None), MIN_DECISION_HEIGHTS + given["faulty_run"]
+    inclusion = RankedInclusion(None, 1, None)
+    min_decide_within = given["min_decide_within"]
     inclusion.rebind(given["index"], given["validators"], add_to_lane, given["epoch"])
     held = [
         InclusionCandidate(
