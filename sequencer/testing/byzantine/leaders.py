@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from sequencer.protocol.chain.block import BlockHeader, Proposal
+from sequencer.protocol.chain.block import FLAG_LAGGING, BlockHeader, Proposal, compute_flags
 from sequencer.protocol.chain.vote import Vote, VoteKind
 from sequencer.protocol.host.effects import Broadcast, Effect, Send
 from sequencer.protocol.host.events import Event, MessageReceived
@@ -31,6 +31,52 @@ class CensoringLeader(RewritingLeader):
             return header
         tip = parent.cut[self._victim]
         return replace(header, cut=(*header.cut[: self._victim], tip, *header.cut[self._victim + 1 :]))
+
+
+HELD_TIMEOUTS = (0.0, 1.5, 2.5)
+"""How long a proposal is held back, in base timeouts. Peers wait three of them."""
+
+
+class StallingLeader(RewritingLeader):
+    """A leader that proposes only valid blocks, and chooses all their free fields to slow the chain's clocks (A55).
+
+    For each epoch it draws whether to date its blocks ahead or back, whether to set the lagging flag, whether to order
+    nothing, and how long to hold back its proposals.
+    """
+
+    name = "stalling_leader"
+
+    def on_epoch(self) -> None:
+        super().on_epoch()
+        parameters = self.node.config.genesis.parameters
+        self._dates_ahead = self.rng.random() < 0.75
+        self._lagging_flag = FLAG_LAGGING if self.rng.random() < 0.75 else 0
+        self._orders_nothing = self.rng.random() < 0.25
+        self._delay_ms = int(self.rng.choice(HELD_TIMEOUTS) * parameters.view_timeout_base_ms)
+
+    def on_effect(self, effect: Effect) -> tuple[Effect, ...]:
+        rewritten = super().on_effect(effect)
+        proposal = get_own_proposal(rewritten[0])
+        if proposal is None:
+            return rewritten
+        for peer in self.peers:
+            self.send(peer, proposal, self._delay_ms * MILLISECOND)
+        return ()
+
+    def rewrite(self, header: BlockHeader, parent: BlockHeader | None) -> BlockHeader:
+        if parent is None or self.node.replica is None:
+            return header
+        parameters = self.node.config.genesis.parameters
+        time_ms = parent.time_ms + 1
+        if self._dates_ahead:
+            time_ms = max(time_ms, self.now.wall_ms + self._delay_ms + parameters.max_clock_drift_ms)
+        closing_time_ms = self.node.replica.engine.get_epoch_start(header.epoch).time_ms + parameters.epoch_ms
+        return replace(
+            header,
+            time_ms=time_ms,
+            flags=compute_flags(parent, time_ms, closing_time_ms) | self._lagging_flag,
+            cut=parent.cut if self._orders_nothing else header.cut,
+        )
 
 
 MAX_VARIANTS = 3

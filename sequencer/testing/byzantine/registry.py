@@ -22,6 +22,7 @@ from sequencer.testing.byzantine.leaders import (
     EquivocatingLeader,
     LateProposer,
     SilentLeader,
+    StallingLeader,
 )
 from sequencer.testing.byzantine.sandwiching_validator import SandwichingValidator
 from sequencer.testing.byzantine.shares import FalseShares, FloodingShares, ForgingShareServer, WithheldShares
@@ -54,6 +55,7 @@ VALIDATOR_BEHAVIOURS: dict[str, type[Behaviour]] = {
         UnscreenedLane,
         EchoingVoter,
         SandwichingValidator,
+        StallingLeader,
     )
 }
 

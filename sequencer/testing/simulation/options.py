@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import math
 import random
 from dataclasses import replace
 
-from msgspec import Struct
+from msgspec import Struct, inspect
 
 from sequencer.protocol import native
-from sequencer.protocol.codec import U32_MAX
+from sequencer.protocol.codec import U32_MAX, U64_MAX
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.parameters import MAX_COMMITTEE_SIZE, Parameters
 from sequencer.testing.simulation.allocation import CANDIDATE_COUNT
@@ -37,6 +38,20 @@ JAIL_MIN_VIEWS = (1, 1, 2)
 NEVER_JAIL_VIEWS = 10**9
 UNBONDING_MS = 30_000
 """Long enough for evidence to outlast the faults, and short enough for stake to be released within a run."""
+_UPGRADE_FACTORS = (0.001, 0.1, 0.5, 1, 1, 2, 10)
+_TIMER_FACTORS = (0.7, 1, 1.5)
+_TIMERS = frozenset(
+    {
+        "view_timeout_base_ms",
+        "max_view_timeout_ms",
+        "pace_ms",
+        "idle_ms",
+        "fetch_retry_ms",
+        "have_interval_ms",
+        "epoch_ms",
+    }
+)
+"""An upgrade changes these only a little, because they must suit the network's delays and set the cost of a run."""
 
 
 def draw_parameters(rng: random.Random, max_faulty: int = 1, has_executors: bool = False) -> Parameters:
@@ -62,6 +77,24 @@ def draw_parameters(rng: random.Random, max_faulty: int = 1, has_executors: bool
         lane_window=rng.choice((2, 64, 64, 64)),  # A small window makes lanes wait for finality (L1, L2).
         lane_window_slack=1,
     )
+
+
+def draw_upgraded_parameters(rng: random.Random, old: Parameters) -> Parameters:
+    """Lower, keep or raise every parameter, within the range that the genesis permits."""
+    values = {}
+    struct = inspect.type_info(Parameters)
+    assert isinstance(struct, inspect.StructType)
+    for field in struct.fields:
+        assert isinstance(field.type, inspect.IntType)
+        factors = _TIMER_FACTORS if field.name in _TIMERS else _UPGRADE_FACTORS
+        value = max(math.ceil(getattr(old, field.name) * rng.choice(factors)), field.type.ge or 0)
+        values[field.name] = min(value, field.type.le or U64_MAX)
+    values["pace_ms"] = min(values["pace_ms"], 2 * values["view_timeout_base_ms"])
+    values["max_view_timeout_ms"] = max(values["max_view_timeout_ms"], values["view_timeout_base_ms"])
+    values["max_joint_bundles_per_rollup"] = min(
+        values["max_joint_bundles_per_rollup"], values["max_pending_items_per_rollup"]
+    )
+    return Parameters(**values)
 
 
 def draw_gas_budget(rng: random.Random, parameters: Parameters) -> Parameters:

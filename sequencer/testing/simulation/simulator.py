@@ -99,7 +99,7 @@ from sequencer.testing.simulation.runtime.peers import find_route
 from sequencer.testing.simulation.runtime.scheduler import HEAL_US, SECOND, Scheduler
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme, SimulatedSigner
 from sequencer.testing.simulation.trace import Recorder, Trace
-from sequencer.testing.simulation.upgrades import Upgrades
+from sequencer.testing.simulation.upgrades import Upgrades, has_lasting_blocker
 from sequencer.testing.simulation.users import Users
 from sequencer.testing.simulation.validity.allocation import RHO, draw_validity_behaviour
 from sequencer.testing.simulation.validity.checkers import ValidityChecker
@@ -397,7 +397,7 @@ class Simulation:
             PrefixChecker(history, size),
             assets,
             *self._make_isolation_observers(scheme),
-            WaitChecker(history, self._check_item, reference),
+            WaitChecker(history, self._check_item, reference, self.roles.unreliable),
             *self._make_execution_observers(),
             self.staking,
             self.commitments,
@@ -477,7 +477,7 @@ class Simulation:
         if self.correct:
             self._check_bounds(0)
         if self.options.has("upgrades", self.seed):
-            self._run_until(self.upgrades.rng.randrange(2 * SECOND, HEAL_US))
+            self._run_until_upgrade()
             with self._accept_proofs():
                 self.upgrades.read_disks(self.correct, self.executors.nodes)
         self._run_until(HEAL_US)
@@ -492,6 +492,18 @@ class Simulation:
             with self._accept_proofs():
                 self.upgrades.run()
         return self._make_result()
+
+    def _run_until_upgrade(self) -> None:
+        """Run until a random time, or stop earlier while an item blocks another, which a random time rarely hits."""
+        latest_us = self.upgrades.rng.randrange(2 * SECOND, HEAL_US)
+        blocked_heights = set()
+        for time_us in range(0, latest_us, SECOND // 4):
+            self._run_until(time_us)
+            if has_lasting_blocker(self.reference):
+                blocked_heights.add(self.reference.height)
+            if max((node.store.durable.certified_height for node in self.correct), default=0) in blocked_heights:
+                return
+        self._run_until(latest_us)
 
     def _start_users(self) -> None:
         for users in (self.users, self.evm_clients, self.optimistic_clients, self.validity_clients, self.hostile):

@@ -1,8 +1,9 @@
 """Upgrade a copy of a simulated network twice, with work in flight, and check that nothing is lost (I30).
 
 At a random time, `Upgrades` reads the disks of all nodes as if they had stopped. The original network runs on. Each
-continuation then runs with new validators, and its clients submit the items that the original network has ordered,
-both before and after that time. All its nodes are honest, but they crash, and one validator starts without a state.
+continuation then runs with new validators, parameters and quotas, and its clients submit the items that the original
+network has ordered, both before and after that time. All its nodes are honest, but they crash, one validator starts
+without a state, and the executors of some rollups never return.
 """
 
 from __future__ import annotations
@@ -15,15 +16,17 @@ from functools import partial
 from typing import NamedTuple
 
 from p2p.addresses import encode_peer_id
+from sequencer.execution.atomicity.system.rent import BUDGETS_KEY
 from sequencer.execution.continuation.export import VerifiedExport, make_export, verify_export
 from sequencer.execution.continuation.genesis import continue_genesis, verify_continuation
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.engine.snapshot import EngineSnapshot
+from sequencer.execution.security.uploads import DEPOSITS_KEY
 from sequencer.execution.staking import ledger
 from sequencer.protocol.chain.batch import decode_payload
 from sequencer.protocol.chain.block import FinalizedBlock
 from sequencer.protocol.chain.commitment import Commitment
-from sequencer.protocol.chain.genesis import Genesis, GenesisValidator, ItemRules
+from sequencer.protocol.chain.genesis import Genesis, GenesisValidator, ItemRules, Rollup
 from sequencer.protocol.crypto.pvss import derive_public_key
 from sequencer.protocol.errors import SequencerError
 from sequencer.protocol.ethereum.transaction import get_address
@@ -32,6 +35,7 @@ from sequencer.protocol.host.events import Event
 from sequencer.protocol.items.bundle import SET_KEYS
 from sequencer.protocol.items.item import CheckedItem, ClientItem, check_item, check_plaintext
 from sequencer.protocol.items.outcome import ItemResult, Status
+from sequencer.protocol.parameters import MAX_DECIDE_WITHIN, MAX_STATE_QUOTA
 from sequencer.protocol.primitives import Digest, Height
 from sequencer.protocol.private_keys import PrivateKeys
 from sequencer.protocol.results.executed import ExecutedBlock
@@ -46,12 +50,13 @@ from sequencer.testing.divergence import (
     read_execution,
 )
 from sequencer.testing.simulation.checkers.history import CONTINUATION_HEIGHT, RunHistory
-from sequencer.testing.simulation.checkers.liveness import Obligation, run_until_nothing_is_owed
+from sequencer.testing.simulation.checkers.liveness import MAX_WAIT_US, Obligation, run_until_nothing_is_owed
 from sequencer.testing.simulation.encryption import make_decryption_key
 from sequencer.testing.simulation.executors.behaviours import Executor
 from sequencer.testing.simulation.executors.geth import GethBlock
 from sequencer.testing.simulation.l1 import make_l1_key
 from sequencer.testing.simulation.operators import make_hosts
+from sequencer.testing.simulation.options import draw_upgraded_parameters
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.runtime.fallback import SimulatedFallbacks
 from sequencer.testing.simulation.runtime.network import DelayProfile, SimulatedNetwork
@@ -62,7 +67,10 @@ from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
 from sequencer.testing.simulation.vms import VMS, replay
 from sequencer.vm.geth.blocks import read_cursor
 
-VALIDATORS = 4
+COMMITTEE_SIZES = (4, 4, 4, 4, 4, 7)
+"""The larger committee has a longer minimum timeout (A21)."""
+ABANDONED_SHARE = 0.2
+"""The probability that no executor of a rollup takes part in an upgrade."""
 BUSY_US = 3 * SECOND
 """For this long, a continuation gets submissions and its nodes crash. The second upgrade happens at its end."""
 REPLAYED_HEIGHTS = 20
@@ -109,9 +117,13 @@ class Upgrades(Observer):
         else:
             return
         height = self._export.commitment.height
+        rollups = sorted({node.identity.rollup for node in executors})
+        abandoned = {rollup for rollup in rollups if self.rng.random() < ABANDONED_SHARE}
         for node in executors:
             rollup, top = node.identity.rollup, node.store.durable.height
             self._corrupt_rollups |= {rollup} if node.forges else set()
+            if rollup in abandoned:
+                continue
             if (engine := _replay(node, min(height, top))) is not None and not engine.is_frozen(rollup):
                 blocks = node.geth.blocks[: read_cursor(engine.get_state(rollup)).sealed + 1] if node.geth else []
                 self._executors.append(
@@ -166,10 +178,7 @@ class Upgrades(Observer):
         # An executor that is behind can join only if enough others of its rollup have the state (A49).
         current = [each for each in executors if each.store.durable.height == first]
         expected = [*validators, *(each for each in executors if each in current or _can_download(each, current))]
-        absent = self._corrupt_rollups | {each.identity.rollup for each in executors if each not in expected}
-        inherited = [
-            each.id for each in export.snapshot.pending if each.bundle and absent.isdisjoint(each.bundle.rollups)
-        ]
+        inherited = [item.id for item in export.snapshot.pending]
         scheduler.run_until(BUSY_US)
         self._export = None
         if number == 1:
@@ -178,23 +187,26 @@ class Upgrades(Observer):
             self._history,
             lambda duration_us: scheduler.run_until(scheduler.now_us + duration_us),
             [partial(self._list_obligations, expected, first, inherited)],
+            # A bundle on a rollup without executors waits for its whole timeout.
+            max_wait_us=MAX_WAIT_US + MAX_DECIDE_WITHIN * genesis.parameters.idle_ms * MILLISECOND,
         )
         for node in executors:
             if node.replica and node.replica.engine.disputes and node.identity.rollup not in self._corrupt_rollups:
                 self._report(f"the executors of rollup {node.identity.rollup} contradict each other")
-        self._compare(export.commitment)
+        if not self._history.has_failed:
+            self._compare(export.commitment)
 
     def _list_obligations(
         self, nodes: Sequence[SimulatedNode], first: Height, inherited: Sequence[Digest]
     ) -> Iterator[Obligation]:
-        """Yield the nodes that have not joined the continuation, or still wait for an inherited bundle."""
+        """Yield the nodes that have not joined the continuation, or still wait for an inherited item."""
         for node in nodes:
             if node.replica is None or node.store.durable.certified_height <= first:
                 problem = "has not joined"
             elif node.config.keys and node.replica.observer_reason:
                 problem = f"does not sign ({node.replica.observer_reason})"
             elif any(item.id in inherited and item.status is Status.PENDING for item in node.replica.engine.pending):
-                problem = "has an undecided bundle from before it"
+                problem = "has an undecided item from before it"
             else:
                 continue
             yield Obligation("I30", f"in upgrade {self.counts['upgrade']}, node {node.index} {problem}", first)
@@ -218,14 +230,14 @@ class Upgrades(Observer):
         return None
 
     def _make_genesis(self, export: VerifiedExport, number: int) -> tuple[Genesis, list[PrivateKeys]]:
-        """Keep some of the stake accounts, and change parameters on which waiting items depend."""
+        """Keep some of the stake accounts, and draw new parameters and quotas."""
         old, validators, keys = export.genesis, [], []
         staying = [
             each
             for each in export.committee.validators
             if not ledger.read_stake(export.system.get, each.account).is_slashed
         ]
-        for index in range(100 * number, 100 * number + VALIDATORS):
+        for index in range(100 * number, 100 * number + self.rng.choice(COMMITTEE_SIZES)):
             signer, l1_key, secret = (
                 self._scheme.make_signer(f"val{index}"),
                 make_l1_key(index),
@@ -248,15 +260,25 @@ class Upgrades(Observer):
                 new = replace(new, name=previous.name, account=previous.account)
             validators.append(new)
             keys.append(PrivateKeys(signer, l1_key, secret))
-        doubled = self.rng.sample(("fee_base", "fee_per_work", "fee_per_state_byte", "evm_gas_burst"), 2)
-        parameters = replace(old.parameters, **{name: 2 * getattr(old.parameters, name) for name in doubled})
-        rollups = tuple(replace(each, state_quota=each.state_quota + 1) for each in old.rollups)
+        parameters = draw_upgraded_parameters(self.rng, old.parameters)
+        if export.system.get(DEPOSITS_KEY):
+            parameters = replace(parameters, upload_deposit=old.parameters.upload_deposit)  # U3 requires this.
+        registered_gas = ledger.read_amount(export.system.get, BUDGETS_KEY) * parameters.evm_gas_per_second
         draft = replace(
-            old, time_ms=export.commitment.time_ms, validators=tuple(validators), rollups=rollups, parameters=parameters
+            old,
+            time_ms=export.commitment.time_ms,
+            validators=tuple(validators),
+            rollups=tuple(map(self._draw_quota, old.rollups)),
+            parameters=parameters,
+            registration=replace(old.registration, gas_per_second=max(old.registration.gas_per_second, registered_gas)),
         )
         genesis = continue_genesis(draft, export)
         verify_continuation(genesis, export)
         return genesis, keys
+
+    def _draw_quota(self, rollup: Rollup) -> Rollup:
+        quota = self.rng.choice((1, rollup.state_quota, rollup.state_quota, 2 * rollup.state_quota))
+        return replace(rollup, state_quota=min(quota, MAX_STATE_QUOTA))
 
     def _start_nodes(
         self, scheduler: Scheduler, genesis: Genesis, keys: Sequence[PrivateKeys], export: VerifiedExport
@@ -274,7 +296,7 @@ class Upgrades(Observer):
 
         seed, now_ms = genesis.hash.hex(), genesis.time_ms + self.rng.choice(DOWNTIMES_MS)
         network = SimulatedNetwork(
-            scheduler, seed, VALIDATORS, DelayProfile(5_000, 10_000, 100_000), len(self._executors)
+            scheduler, seed, len(keys), DelayProfile(5_000, 10_000, 100_000), len(self._executors)
         )
         owners = {each.public_key: index for index, each in enumerate(genesis.validators)}
         environment = Environment(
@@ -285,7 +307,7 @@ class Upgrades(Observer):
         for validator in validators[1:]:
             _save(validator, export.snapshot)
         executors = []
-        for index, (identity, snapshot, geth_blocks) in enumerate(self._executors, VALIDATORS):
+        for index, (identity, snapshot, geth_blocks) in enumerate(self._executors, len(keys)):
             executors.append(executor := Executor(environment, replace(config, executor=identity), index, 0))
             _save(executor, snapshot)
             if executor.geth is not None:
@@ -319,10 +341,29 @@ class Upgrades(Observer):
         if (height := block.header.height) not in self._blocks:
             self._blocks[height] = node.store.durable.blocks[height], block
             self._executions[height] = read
+            if engine is not None:
+                self._check_deadlines(engine)
         elif self._blocks[height][1].commitment != block.commitment:
             divergence = find_divergence(height, self._executions[height](), read(), self._reference.network)
             assert divergence is not None
             self._report_divergence(divergence, height, rule="E2")
+
+    def _check_deadlines(self, engine: ExecutionEngine) -> None:
+        """Require that no deadline has passed, and that no item on an embedded rollup is blocked for too long (A25)."""
+        undecided = {item.id: item for item in engine.pending if item.status is Status.PENDING}
+        blockers = {
+            ancestor
+            for item in undecided.values()
+            for participant in item.participants
+            if participant.rollup not in engine.genesis.item_rules.executor_sets
+            for ancestor, _, _ in participant.ancestors
+        }
+        for item_id in undecided:
+            ticks_left = (engine.get_deadline(item_id) or 0) - engine.height
+            if ticks_left <= 0:
+                self._report(f"item {item_id.hex()[:8]} has outlived its deadline")
+            elif item_id in blockers and ticks_left > engine.genesis.blocking_ticks:
+                self._report(f"item {item_id.hex()[:8]} may block another one for {ticks_left} more ticks")
 
     def on_banned(self, node: SimulatedNode, peer: int, reason: str) -> None:
         self._report(f"node {node.index} has banned node {peer}: {reason}")
@@ -332,6 +373,18 @@ class Upgrades(Observer):
 
     def on_error(self, node: SimulatedNode, error: SequencerError) -> None:
         self._report(f"node {node.index} has stopped: {error}")
+
+
+def has_lasting_blocker(reference: ReferenceInterpreter) -> bool:
+    """Return whether an item blocks another on an embedded rollup for longer than the lowest blocking limit (A25)."""
+    limit = reference.tick + 1 + reference.genesis.min_decide_within
+    return any(
+        parent.is_undecided and parent.deadline > limit
+        for entry in reference.undecided
+        for rollup, parents in entry.parents.items()
+        if rollup not in reference.rollups.external
+        for parent in parents
+    )
 
 
 def _replay(node: SimulatedNode, height: Height) -> ExecutionEngine | None:

@@ -8,6 +8,7 @@ from sequencer.protocol.committee import Committee
 from sequencer.protocol.primitives import ValidatorIndex
 from sequencer.testing.byzantine.behaviour import Behaviour
 from sequencer.testing.byzantine.field_mutator import FieldMutator
+from sequencer.testing.byzantine.leaders import StallingLeader
 from sequencer.testing.byzantine.registry import VALIDATOR_BEHAVIOURS, find_behaviour
 from sequencer.testing.simulation.byzantine.slow_reader import SlowReader
 from sequencer.testing.simulation.byzantine.twins import Twins
@@ -19,6 +20,8 @@ MAX_BEHAVIOURS_PER_VALIDATOR = 2
 """A small limit prevents behaviours from masking each other."""
 MUTATOR_SHARE = 0.35
 """The probability of choosing the general adversary, which has far more attacks than any other behaviour."""
+STALLING_SHARE = 0.15
+"""The probability of choosing the stalling leader otherwise, which matters only while a bundle waits for long."""
 
 
 def get_behaviour(name: str) -> type[Behaviour]:
@@ -53,4 +56,6 @@ def _draw_names(rng: random.Random, names: tuple[str, ...]) -> tuple[str, ...]:
     drawn = rng.sample(names, rng.randint(1, min(MAX_BEHAVIOURS_PER_VALIDATOR, len(names))))
     if FieldMutator.name in names and rng.random() < MUTATOR_SHARE:
         drawn[0] = FieldMutator.name
+    elif StallingLeader.name in names and rng.random() < STALLING_SHARE:
+        drawn[0] = StallingLeader.name
     return tuple(name for name in dict.fromkeys((*BEHAVIOURS, *names)) if name in drawn)

@@ -33,14 +33,19 @@ ListObligations: TypeAlias = Callable[[], Iterable[Obligation]]
 
 
 def run_until_nothing_is_owed(
-    history: RunHistory, advance: Callable[[int], None], checkers: Sequence[ListObligations]
+    history: RunHistory,
+    advance: Callable[[int], None],
+    checkers: Sequence[ListObligations],
+    *,
+    max_wait_us: int = MAX_WAIT_US,
 ) -> None:
-    """Let time pass until no checker lists an obligation, or report what is still owed after `MAX_WAIT_US`.
+    """Let time pass until no checker lists an obligation, or report what is still owed after `max_wait_us`.
 
     Args:
         history: Receives the first open obligation of each checker. Any other violation in it ends the wait.
         advance: Runs the network for a number of microseconds.
         checkers: The most basic one comes first, because a stalled chain leaves all others waiting too.
+        max_wait_us: The simulated time after which an open obligation is a violation.
     """
     waited_us = 0
     while not history.has_failed:
@@ -48,7 +53,7 @@ def run_until_nothing_is_owed(
         owed = [obligation for obligation in firsts if obligation is not None]
         if not owed:
             return
-        if waited_us >= MAX_WAIT_US:
+        if waited_us >= max_wait_us:
             for obligation in owed:
                 detail = f"{obligation.detail} after a wait of {waited_us // SECOND} s"
                 history.report(obligation.rule, obligation.number, obligation.node, detail, obligation.unit)

@@ -388,6 +388,22 @@ _RESERVES = (
     ),
 )
 
+_DEADLINES = (
+    Mutant(
+        "uncounted_time_discarded",
+        "A55",
+        Edit("min($ELAPSED + $_, $LIMIT)", "min($ELAPSED, $LIMIT)"),
+        options=_WITH_EXECUTORS,
+    ),
+    Mutant(
+        "old_blocking_limit_kept",
+        "U4",
+        DROP,
+        killed_by=("I30",),
+        options=SimulationOptions(external="always", upgrades="always"),
+    ),
+)
+
 _WITH_EPOCHS = SimulationOptions(epochs="always")
 _EPOCHS = (
     Mutant("closing_flag_unchecked", "E3", NEVER, options=_MUTATED_EPOCHS, seed=0),
@@ -534,6 +550,7 @@ GROUPS: dict[str, tuple[Mutant, ...]] = {
     "execution": _EXECUTION,
     "evidence": _EVIDENCE,
     "reserves": _RESERVES,
+    "deadlines": _DEADLINES,
     "epochs": _EPOCHS,
     "encryption": _ENCRYPTION,
     "evm": _EVM,

@@ -1,26 +1,36 @@
 """Check that an item waits only for related items, and only until their deadlines (I18).
 
 Two items are related if one writes a key that the other declares, or if the later one names the other as a dependency.
+
+Each deadline is checked in ticks, and the ticks are checked against simulated seconds, which no leader can choose. The
+second check finds even a mistake in the deadline clock that the specification and the node share.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from typing import NamedTuple
 
+from sequencer.protocol.host.effects import Broadcast, Effect
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.item import CheckedItem
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.testing.byzantine.behaviour import get_own_proposal
 from sequencer.testing.simulation.checkers.execution.log import LogObserver
 from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.reference import ReferenceInterpreter, translate
+from sequencer.testing.simulation.runtime.node import SimulatedNode
+from sequencer.testing.simulation.runtime.scheduler import MILLISECOND, SECOND
 from sequencer_spec.execution.access import Access, read_access
-from sequencer_spec.execution.block import compute_clock_delay
+from sequencer_spec.execution.block import compute_clock
 from sequencer_spec.execution.vm import BlockPosition
 from sequencer_spec.types import bundle as spec_bundle
+
+TOLERATED_DRIFTS = 3
+"""A correct clock can be one drift limit ahead or behind, and it accepts a timestamp that is ahead by another."""
 
 
 class _Wait(NamedTuple):
@@ -32,9 +42,16 @@ class _Wait(NamedTuple):
 class WaitChecker(LogObserver):
     """Traces every pending item back to an undecided bundle on an external rollup, which has a deadline."""
 
+    effect_types = (Broadcast,)
+
     def __init__(
-        self, history: RunHistory, check: Callable[[bytes], CheckedItem], reference: ReferenceInterpreter
+        self,
+        history: RunHistory,
+        check: Callable[[bytes], CheckedItem],
+        reference: ReferenceInterpreter,
+        unreliable: Container[int],
     ) -> None:
+        """The clocks of the `unreliable` validators may exceed the drift limit."""
         super().__init__(history, check)
         genesis = history.genesis
         self._reference = reference
@@ -43,11 +60,27 @@ class WaitChecker(LogObserver):
         self._tick = 0
         self._undecided: set[Digest] = set()
         self._deadlines: dict[Digest, int] = {}
+        self._unreliable = unreliable
+        self._tick_us = genesis.parameters.idle_ms * MILLISECOND
+        self._proposal_times_us: dict[Digest, int] = {}
+        """When correct leaders proposed their blocks without the lagging flag."""
+        self._last_proposal_us = 0
+        self._last_clock_us = 0
+        self._overtime_us = 0
+        """The most by which a wait that ends now can have taken longer than its ticks."""
+
+    def on_effect(self, node: SimulatedNode, effect: Effect) -> None:
+        proposal = get_own_proposal(effect)
+        if proposal is not None and not proposal.header.is_lagging and node.index not in self._unreliable:
+            self._proposal_times_us.setdefault(proposal.header.digest, self._history.now_us)
 
     def on_block(self, block: ExecutedBlock) -> None:
         # The reference interpreter applies the block only after this check.
         position = BlockPosition(self._height, block.header.time_ms, is_lagging=block.header.is_lagging)
-        self._tick = self._height - compute_clock_delay(self._reference, position) // 1_000
+        delay, _ = compute_clock(self._reference, position)
+        self._tick = self._height - delay // 1_000
+        if (proposed_us := self._proposal_times_us.pop(block.header.digest, None)) is not None:
+            self._check_pace(proposed_us, clock_us=(1_000 * self._height - delay) * self._tick_us // 1_000)
         for result in block.results:
             if result.status is Status.PENDING:
                 self._add(self._ordered[result.item_id])
@@ -58,6 +91,18 @@ class WaitChecker(LogObserver):
                 self._report(item_id, "waits although no related bundle does")
             elif item_id in self._deadlines and self._deadlines[item_id] <= self._tick:
                 self._report(item_id, "outlived its deadline")
+
+    def _check_pace(self, proposed_us: int, clock_us: int) -> None:
+        """Compare the simulated time since the previous correct proposal with the advance of the deadline clock."""
+        # A longer gap may be a halt, which must not use up a deadline.
+        elapsed_us = min(proposed_us - self._last_proposal_us, self._tick_us)
+        counted_us = clock_us - self._last_clock_us
+        self._overtime_us = max(0, self._overtime_us + elapsed_us - counted_us) if self._undecided else 0
+        self._last_proposal_us = proposed_us
+        self._last_clock_us = clock_us
+        if self._overtime_us > TOLERATED_DRIFTS * self._history.genesis.parameters.max_clock_drift_ms * MILLISECOND:
+            seconds = self._overtime_us / SECOND
+            self._report(min(self._undecided), f"waits on a clock that has lost {seconds:.1f} simulated seconds")
 
     def _add(self, item: Bundle | Transfer) -> None:
         causes, secured = set[Digest](), self._reference.secured.keys()
