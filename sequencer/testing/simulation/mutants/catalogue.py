@@ -494,6 +494,7 @@ _EVM = (
 
 _WITH_OPTIMISTIC = SimulationOptions(optimistic="always")
 _WATCHING = (
+    Mutant("window_ignores_price", "W11", Edit("upload_price", "0"), options=_WITH_OPTIMISTIC, seed=1),
     Mutant("watcher_overlooks_fraud", "W13", Edit("assertion", "None"), killed_by=("I28",), options=_WITH_OPTIMISTIC),
     Mutant(
         "liable_bond_released",

@@ -25,6 +25,8 @@ SEATS = ("omega-0", "omega-1", "omega-2")
 """The first two may be dishonest."""
 WATCHER = "omega watcher"
 """The name of the key of a further executor, which has no seat."""
+ACCOMPLICE = "omega accomplice"
+"""The name of a rich account that raises the price of uploads for dishonest seats."""
 USER_KEYS = tuple(sha256(f"user of the optimistic rollup {index}".encode()).digest() for index in range(2))
 PAYEE = b"\x77" * 20
 """The L1 address of all withdrawals, including forged ones."""
@@ -54,10 +56,12 @@ def add_optimistic_rollup(
         security=Security.OPTIMISTIC,
     )
     parameters = replace(genesis.parameters, challenge_ms=rng.choice(WINDOWS_MS))
+    balances = [(key, FEE_BALANCE) for key in keys]
+    balances.append((scheme.make_signer(ACCOMPLICE).public_key, 100 * FEE_BALANCE))
     return replace(
         genesis,
         rollups=(*genesis.rollups, rollup),
-        fee_balances=tuple(sorted((*genesis.fee_balances, *((key, FEE_BALANCE) for key in keys)))),
+        fee_balances=tuple(sorted((*genesis.fee_balances, *balances))),
         parameters=replace(parameters, executor_bond=BOND, upload_deposit=DEPOSIT),
     )
 

@@ -77,6 +77,13 @@ class TransferForger(_DishonestSeat):
         return Applied(assertion.get_root(index + 1), Transfer(assertion.rollup, *transfer, *origin))
 
 
+class PricingForger(TransferForger):
+    """Lies only once its accomplice has had the time to raise the price of uploads beyond what watchers pay."""
+
+    def forge(self, attestation: Attestation) -> Attestation:
+        return super().forge(attestation) if self._scheduler.now_us >= HEAL_US + 5 * SECOND else attestation
+
+
 class RootForger(TransferForger):
     """Asserts a false root."""
 
@@ -117,6 +124,7 @@ SEAT_BEHAVIOURS: dict[str, type[Executor]] = {
     "false_roots": RootForger,
     "false_voids": VoidForger,
     "self_challenge": RepeatingForger,
+    "pricing_thieves": PricingForger,
     "unbonding_thieves": TransferForger,
 }
 """Each seed draws one entry. `OptimisticClients` sends the bundles that belong to some of them."""

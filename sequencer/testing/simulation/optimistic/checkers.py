@@ -53,6 +53,7 @@ class FinalityChecker(SecuredChecker):
 
     def on_block(self, block: ExecutedBlock) -> None:
         super().on_block(block)
+        self.counts["blocks_with_stopped_clock"] += self._reference.window_clock.cooldown_ms > 0
         self.counts.update(each.reason.lower() for each in block.decisions if each.reason.startswith("UPLOAD_"))
 
     def _check_state(self, engine: ExecutionEngine, system: dict[str, StateValue]) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import random
 from collections import Counter
 from functools import partial
@@ -9,24 +10,35 @@ from functools import partial
 from sequencer.protocol.ethereum.binding import add_marker, compute_binding
 from sequencer.protocol.ethereum.state import read_account
 from sequencer.protocol.ethereum.transaction import Transaction, get_address, sign_transaction
-from sequencer.protocol.items.bundle import BOND, UNBOND, Argument, Leg, Operation, OutputReference
+from sequencer.protocol.items.bundle import BOND, UNBOND, UPLOAD, Argument, Leg, Operation, OutputReference
+from sequencer.protocol.items.fees import VERIFICATION_BYTES
 from sequencer.protocol.items.inbox import WEI_PER_GWEI
 from sequencer.protocol.items.steps import MIN_WITHDRAWAL_GWEI
 from sequencer.protocol.items.wrapper import compute_extra, make_legs, make_plain_leg
+from sequencer.protocol.pricing import Resource, make_price_rule
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address
 from sequencer.protocol.results.claims import WITHDRAWALS_ADDRESS
 from sequencer.protocol.security.uploads import make_upload_legs
-from sequencer.testing.simulation.client import Client
+from sequencer.protocol.security.window_clock import MAX_CHALLENGE_PRICE
+from sequencer.testing.simulation.client import STOP_US, Client
 from sequencer.testing.simulation.evm.clients import GENEROUS_FEE
 from sequencer.testing.simulation.executors.workload import make_marked_leg
 from sequencer.testing.simulation.log_fuzzer import challenges
-from sequencer.testing.simulation.optimistic.allocation import OPTIMISTIC_ROLLUP, PAYEE, SEATS, USER_KEYS, WATCHER
+from sequencer.testing.simulation.optimistic.allocation import (
+    ACCOMPLICE,
+    OPTIMISTIC_ROLLUP,
+    PAYEE,
+    SEATS,
+    USER_KEYS,
+    WATCHER,
+)
 from sequencer.testing.simulation.optimistic.behaviours import get_first_lie_us
 from sequencer.testing.simulation.reference import PLUGIN_VM, ReferenceInterpreter
-from sequencer.testing.simulation.runtime.scheduler import SECOND, Scheduler
+from sequencer.testing.simulation.runtime.scheduler import HEAL_US, MILLISECOND, SECOND, Scheduler
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
 from sequencer.testing.simulation.senders import Draft, Draw, Senders
 from sequencer.testing.simulation.workload import ASSETS, FOREVER
+from sequencer_spec.execution.meters import read_meter
 from sequencer_spec.generators.evm_programs import MARKER_BYTES, MARKER_CONTRACT
 
 NONCE_KEY = 14
@@ -66,6 +78,20 @@ class OptimisticClients:
         )
         for name, draw in senders.items():
             turns.add(self._scheme.make_signer(name), draw)
+        if self._behaviour == "pricing_thieves":
+            stop_us = STOP_US + self._genesis.parameters.challenge_ms * MILLISECOND
+            attack = Senders(self._scheduler, self._rng, self._reference, client, NONCE_KEY, stop_us=stop_us)
+            attack.add(self._scheme.make_signer(ACCOMPLICE), self._raise_upload_price)
+
+    def _raise_upload_price(self, payer: Address) -> list[Draft]:
+        """Return the parts that raise the price to about three times what watchers pay, from shortly before the lie."""
+        if self._scheduler.now_us < HEAL_US - 5 * SECOND:
+            return []
+        rule = make_price_rule(Resource.UPLOADS, self._genesis.parameters)
+        goal = rule.tolerance + int(rule.adjustment * math.log(3 * MAX_CHALLENGE_PRICE))
+        missing = goal - read_meter(self._reference, SYSTEM_NAMESPACE, Resource.UPLOADS).excess
+        last_part = Leg(SYSTEM_NAMESPACE, payer, (), (Operation(UPLOAD, (2, 1)),), None, (b"x",))
+        return [((last_part,), False)] * (missing // VERIFICATION_BYTES)
 
     def _draw_bundles(self, payer: Address) -> list[Draft]:
         return [self._draw_bundle(payer) for _ in range(self._rng.randint(0, 2))]
