@@ -22,6 +22,7 @@ from sequencer.node.runtime.driver import Driver
 from sequencer.node.state_usage import describe_state_usage
 from sequencer.node.store.node_store import NodeStore
 from sequencer.protocol.items import inbox
+from sequencer.protocol.security.window_clock import read_window_clock
 from sequencer.replica.replica import Replica
 
 
@@ -97,6 +98,11 @@ class NodeCollector(Collector):
         yield _make_gauge("frozen", "1 if a certified result contradicts this executor's own.", "rollup", frozen)
         final = {name: status.final_height for name, status in rollups.items()}
         yield _make_gauge("final_height", "Height up to which a secured rollup's steps are final.", "rollup", final)
+        clock = read_window_clock(self.replica.engine.get_system_value)
+        description = "1 if the price of uploads has stopped the challenge windows."
+        yield GaugeMetricFamily("sequencer_window_clock_stopped", description, clock.is_stopped)
+        description = "Block time that challenge windows have not counted, because of prices or halts."
+        yield GaugeMetricFamily("sequencer_window_clock_delay_seconds", description, clock.delay_ms / 1_000)
         usage = describe_state_usage(self.replica.engine)
         sizes, quotas = ({name: getattr(each, field) for name, each in usage.items()} for field in ("size", "quota"))
         yield _make_gauge("state_bytes", "Size of the state that counts towards the quota.", "namespace", sizes)

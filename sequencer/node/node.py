@@ -28,6 +28,7 @@ from p2p.errors import ListenError
 from p2p.network import Network, NetworkConfig
 from p2p.protocols import StreamName
 from sequencer.execution.engine.commitments import matches_commitment
+from sequencer.execution.security.retention import compute_watcher_retention_ms
 from sequencer.node.bridge.service import BridgeService
 from sequencer.node.executor.geth_runner import check_geth, run_geth
 from sequencer.node.executor.payloads import PAYLOADS_FILE, read_page
@@ -340,7 +341,7 @@ async def _run_services(
             partial(_log_disputes, replica, publisher),
             health.run,
             partial(bridge.run, driver.event_queue.put_nowait),
-            partial(_maintain_store, store, log),
+            partial(_maintain_store, store, replica, log),
         ):
             nursery.start_soon(task)
         url = f"http://{replace(rpc.listen, port=rpc_port)}"
@@ -394,14 +395,16 @@ async def _log_disputes(replica: Replica, publisher: Publisher) -> None:
         await publisher.wait_for_update(publisher.update_count)
 
 
-async def _maintain_store(store: NodeStore, log: FilteringBoundLogger) -> None:
+async def _maintain_store(store: NodeStore, replica: Replica, log: FilteringBoundLogger) -> None:
     reported: set[str] = set()
     while True:
         if damage := store.get_statistics().counters.keys() - reported:
             log.warning("store_damaged", kinds=sorted(damage))
             reported |= damage
         await trio.sleep(MAINTENANCE_SECONDS)
-        await trio.to_thread.run_sync(store.maintain)
+        engine = replica.engine
+        retention_ms = compute_watcher_retention_ms(engine.genesis, engine.get_system_value, engine.time_ms)
+        await trio.to_thread.run_sync(store.maintain, retention_ms)
 
 
 @contextmanager

@@ -12,6 +12,7 @@ from sequencer.protocol.primitives import Height, Instant, get_earliest
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.replica.epoch_components import EpochComponents
 from sequencer.replica.snapshot_installer import get_inline_limit, restore_fetched, verify_fetched
+from sequencer.replica.sync.block_preference import BlockPreference
 from sequencer.replica.sync.block_sync import MIN_BLOCKED_MS
 from sequencer.replica.sync.rollup_recovery import RollupRecovery
 from sequencer.replica.sync.state_sync import FetchedSnapshot, SnapshotNeed
@@ -36,6 +37,7 @@ class SyncScheduler:
         self._missing_headers_since_ms: int | None = None
         self._blocked_since_ms: int | None = None
         """The time since which finalized blocks have been waiting for missing headers, batches or shares."""
+        self._block_preference = BlockPreference()
         self._inferred_height: Height = 0
         self._fetched_state: RollupStateFetched | None = None
 
@@ -47,6 +49,10 @@ class SyncScheduler:
         delivered = self._epoch.pipeline.supplied_height
         self._update_trust(now)
         self._snapshot_need = self._find_snapshot_need()
+        if self._snapshot_need is SnapshotNeed.NONE:
+            self._block_preference.reset()
+        elif self._waits_for_blocks(now):
+            self._snapshot_need = SnapshotNeed.NONE
         effects.extend(services.state_sync.poll(delivered, self._snapshot_need, now))
         # The next requests go first, so that the providers read while this node writes.
         effects.extend(services.state_sync.output.writes.drain())
@@ -215,6 +221,16 @@ class SyncScheduler:
             return SnapshotNeed.NONE
         is_disabled = config.is_archive or self._epoch.guard.alarm is not None
         return SnapshotNeed.NONE if is_disabled else need
+
+    def _waits_for_blocks(self, now: Instant) -> bool:
+        """Return whether this node is a watcher that may still get the next block from some peer (W13)."""
+        epoch = self._epoch
+        kinds = map(epoch.engine.genesis.item_rules.securities.get, epoch.config.external_rollups)
+        return (
+            any(kind is not None and kind.fraud_proofs for kind in kinds)
+            and not self._services.block_sync.lacks_source(epoch.pipeline.supplied_height)
+            and self._block_preference.should_wait(now.mono_ms, epoch.pipeline.delivered.time_ms)
+        )
 
     def _compute_need(self) -> SnapshotNeed:
         retain_heights = self._epoch.config.retain_heights

@@ -23,6 +23,9 @@ def status(
     """Show a node's health, height, peers and rollups."""
     if height is None:
         response = call_node(url, "seq_status", {})
+        if any(rollup["security"] == "optimistic" for rollup in response["rollups"]):
+            clock = call_node(url, "seq_getSecurity", {})[0]["window_clock"]
+            response["window_clock"] = clock if as_json else describe_window_clock(clock)
         print_result(response if as_json else describe_status(response), as_json)
     else:
         block = call_node(url, "seq_getBlock", {"height": height})
@@ -36,6 +39,15 @@ def describe_status(response: Mapping[str, Any]) -> dict[str, object]:
     fields = {name: value for name, value in response.items() if name not in ("rollups", "problems", "warnings")}
     warnings = {f"warning {code}": text for code, text in response["warnings"].items()}
     return fields | {"health": health} | warnings | rollups
+
+
+def describe_window_clock(clock: Mapping[str, Any]) -> str:
+    """Say whether challenge windows advance, and why not."""
+    if clock["state"] == "expensive":
+        return f"stopped until the price of uploads falls from {clock['upload_price']} to {clock['max_upload_price']}"
+    if clock["state"] == "cooldown":
+        return "stopped for a few more seconds, because uploads were too expensive"
+    return "running"
 
 
 def describe_rollup(rollup: Mapping[str, Any]) -> str:

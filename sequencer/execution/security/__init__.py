@@ -9,4 +9,5 @@
 4. `finality` releases the transfers of a segment.
 
 `step_log` is not part of the protocol. It holds what an executor needs in order to assert and to challenge.
+Neither is `retention`, which says how many blocks other nodes keep for it.
 """

@@ -38,6 +38,7 @@ class StepLogRecord(WireStruct, frozen=True):
 
     segments: tuple[_LoggedSegment, ...] = ()
     fraud: Assertion | None = None
+    unchecked_end: U64 = 0
 
 
 class StepLog:
@@ -47,11 +48,13 @@ class StepLog:
         self.segments = {number: list(steps) for number, steps in record.segments}
         self.fraud = record.fraud
         """The oldest standing assertion that starts from this executor's root and contradicts its results."""
+        self.unchecked_end = record.unchecked_end
+        """The segment after the last one whose assertion this executor could not check."""
 
     def make_record(self) -> StepLogRecord:
         """Return an immutable copy of the current state."""
         segments = (_LoggedSegment(number, tuple(steps)) for number, steps in self.segments.items())
-        return StepLogRecord(tuple(segments), self.fraud)
+        return StepLogRecord(tuple(segments), self.fraud, self.unchecked_end)
 
     def add(self, segment: int, step: LoggedStep) -> None:
         self.segments.setdefault(segment, []).append(step)
@@ -67,6 +70,10 @@ class StepLog:
         """Check an admitted assertion. One that follows a false one is dropped with it, and so needs no check."""
         if self.fraud is None:
             own = self.make_assertion(assertion.rollup, assertion.height, assertion.segment, len(assertion.results))
+            if own is None or own.start_root != assertion.start_root:
+                self.unchecked_end = assertion.segment + 1
+            else:  # Any earlier assertion on this segment or a later one has been dropped.
+                self.unchecked_end = min(self.unchecked_end, assertion.segment)
             if own is not None and own.start_root == assertion.start_root and own != assertion:
                 # mutant: watcher_overlooks_fraud
                 self.fraud = assertion

@@ -433,8 +433,11 @@ class NodeStore:
                 header.epoch, header.view, header.height, header.digest, block.finalization, header
             )
 
-    def maintain(self) -> None:
-        """Index recent writes and prune old data (L7). Call this periodically from a thread other than the writer's."""
+    def maintain(self, min_retention_ms: int = 0) -> None:
+        """Index recent writes and prune old data (L7). Call this periodically from a thread other than the writer's.
+
+        `min_retention_ms` replaces `retain_seconds` if it is longer.
+        """
         self.states.check()
         options = self._options
         if self.archive is not None:
@@ -447,8 +450,9 @@ class NodeStore:
         oldest, top = self.reader.get_block_heights()
         recent_floor = top - options.retain_heights + 1
         height_floor = max(min(content_floor, recent_floor), recent_floor - options.retain_empty_heights)
-        if options.retain_seconds and height_floor > max(oldest, size_floor):
-            height_floor = self._limit_by_age(min(height_floor, oldest + PRUNED_HEIGHTS_PER_CALL), top)
+        retention_ms = max(1_000 * options.retain_seconds, min_retention_ms)
+        if retention_ms and height_floor > max(oldest, size_floor):
+            height_floor = self._limit_by_age(min(height_floor, oldest + PRUNED_HEIGHTS_PER_CALL), top, retention_ms)
         query_floor = max(height_floor, min(size_floor, top), oldest)
         if query_floor <= 1:
             return
@@ -459,12 +463,12 @@ class NodeStore:
         if self._blocks.prune(query_floor, min(query_floor, self._snapshots.get_block_floor(certified), *proven)):
             self.reader.close_removed_files()
 
-    def _limit_by_age(self, floor: Height, top: Height) -> Height:
-        """Return `floor` if all blocks below it are older than `retain_seconds`, and 0 otherwise."""
+    def _limit_by_age(self, floor: Height, top: Height, retention_ms: int) -> Height:
+        """Return `floor` if all blocks below it are older than `retention_ms`, and 0 otherwise."""
         last, newest = self.reader.get_block(floor - 1), self.reader.get_block(top)
         if last is None or newest is None:
             return floor
-        return floor if newest.header.time_ms - last.header.time_ms > 1_000 * self._options.retain_seconds else 0
+        return floor if newest.header.time_ms - last.header.time_ms > retention_ms else 0
 
     def _get_certified_height(self) -> Height:
         newest = self.reader.get_newest_certificate(2**62)

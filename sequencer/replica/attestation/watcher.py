@@ -25,7 +25,7 @@ from sequencer.protocol.items.fees import (
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.secured_bundle import MAX_PART_BYTES, MAX_UPLOAD_BYTES
 from sequencer.protocol.parameters import MAX_ITEM_BYTES, Parameters
-from sequencer.protocol.pricing import MIN_PRICE, Resource
+from sequencer.protocol.pricing import MIN_PRICE, Resource, round_price
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Height, RollupId
 from sequencer.protocol.security.records import Progress, read_assertion, read_upload
 from sequencer.protocol.security.uploads import AccountAssertion, UploadContent, make_announced_legs, make_upload_legs
@@ -35,6 +35,8 @@ from sequencer.vm.steps import StepVM
 ASSERTION_HEIGHTS = 4
 """An assertion that has not reached the log is signed anew at multiples of this height, as all executors do."""
 RESEND_HEIGHTS = 8
+OVERDUE_HEIGHTS = 3 * RESEND_HEIGHTS
+"""A watcher warns if the log lacks its challenge this long after the false assertion."""
 RESERVED_CHALLENGES = 2
 """A watcher pays for assertions only while it keeps the fees of this many challenges. Anybody can make assertions due
 by sending escapes, and faulty executors can make a challenge stale by challenging themselves first.
@@ -68,11 +70,12 @@ class Watcher:
         """That of the false assertion which stood after the previous block."""
         self._divergence: str | None = None
         self._shortfall: str | None = None
+        self._obstacle: str | None = None
 
     @property
     def problem(self) -> str | None:
         """Why this node cannot protect the rollup, or has failed to."""
-        return self._divergence or self._shortfall
+        return "; ".join(filter(None, (self._divergence, self._obstacle, self._shortfall))) or None
 
     def on_executed(self, engine: ExecutionEngine) -> Assertion | None:
         """Start an upload if one is due, and return the assertion that the seats are to sign at this height, if any."""
@@ -84,6 +87,7 @@ class Watcher:
         self._shortfall = self._find_shortfall(
             engine, MAX_CHALLENGE_PRICE * MIN_PRICE, is_asserting=fallback is not None
         )
+        self._obstacle = self._find_refusal(engine, log.fraud) or _find_unchecked(log, context.progress)
         # Most challenges are far below the largest size, so one is worth trying at any price.
         if self._has_upload_ended(engine) and self._find_shortfall(engine, MIN_PRICE, is_asserting=False) is None:
             if log.fraud is not None:
@@ -136,6 +140,22 @@ class Watcher:
         remedy = f"fund 0x{self._account.hex()} with {needed} fee units, using `sequencer account pay`"
         return f"this node could not pay for {duty}; {remedy}"
 
+    def _find_refusal(self, engine: ExecutionEngine, false: Assertion | None) -> str | None:
+        """Return why the challenge of a false assertion is not in the log, unless it can still be on its way."""
+        if false is None:
+            return None
+        upload = read_upload(engine.get_system_value, self._account)
+        record = read_assertion(engine.get_system_value, self._rollup, false.segment)
+        if record is None or (upload is not None and upload.is_complete):
+            return None
+        subject = f"the challenge of the false assertion on segment {false.segment}"
+        price = round_price(engine.meters.get_price(SYSTEM_NAMESPACE, Resource.UPLOADS))
+        if price > MAX_CHALLENGE_PRICE:
+            return f"{subject} waits for the price of uploads to fall to {MAX_CHALLENGE_PRICE}, and so does its window"
+        if engine.height > record.height + OVERDUE_HEIGHTS:
+            return f"{subject} has not been ordered; check this node's peers and fee balance"
+        return None
+
     def _is_due(self, assertion: Assertion) -> bool:
         if self._due_since[0] != assertion.segment:
             self._due_since = (assertion.segment, assertion.height)
@@ -167,6 +187,16 @@ class Watcher:
         if self._announcement is not None and height <= self._executed_height + RESEND_HEIGHTS:
             return [PublishItems((self._announcement.item_bytes,))]
         return [PublishItems((each.item_bytes,)) for each in self._parts]
+
+
+def _find_unchecked(log: StepLog, progress: Progress) -> str | None:
+    end = min(log.unchecked_end, progress.asserted)
+    if end <= progress.final:
+        return None
+    return (
+        f"this node has skipped blocks and could not check all open assertions up to segment {end - 1}; "
+        "make sure that another watcher has, or sync this node again from an archive node"
+    )
 
 
 def _has_time_to_announce(context: RollupContext, false: Assertion) -> bool:

@@ -8,8 +8,10 @@ from sequencer.execution.atomicity.audit import AuditRecord
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.engine.genesis_state import make_initial_state
 from sequencer.execution.engine.snapshot import EngineSnapshot, ExternalSnapshot
+from sequencer.execution.security.step_log import StepLogRecord
 from sequencer.protocol.chain.rollup_state import StateRequirement
 from sequencer.protocol.primitives import RollupId
+from sequencer.protocol.security.records import read_assertion, read_progress
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.sync.state_sync import FetchedSnapshot
@@ -36,6 +38,17 @@ class RollupRecovery:
                 self._state = make_initial_state(restored.genesis, definition, dict(definition.state))
             if self._state is not None:  # A frozen rollup stays frozen.
                 self.requirement = self._find_requirement(config, restored, self._state, own.height)
+            if restored.genesis.get_rollup(self._rollup).supports.fraud_proofs:
+                self._note_unchecked_assertions(restored, own.height)
+
+    def _note_unchecked_assertions(self, restored: ExecutionEngine, own_height: int) -> None:
+        """Record which assertions the watcher can no longer challenge, so that it warns about them (W13)."""
+        asserted = read_progress(restored.get_system_value, self._rollup).asserted
+        newest = read_assertion(restored.get_system_value, self._rollup, asserted - 1)
+        loses_challenge = self._steps.fraud is not None and self.requirement is not None
+        if newest is not None and (newest.height > own_height or loses_challenge):
+            self._steps = replace(self._steps, unchecked_end=asserted)
+        self._audit = replace(self._audit, steps=StepLogRecord(unchecked_end=self._steps.unchecked_end))
 
     def _find_requirement(
         self, config: ReplicaConfig, restored: ExecutionEngine, state: StateTree, own_height: int

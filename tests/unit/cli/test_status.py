@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from sequencer.cli.commands.query import describe_rollup, describe_status
+from sequencer.cli.commands.query import describe_rollup, describe_status, describe_window_clock
 
 ROLLUP: dict[str, Any] = {
     "name": "gamma",
@@ -48,3 +48,8 @@ def test_each_rollup_becomes_a_field_and_other_fields_are_unchanged() -> None:
         "rollup gamma": describe_rollup(ROLLUP),
         "rollup delta": describe_rollup(ROLLUP),
     }
+
+
+@pytest.mark.parametrize(("state", "word"), [("running", "running"), ("expensive", "650"), ("cooldown", "stopped")])
+def test_status_says_why_the_window_clock_is_stopped(state: str, word: str) -> None:
+    assert word in describe_window_clock({"state": state, "upload_price": 650, "max_upload_price": 32})

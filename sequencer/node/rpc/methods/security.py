@@ -49,7 +49,7 @@ def _describe(rollup: Rollup, state: ExecutedState) -> SecurityInfo:
         unasserted_segments=progress.closed - progress.asserted,
         open_windows=progress.asserted - progress.final,
         windows=tuple(_list_windows(state, rollup, range(progress.final, progress.asserted))),
-        window_clock=_describe_clock(state),
+        window_clock=describe_window_clock(state),
         queued_challenges=progress.queued_challenges,
         proven_frauds=progress.frauds,
         unbonded_seats=tuple(
@@ -58,7 +58,8 @@ def _describe(rollup: Rollup, state: ExecutedState) -> SecurityInfo:
     )
 
 
-def _describe_clock(state: ExecutedState) -> WindowClockInfo:
+def describe_window_clock(state: ExecutedState) -> WindowClockInfo:
+    """Return whether challenge windows advance after the latest block, and why not."""
     clock = read_window_clock(state.get_system_value)
     price = round_price(state.meters.get_price(SYSTEM_NAMESPACE, Resource.UPLOADS))
     return WindowClockInfo(

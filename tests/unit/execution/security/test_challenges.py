@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import random
 from dataclasses import replace
+from unittest.mock import sentinel
 
 import pytest
 
+from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.security import uploads
 from sequencer.execution.security.step_log import StepLog
 from sequencer.execution.staking.ledger import read_stake
@@ -28,7 +30,9 @@ from sequencer.protocol.state.state_tree import iterate_changes
 from sequencer.replica.attestation.attestation_exchange import AttestationExchange
 from sequencer.replica.attestation.attester import ExecutorIdentity
 from sequencer.replica.attestation.watcher import Watcher, compute_max_upload_fee
+from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.relays.ranked_inclusion import RankedInclusion
+from sequencer.replica.sync.rollup_recovery import RollupRecovery
 from sequencer.vm.steps import StepVM
 from tests.support.core.committee import TOKEN_SCHEME, VERIFY, at
 from tests.support.core.executors import ALPHA, GAMMA
@@ -363,3 +367,27 @@ def test_W13_lie_that_was_dropped_during_state_sync_does_not_hide_the_next_one()
     log.run()
     assert log.upload(AccountAssertion(second := falsify(true, "hidden void")), SEATS[2]) == ""
     assert log.make_challenge().assertion == second
+
+
+@pytest.mark.parametrize("skips_steps", [False, True])
+@pytest.mark.parametrize("skips_assertion", [False, True])
+def test_W13_watcher_warns_while_an_assertion_that_it_could_not_check_is_open(
+    skips_steps: bool, skips_assertion: bool
+) -> None:
+    log, true = start()
+    behind = SecuredLog().executor if skips_steps else log.executor.copy()
+    if skips_assertion:
+        log.attest(true)
+    config = ReplicaConfig(log.genesis, (), VERIFY, executor=ExecutorIdentity(GAMMA, 2, SEATS[2]))
+    recovery = RollupRecovery(config, sentinel.fetched, log.validator, behind)
+    snapshot = recovery.make_snapshot(log.executor.get_state(GAMMA) if skips_steps else None)
+    log.executor = ExecutionEngine.restore(log.genesis, bytes(snapshot), log.validator.header, frozenset({GAMMA}))
+    log.restart()
+    if not skips_assertion:
+        log.attest(true)
+    watcher = Watcher(GAMMA, SEATS[2])
+    watcher.on_executed(log.executor)
+    assert ("segment 0" in (watcher.problem or "")) is (skips_steps or skips_assertion)
+    log.pass_window()
+    watcher.on_executed(log.executor)
+    assert watcher.problem is None

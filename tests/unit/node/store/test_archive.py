@@ -110,7 +110,9 @@ def test_archive_of_other_blocks_is_refused(tmp_path: Path, states: ExecutedStat
     assert caught.value.check == "archive.mismatch"
 
 
-def grow(store: NodeStore, chain: ChainBuilder, count: int, *, has_content: bool = False) -> None:
+def grow(
+    store: NodeStore, chain: ChainBuilder, count: int, *, has_content: bool = False, min_retention_ms: int = 0
+) -> None:
     """Store certified blocks with a snapshot after each, so that only the retention limits prevent pruning."""
     for block in chain.grow(count):
         height = block.header.height
@@ -119,7 +121,7 @@ def grow(store: NodeStore, chain: ChainBuilder, count: int, *, has_content: bool
         store.perform([PersistBlock(block), StoreExecution(make_executed(block, *results)), certificate])
     for block in chain.blocks[-2:]:
         store.save_snapshot(make_snapshot(block))
-    store.maintain()
+    store.maintain(min_retention_ms)
 
 
 def test_snapshot_is_saved_only_after_the_states_below_it(tmp_path: Path) -> None:
@@ -175,6 +177,14 @@ def test_L7_blocks_beyond_the_count_are_pruned_only_once_they_are_old(tmp_path: 
         chain.header = replace(chain.header, time_ms=chain.header.time_ms + 60_000)
         grow(store, chain, 5)
         assert store.reader.get_block_heights()[0] > 25
+
+
+def test_W13_blocks_that_watchers_need_outlast_a_shorter_retention(tmp_path: Path) -> None:
+    with closing(open_store(make_home(tmp_path), retain_heights=5)) as store:
+        grow(store, ChainBuilder(), 30, min_retention_ms=60_000)
+        assert store.reader.get_block_heights()[0] == 1
+        store.maintain()
+        assert store.reader.get_block_heights()[0] > 20
 
 
 def test_L7_long_history_is_pruned_in_steps(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,0 +1,176 @@
+"""No price lets a false assertion become final on the genesis of `init`, and a delay costs more and more."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from itertools import count
+
+import pytest
+
+from sequencer.execution.security.retention import compute_watcher_retention_ms
+from sequencer.execution.security.uploads import UPLOAD_MS
+from sequencer.node.rpc.methods.security import describe_window_clock
+from sequencer.protocol.crypto.signatures import Ed25519Signer
+from sequencer.protocol.items.bundle import ANY_PRICE, Leg
+from sequencer.protocol.items.steps import Applied
+from sequencer.protocol.pricing import MIN_PRICE, Resource
+from sequencer.protocol.security.records import Progress, read_progress, read_upload
+from sequencer.protocol.security.window_clock import MAX_CHALLENGE_PRICE, MAX_STEP_MS, WindowClock, read_window_clock
+from sequencer.replica.attestation.watcher import Watcher, compute_max_upload_fee
+from tests.support.init_network import InitNetwork, make_leg
+from tests.support.tools import needs_engine
+
+pytestmark = needs_engine
+
+ALPHA = 1
+VAULT = 2
+GUIDE_FUNDS = 200_000_000
+SHORT_WINDOW = ("--param", "challenge_ms=30000")
+
+
+def make_part(signer: Ed25519Signer, size: int, offset: int, data: bytes) -> Leg:
+    return replace(make_leg(0, signer, "upload", size, offset), entries=(data,))
+
+
+class Network(InitNetwork):
+    """The only executor of `vault` attacks a watcher that is funded as the guide says."""
+
+    def __init__(self, *options: str) -> None:
+        rollups = "alpha,vault:transfer:executors=1:security=optimistic"
+        super().__init__("--rollups", rollups, *options, executes=[VAULT], has_ether=False)
+        (self.attacker,) = self.get_seats(VAULT)
+        self.watcher_key = Ed25519Signer(b"\x07" * 32)
+        self.watcher = Watcher(VAULT, self.watcher_key)
+        self._new_accounts = (number.to_bytes(32) for number in count(1))
+        alice = self.keys["alice"]
+        self.run(self.bundle(alice, make_leg(0, alice, "pay", self.watcher_key.public_key, GUIDE_FUNDS)))
+        self.run(self.bundle(alice, make_leg(VAULT, alice, "send", ALPHA, "gold", self.attacker.public_key, 1)))
+        self.run(step_ms=1_000)
+
+    @property
+    def progress(self) -> Progress:
+        return read_progress(self.engine.get_system_value, VAULT)
+
+    @property
+    def clock(self) -> WindowClock:
+        return read_window_clock(self.engine.get_system_value)
+
+    def assert_theft(self) -> None:
+        true = self.engine.get_step_log(VAULT).make_assertion(VAULT, 0, 0, 1)
+        assert true is not None
+        (result,) = true.results
+        assert isinstance(result, Applied)
+        assert result.transfer is not None
+        reserve = int(self.engine.get_system_value(f"reserve/{VAULT}/gold") or 0)
+        false = replace(result, transfer=replace(result.transfer, amount=reserve))
+        assert self.run(self.certify(replace(true, results=(false,)))) == ["COMMIT"]
+
+    def raise_price(self, resource: Resource, goal: int) -> int:
+        """Raise a price above `goal` within milliseconds, and return what that has cost."""
+        cost = 0
+        while self.engine.meters.get_price(0, resource) <= goal * MIN_PRICE:
+            if resource is Resource.UPLOADS:
+                legs = [make_part(self.attacker, 2, 1, b"x")] * 4
+            else:
+                legs = [make_leg(0, self.attacker, "pay", next(self._new_accounts), 1) for _ in range(500)]
+            results = self.run(*[self.bundle(self.attacker, leg, max_price=ANY_PRICE) for leg in legs], step_ms=1)
+            assert set(results) <= {"COMMIT", "UPLOAD_GAP"}
+            cost += sum(result.fee for result in self.block.results)
+        return cost
+
+    def poll_watcher(self) -> list[bytes]:
+        self.watcher.on_executed(self.engine)
+        return [item for message in self.watcher.poll(self.engine.height) for item in message.items]
+
+    def expect_proven_fraud(self, blocks: int) -> None:
+        for _ in range(blocks):
+            self.run(*self.poll_watcher(), step_ms=500)
+        self.watcher.on_executed(self.engine)
+        assert (self.progress.frauds, self.progress.final, self.watcher.problem) == (1, 0, None)
+
+
+@pytest.mark.slow
+def test_W11_price_of_state_neither_refuses_a_challenge_nor_stops_the_clock() -> None:
+    net = Network()
+    net.raise_price(Resource.STATE, 2 * MAX_CHALLENGE_PRICE)
+    net.assert_theft()
+    net.expect_proven_fraud(blocks=2)
+    assert net.clock == WindowClock()
+
+
+@pytest.mark.parametrize("options", [SHORT_WINDOW, pytest.param((), marks=pytest.mark.slow)])
+def test_W11_price_of_uploads_only_delays_the_proof_of_a_theft(options: tuple[str, ...]) -> None:
+    """Against the default window, the executor gives up when it has spent half of its funds."""
+    net = Network(*options)
+    budget = net.engine.get_fee_balance(net.attacker.public_key) // 2 - net.raise_price(Resource.UPLOADS, 650)
+    net.assert_theft()
+    start_ms = net.engine.time_ms
+    window_time_ms = net.clock.get_time(start_ms)
+    window_ms = net.genesis.parameters.challenge_ms
+    while budget > 0 and net.engine.time_ms < start_ms + 2 * window_ms:
+        budget -= net.raise_price(Resource.UPLOADS, 650)
+        assert set(net.run(*net.poll_watcher(), step_ms=MAX_STEP_MS)) <= {"UNDERPRICED"}
+        assert "price of uploads" in (net.watcher.problem or "")
+    assert net.clock.get_time(net.engine.time_ms) == window_time_ms
+    retention_ms = compute_watcher_retention_ms(net.genesis, net.engine.get_system_value, net.engine.time_ms)
+    assert net.engine.time_ms - retention_ms < start_ms - window_ms
+    net.expect_proven_fraud(blocks=150)
+
+
+def test_W11_price_that_rises_only_when_a_challenge_arrives_stops_the_clock_all_the_time() -> None:
+    net = Network(*SHORT_WINDOW)
+    net.assert_theft()
+    for _ in range(2 * net.genesis.parameters.challenge_ms // MAX_STEP_MS):
+        if parts := net.poll_watcher():
+            net.raise_price(Resource.UPLOADS, MAX_CHALLENGE_PRICE)
+            assert net.run(*parts, step_ms=0) == ["UNDERPRICED"]
+        net.run(step_ms=MAX_STEP_MS)
+        assert net.clock.is_stopped
+    net.expect_proven_fraud(blocks=20)
+
+
+def test_W13_funds_from_the_guide_pay_for_challenges_at_any_price_at_which_the_clock_runs() -> None:
+    net = Network()
+    largest_fee = compute_max_upload_fee(net.genesis.parameters, MAX_CHALLENGE_PRICE * MIN_PRICE)
+    assert net.genesis.parameters.upload_deposit + 5 * largest_fee <= GUIDE_FUNDS
+    net.raise_price(Resource.UPLOADS, MAX_CHALLENGE_PRICE - 4)
+    net.assert_theft()
+    net.expect_proven_fraud(blocks=2)
+    assert not net.clock.is_stopped
+
+
+@pytest.mark.parametrize("blocks_between_purchases", [1, 15])
+def test_W11_each_minute_of_a_stopped_clock_costs_more_and_expires_no_upload(blocks_between_purchases: int) -> None:
+    net = Network()
+    net.run(net.bundle(net.watcher_key, make_part(net.watcher_key, 2_048, 0, bytes(1_024))))
+    net.raise_price(Resource.UPLOADS, MAX_CHALLENGE_PRICE)
+    costs = [0] * (UPLOAD_MS // 60_000 + 1)
+    for second in range(60 * len(costs)):
+        net.run(step_ms=1_000)
+        assert net.clock.is_stopped
+        if second % blocks_between_purchases == 0:
+            costs[second // 60] += net.raise_price(Resource.UPLOADS, MAX_CHALLENGE_PRICE)
+    assert costs == sorted(set(costs))
+    assert costs[-1] > 3 * costs[0]
+    assert read_upload(net.engine.get_system_value, net.watcher_key.public_key) is not None
+
+
+def test_W11_clock_runs_again_by_itself_and_reports_why_it_was_stopped() -> None:
+    net = Network()
+    for _ in range(2):
+        net.raise_price(Resource.UPLOADS, 2 * MAX_CHALLENGE_PRICE)
+        states = []
+        for _ in range(60):
+            net.run(step_ms=500)
+            states.append(describe_window_clock(net.engine).state)
+        assert list(dict.fromkeys(states)) == ["expensive", "cooldown", "running"]
+
+
+def test_W13_watcher_warns_when_its_challenge_is_lost_for_any_other_reason() -> None:
+    net = Network()
+    net.assert_theft()
+    for _ in range(30):
+        net.poll_watcher()
+        net.run()
+    assert "segment 0" in (net.watcher.problem or "")
+    net.expect_proven_fraud(blocks=10)
