@@ -10,6 +10,8 @@ import pytest
 from sequencer.execution.security.retention import compute_watcher_retention_ms
 from sequencer.execution.security.uploads import UPLOAD_MS
 from sequencer.node.rpc.methods.security import describe_window_clock
+from sequencer.ordering.mempool.screening import ItemScreen
+from sequencer.ordering.mempool.window import UPLOAD_RESERVE, AdmissionWindow
 from sequencer.protocol.crypto.signatures import Ed25519Signer
 from sequencer.protocol.items.bundle import ANY_PRICE, Leg
 from sequencer.protocol.items.steps import Applied
@@ -174,3 +176,19 @@ def test_W13_watcher_warns_when_its_challenge_is_lost_for_any_other_reason() -> 
         net.run()
     assert "segment 0" in (net.watcher.problem or "")
     net.expect_proven_fraud(blocks=10)
+
+
+def test_O6_backlog_of_many_payers_leaves_room_for_a_challenge() -> None:
+    net = Network()
+    net.assert_theft()
+    window = AdmissionWindow()
+    for number in range(window.limit * 3 // 2):
+        window.add_backlog(number.to_bytes(32), 1)
+    screen = ItemScreen(net.genesis.network_id, (), lambda *_: None)
+    imitation = net.bundle(net.attacker, replace(make_part(net.attacker, 1, 0, b"x"), rollup=ALPHA))
+    assert not screen.is_wanted(imitation.item_bytes, window)
+    (part,) = net.poll_watcher()
+    assert screen.is_wanted(part, window)
+    assert screen.reserve([part], window).items == [part]
+    window.add_backlog(net.attacker.public_key, UPLOAD_RESERVE)
+    assert not screen.is_wanted(part, window)

@@ -379,7 +379,7 @@ class TransactionQueues:
         elif entry.slot_pacer is not None and not entry.slot_pacer.admits(entry.bundle):
             waiting = entry.slot_pacer.waiting
             demand = entry.bundle
-        elif entry.window.admits(entry.payer):
+        elif entry.window.admits(entry.payer, entry.signed.item_bytes):
             return False
         else:
             waiting = self.throttled

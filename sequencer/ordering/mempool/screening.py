@@ -45,7 +45,7 @@ class ItemScreen:
         if item in self.known:
             return False
         header = peek_bundle_header(item)
-        return window.admits(b"" if header is None else header.payer) and self._check(item, header) is None
+        return window.admits(b"" if header is None else header.payer, item) and self._check(item, header) is None
 
     def reserve(self, items: Sequence[bytes], window: AdmissionWindow) -> ScreenedItems:
         """Screen the longest prefix that fits the window. Known and rejected items are free, as neither is decoded."""
@@ -57,7 +57,7 @@ class ItemScreen:
                     screened.rejected[position] = rejected
                     continue
                 charge = (b"" if header is None else header.payer, compute_weight(item))
-                if not window.try_reserve(*charge):
+                if not window.try_reserve(*charge, item):
                     screened.excess = len(items) - position
                     break
                 screened.charges.append(charge)

@@ -16,6 +16,7 @@ from collections.abc import Iterable, Sequence
 from math import isqrt
 from typing import NamedTuple, TypeAlias
 
+from sequencer.protocol.items.item import peek_is_upload
 from sequencer.protocol.parameters import MAX_ITEM_BYTES
 from sequencer.protocol.primitives import Address, Height
 
@@ -24,6 +25,9 @@ BYTES_PER_WEIGHT = 4_096
 MIN_LIMIT = 32
 INITIAL_LIMIT = 256
 MAX_LIMIT = 8_192
+UPLOAD_RESERVE = 1_024
+"""The further weight that only uploads can use, so that cheap transactions cannot shut out a challenge. Keeping it full
+raises the price of uploads, which stops the challenge windows (W11)."""
 TARGET_QUEUE_MS = 400
 """The queueing delay that the window aims for under overload. A shorter queue makes blocks small and inefficient."""
 MIN_RETRY_MS = 20
@@ -94,16 +98,19 @@ class AdmissionWindow:
         """The time in which about a quarter of the backlog executes."""
         return min(max(self._latency_ms // 4, MIN_RETRY_MS), MAX_RETRY_MS)
 
-    def admits(self, payer: Address) -> bool:
-        """Return whether another item of this payer fits."""
+    def admits(self, payer: Address, item: bytes = b"") -> bool:
+        """Return whether another item of this payer fits. Its encoding shows whether it is an upload."""
         used, by_payer = self._usage.total, self._usage.by_payer
         if used < self.limit:
             return True
-        return used < self.limit * 3 // 2 and by_payer.get(payer, 0) < self.limit // len(by_payer)
+        overdrawn_limit = self.limit * 3 // 2
+        if used < overdrawn_limit and by_payer.get(payer, 0) < self.limit // len(by_payer):
+            return True
+        return used < overdrawn_limit + UPLOAD_RESERVE and self.checking < overdrawn_limit and peek_is_upload(item)
 
-    def try_reserve(self, payer: Address, weight: int) -> bool:
+    def try_reserve(self, payer: Address, weight: int, item: bytes = b"") -> bool:
         """Reserve capacity for checking an item if it fits. Call `release` after the checks."""
-        if is_admitted := self.admits(payer):
+        if is_admitted := self.admits(payer, item):
             self.checking += weight
             self._usage.add(payer, weight)
         self._round_peak = max(self._round_peak, self._usage.total)

@@ -24,7 +24,7 @@ from sequencer_spec.replication.lane import check_finalized
 from sequencer_spec.replication.ledger import Ledger
 from sequencer_spec.replication.node import Download, Node, StateSync
 from sequencer_spec.snapshots import Snapshot, verify_snapshot
-from sequencer_spec.types.genesis import GETH_VM
+from sequencer_spec.types.genesis import GETH_VM, Security
 from sequencer_spec.types.primitives import Digest, Epoch, Height, StateKey, StateValue, StoredValue
 
 OFFER_TIMEOUT_MS = 2_000
@@ -50,7 +50,10 @@ def list_trusted_epochs(node: Node) -> list[Epoch]:
 def is_pruned(node: Node) -> bool:
     """Return whether a weak quorum has pruned the next block, or all peers that may have had it (R2, H10)."""
     sources = {peer for peer in node.peers if node.is_following or node.heights.get(peer, 0) > node.head.height}
-    return bool(node.pruned) and (node.is_weak_quorum(node.pruned) or sources <= node.pruned)
+    # A watcher tries all its peers. How long it waits for a slow one is its own choice, which no case tests (W13).
+    optimistic = [rollup.id for rollup in node.genesis.rollups if rollup.security is Security.OPTIMISTIC]
+    is_watcher = node.attester is not None and node.attester.seat.rollup in optimistic
+    return bool(node.pruned) and (sources <= node.pruned or (node.is_weak_quorum(node.pruned) and not is_watcher))
 
 
 def is_needed(node: Node) -> bool:

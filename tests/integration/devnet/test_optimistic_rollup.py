@@ -31,7 +31,7 @@ def test_step_of_the_guide_commits_and_its_watcher_becomes_healthy(terminal: Ter
     terminal.run("sequencer devnet", "--validators 1")
     terminal.follow(before="bundle trace")
     terminal.run("bundle trace", replace={"ID": "$ID"})
-    terminal.run("sequencer status")
+    assert "running" in terminal.run("sequencer status")["window_clock"]
     created = terminal.run("init", f"--rpc {terminal.get_address(8700)}", {"GENESIS": terminal.devnet["genesis"]})
     terminal.run("account pay", replace={"ACCOUNT": created["account"]})
     terminal.follow()
@@ -63,6 +63,7 @@ def test_dashboard_shows_an_open_window_and_a_provisional_receipt() -> None:
         with ThreadPoolExecutor() as pool:  # Playwright runs an event loop in this thread.
             bundle_id = pool.submit(trio.run, escape, devnet.get_url("val0"), 5).result()
         expect(section).to_contain_text("vault, segment 0")
+        expect(section).to_contain_text("The window clock is running")
         page.get_by_role("searchbox").fill(bundle_id)
         page.get_by_role("button", name="Search").click()
         expect(page.get_by_text("provisional on vault")).to_be_visible()

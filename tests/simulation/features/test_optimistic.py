@@ -24,6 +24,7 @@ def list_seeds(behaviour: str) -> Iterator[int]:
     ("behaviour", "outcomes"),
     [
         ("forged_transfers", ("frauds_proven", "seats_slashed", "account_assertions", "transfers_delivered")),
+        ("pricing_thieves", ("blocks_with_stopped_clock", "frauds_proven")),
         ("false_yes", ("seats_slashed", "void_steps")),
         ("silent_seats", ("account_assertions", "final_segments")),
     ],

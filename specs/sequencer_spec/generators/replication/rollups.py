@@ -26,6 +26,7 @@ from sequencer_spec.generators.samples import (
     to_wire,
 )
 from sequencer_spec.peer_messages import EpochChanges, HeadProof, SyncResponse
+from sequencer_spec.replication.state_sync import is_pruned
 from sequencer_spec.signatures import sign
 from sequencer_spec.types.attestation import Attestation, ExecutorCertificate, ExecutorVote, VerdictAttestation
 from sequencer_spec.types.block import FinalizedBlock
@@ -165,7 +166,7 @@ class RollupScenario(Scenario):
         self.reveal_history().wait(1_000)
         if self._is_member:
             self.hello((0, 1), finalized_height=99)
-        for _ in range(2):
+        while not is_pruned(self.node):
             self.receive(self.node.block_sync.last, SyncResponse((), None, chunk.height + 1, 99), wait=STEP_MS)
         return self.receive(sorted(self.node.peers), offer).receive(0, chunk, wait=STEP_MS)
 
