@@ -198,6 +198,13 @@ _PLAINTEXT_REMEDIES = {
     "SEQUENCE_USED": "Use the sender's next nonce",
     "SEQUENCE_GAP": "Wait until the sender's earlier transactions are final",
     "EXPIRED": "Choose a later valid_until",
+    "NOT_YET_VALID": "Wait for the height valid_from",
+    "UNDERPRICED": "Raise max_price",
+    "GAS_FULL": "Wait until the rollup has gas again",
+    "PENDING_FULL": "Wait until the rollup has worked off its backlog",
+    "TRANSFERS_FULL": "Wait until earlier transfers are delivered",
+    "STATE_FULL": "Use an existing nonce key and a destination that has room",
+    "DORMANT": "Pay the rollup's rent or leave out the legs that are not Ethereum transactions",
 }
 
 
@@ -214,20 +221,28 @@ def explain_decryption_abort(reason: str) -> str:
 
 
 ABORT_SENTENCES = {
-    "CONTENDED": "The bundle would have had to wait, but it sets no_wait or its keys are unknown.",
-    "DEP": "The dependency {} did not commit.",
+    "BAD_DESTINATION": "The deposit names no rollup that can credit its recipient. Its sender can claim it on the L1.",
+    "CONTENDED": (
+        "The bundle would have had to wait, but it sets no_wait or its keys are unknown. "
+        "Send it again, or declare its keys and let it wait."
+    ),
+    "DEP": "The dependency {} did not commit. Send the bundle again without it, or with one that commits.",
+    "DORMANT": (
+        "{} is dormant, because its rent has run out. "
+        "Use `sequencer bundle send --encrypt` or an escape, or pay the rent with `sequencer rollup renew`."
+    ),
     "DEPOSIT_UNFUNDED": "The bundle had to wait or starts an upload, but its payer lacks the deposit; fund it.",
-    "RESERVE": "The executors of {} certified a burn of more than their rollup holds.",
+    "RESERVE": "The executors of {} let more leave their rollup than it holds. Report this to its operators.",
     "STATE_FULL": (
         "A rollup or the system state has no room left in its state quota, which `sequencer status` shows. "
         "Delete entries, or have the validators upgrade the network with a larger quota."
     ),
-    "STATE_UNFUNDED": "The payer's fee balance does not cover the state that the bundle would add.",
-    "SUSPENDED": "{} is suspended after missing a deadline.",
-    "TIMEOUT": "{} gave no valid verdict by the deadline.",
+    "STATE_UNFUNDED": "The payer's fee balance does not cover the state that the bundle would add; fund it.",
+    "SUSPENDED": "{} is suspended after missing a deadline. Send the bundle again once its executors are back.",
+    "TIMEOUT": "{} gave no valid verdict by the deadline. Check that the executors run, and send the bundle again.",
     "UNDERPRICED": "The price of state or of waiting exceeded the bundle's max_price. Raise it, or send again later.",
     "UPLOAD_GAP": "The part does not continue the account's upload. Start again at offset 0.",
-    "UPLOAD_MALFORMED": "The complete upload cannot be decoded, so its deposit was burned.",
+    "UPLOAD_MALFORMED": "The complete upload cannot be decoded, so its deposit was burned. Check its encoding.",
     "UPLOAD_NOT_ALLOWED": "An assertion without a certificate needs the bond, and a segment that is overdue.",
     "UPLOAD_QUEUED": "The account's previous upload awaits its verification. Retry after that.",
     "UPLOAD_STALE": "The upload concerns no segment that is open to it. Its deposit was returned.",
@@ -235,27 +250,30 @@ ABORT_SENTENCES = {
 FAILURE_PHRASES = {
     "ABOVE_MAXIMUM": "the sum exceeds the maximum",
     "ACCESS": "the leg did not declare that access to the key",
-    "BELOW_MINIMUM": "the sum is below the minimum",
+    "BAD_DESTINATION": "the destination is not another rollup that has balances",
+    "BELOW_MINIMUM": "the amount would be below the minimum",
     "BUSY": "a test control ran in the same block",
     "CONDITION": "the condition is false",
+    "DIRECTORY_FULL": "the network has too few free places for rollups",
     "DUPLICATE_MESSAGE": "a message with the same sender, receiver and topic was not yet taken",
     "HALT": "the transaction ran out of gas or halted",
     "INSUFFICIENT": "the balance is too low",
     "MESSAGE_LIMIT": "the bundle sent too many messages or too large a message",
     "MESSAGE_MISMATCH": "the transaction sent other messages than its wrapper declares",
     "NONCE": "the transaction does not have its sender's next nonce",
-    "NOT_ALLOWED": "the validator set is closed, and the genesis does not list the account",
+    "NOT_ALLOWED": "the network's rules do not allow this account to do that",
     "NOT_EOA": "the sender is a contract",
     "NOT_FINAL": "value would leave a secured rollup before it is final",
     "NOT_JAILED": "the account is not jailed",
     "NO_BRIDGE": "the rollup has no bridge to an L1",
+    "QUOTA_FULL": "other registered rollups have reserved the validators' state or gas",
     "REVERT": "the transaction reverted",
     "REVERTED": "the transaction reverted",
     "SLIPPAGE": "the swap's output is below its minimum",
     "TOO_MANY_TRANSFERS": "a secured rollup allows one send or withdrawal per bundle",
     "WITNESS_LIMIT": "the bundle touches more state than a fraud proof can hold",
     "TOO_LOW": "the amount is too low",
-    "UNDERPRICED": "the maximum fee is below the base fee",
+    "UNDERPRICED": "the maximum fee or price is below the current one",
     "UNTAKEN_MESSAGE": "no later leg took its message",
 }
 
@@ -277,7 +295,8 @@ def explain_abort(reason: str) -> str:
 
 def describe_rejection(reason: str, path: str, detail: str) -> str:
     """Return in words why a transaction is not admitted, with the offending field."""
-    return f"{describe_code(reason)} at {path}" + (f": {detail}" if detail else "")
+    # The phrases for failed legs do not apply here, although some rejections have the same code.
+    return f"{reason.lower().replace('_', ' ')} at {path}" + (f": {detail}" if detail else "")
 
 
 def explain_error(message: str, data: Mapping[str, object]) -> str:

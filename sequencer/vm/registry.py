@@ -12,6 +12,7 @@ from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.chain.kinds import DATA_VM, EVM_VM, GETH_VM
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.items.bundle import WITHDRAW
+from sequencer.protocol.lazy_map import LazyMap
 from sequencer.protocol.primitives import Height, RollupId
 from sequencer.vm.builtin import amm, key_value, transfer, withdrawal
 from sequencer.vm.builtin.interpreter import BuiltinVM
@@ -65,13 +66,22 @@ def list_executed(genesis: Genesis, external_rollups: Collection[RollupId] = ())
 
 def make_vm_factories(
     genesis: Genesis, external_rollups: Collection[RollupId] = (), vms: Mapping[str, VMDefinition] = BUILTIN_VMS
-) -> dict[RollupId, VMFactory]:
+) -> Mapping[RollupId, VMFactory]:
     """Return a factory for each rollup that a node executes. Raise `LocalError` if `vms` lacks a matching VM."""
-    factories, destinations = {}, list_destinations(genesis)
-    for rollup in list_executed(genesis, external_rollups):
+    destinations = list_destinations(genesis)
+    rollups = {rollup.id: rollup for rollup in list_executed(genesis, external_rollups)}
+
+    def create(rollup_id: RollupId) -> VMFactory:
+        rollup = rollups[rollup_id]
         if rollup.vm not in vms:
             raise LocalError(f"rollup {rollup.name}: unknown VM {rollup.vm!r}; choose one of {', '.join(sorted(vms))}")
-        factories[rollup.id] = make_vm_factory(vms[rollup.vm], rollup, genesis, destinations)
+        return make_vm_factory(vms[rollup.vm], rollup, genesis, destinations)
+
+    factories = LazyMap(rollups, create)
+    # Most dormant rollups are never used again. The others are prepared now, so that a wrong VM is reported at once.
+    for rollup_id in rollups:
+        if rollup_id not in genesis.dormant_rollups or rollup_id in external_rollups:
+            factories.created[rollup_id] = create(rollup_id)
     return factories
 
 

@@ -14,6 +14,7 @@ from sequencer_spec.execution.dependencies import (
     LOOK_BACK_OUTCOMES,
     MAX_LOOK_BACK_HEIGHTS,
 )
+from sequencer_spec.execution.quotas import get_weighted_size
 from sequencer_spec.hashing import Tag, hash_tagged
 from sequencer_spec.merkle import compute_root
 from sequencer_spec.state_tree import MAX_BUCKET_ENTRIES, TreeProof, compute_state_root, get_digit
@@ -58,7 +59,7 @@ class Baseline:
     """The proof of the system key `baseline`, and the namespace, size and state of each element under it (S12)."""
 
     proof: TreeProof | None
-    states: Annotated[tuple[tuple[RollupId, U64, Entries | Digest], ...], Range(0, 258)]
+    states: Annotated[tuple[tuple[RollupId, U64, Entries | Digest], ...], Range(0, 4_002)]
 
     @property
     def root(self) -> Digest | None:
@@ -178,10 +179,7 @@ def check_state_forms(
     snapshot: Snapshot, system: Mapping[str, StateValue], external: Collection[RollupId]
 ) -> list[tuple[RollupId, Digest]]:
     """Return the namespace and root of each large state, or raise `InvalidError` if a state has the wrong form."""
-    current = [
-        (each.namespace, int(system.get(f"state_bytes/{each.namespace}", 0)), each.state)
-        for each in snapshot.namespaces
-    ]
+    current = [(each.namespace, get_weighted_size(system, each.namespace), each.state) for each in snapshot.namespaces]
     large = []
     for namespace, size, state in (*current, *snapshot.baseline.states):
         is_large = size > MAX_INLINE_STATE_BYTES

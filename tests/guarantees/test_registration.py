@@ -2,98 +2,47 @@
 
 from __future__ import annotations
 
-import cProfile
 import os
-from collections.abc import Callable
 from dataclasses import replace
-from typing import Any
 
 import pytest
 
-from sequencer.execution.continuation.export import VerifiedExport
-from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.node.executor.geth_genesis import make_geth_genesis
-from sequencer.node.genesis.continuation import Continuation, generate_continuation
-from sequencer.protocol.chain.directory import MAX_PLACES, QUOTA_UNIT, RollupRequest, make_executor_key
-from sequencer.protocol.chain.kinds import MIN_GAS_PER_SECOND, Security
+from sequencer.protocol.chain.directory import MAX_PLACES
 from sequencer.protocol.codec import encode
-from sequencer.protocol.crypto.signatures import Ed25519Signer, verify_ed25519
+from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import VerificationError
 from sequencer.protocol.ethereum.state import read_account
 from sequencer.protocol.items.attestation import (
-    Attestation,
-    ExecutorVote,
     RootAttestation,
     Verdict,
     VerdictAttestation,
-    compute_attestation_signing_bytes,
 )
-from sequencer.protocol.items.bundle import Argument, Leg
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.bundle import Leg
 from sequencer.protocol.items.wrapper import make_plain_leg
 from sequencer.protocol.parameters import MAX_DECIDE_WITHIN
 from sequencer.replica.attestation.attestation_pool import IDLE_HEIGHTS, AttestationPool
 from sequencer.replica.attestation.early_votes import EARLY_HEIGHTS
-from tests.support.init_network import HONEST, OTHER, InitNetwork, make_leg, sign
+from tests.support.init_network import HONEST, OTHER, sign
+from tests.support.registration import (
+    BETA,
+    CHAIN,
+    EMBEDDED_CHAIN,
+    LEDGER,
+    NEW,
+    OPTIMISTIC,
+    STRANGER,
+    OpenNetwork,
+    count_calls,
+    get_seat,
+)
 from tests.support.tools import needs_engine
 
 pytestmark = needs_engine
 
-ALPHA, BETA, NEW = 1, 2, 6
-STRANGER = Ed25519Signer(b"\x07" * 32)
-LEDGER = RollupRequest("new", "transfer", (STRANGER.public_key,))
-CHAIN = replace(LEDGER, vm="evm", gas_per_second=MIN_GAS_PER_SECOND, funded_address=HONEST)
-EMBEDDED_CHAIN = RollupRequest("new", "evm", state_quota=QUOTA_UNIT, funded_address=HONEST)
-OPTIMISTIC = replace(LEDGER, gas_per_second=MIN_GAS_PER_SECOND, security=Security.OPTIMISTIC)
-
-
-def get_seat(rollup: int) -> Ed25519Signer:
-    return Ed25519Signer(rollup.to_bytes(32))
-
-
-class Network(InitNetwork):
-    def __init__(self, **options: Any) -> None:
-        super().__init__(f"--alloc=0x{STRANGER.public_key.hex()},fees={10**13}", **options)
-
-    def call(self, name: str, argument: Argument) -> SignedBundle:
-        return self.bundle(STRANGER, make_leg(0, STRANGER, name, argument))
-
-    def register(self, *requests: RollupRequest) -> None:
-        items = []
-        for rollup, request in enumerate(requests, self.genesis.rollups[-1].id + 1):
-            items.append(self.call("register", encode(replace(request, name=f"r{rollup}"))))
-            if request.seats:
-                key = make_executor_key(self.genesis.network_id, STRANGER.public_key, rollup, 0, get_seat(rollup))
-                items.append(self.call("set_executor", encode(key)))
-        assert set(self.run(*items, closes=True)) == {"COMMIT"}
-
-    def upgrade(self, *parameters: str) -> None:
-        """Continue from the snapshot without external states, as a validator exports it."""
-        old, snapshot = self.engine, replace(self.engine.capture_snapshot(), external_states=())
-        export = VerifiedExport(old.genesis.original, old.commitment, (), old.genesis.committee, snapshot)
-        genesis = generate_continuation(Continuation(export, parameters=parameters), ["val0"]).genesis
-        executes = old.local_rollups - old.genesis.item_rules.embedded_rollups
-        self.engine = ExecutionEngine.restore(genesis, old.take_snapshot(), genesis.header, executes)
-        self.run()
-
-    def send_gold(self, destination: int, to: bytes) -> SignedBundle:
-        return self.bundle(self.keys["bob"], make_leg(ALPHA, self.keys["bob"], "send", destination, "gold", to, 1))
-
-    def vote(self, attestation: Attestation) -> ExecutorVote:
-        return ExecutorVote(
-            attestation, 0, get_seat(NEW).sign(compute_attestation_signing_bytes(self.genesis.hash, attestation))
-        )
-
-
-def count_calls(action: Callable[[], object]) -> int:
-    """Measure work in a way that does not depend on the machine's load."""
-    with cProfile.Profile() as profile:
-        action()
-    return sum(each.callcount for each in profile.getstats())
-
 
 def test_rollups_whose_executors_never_ran_prevent_no_upgrade() -> None:
-    network = Network()
+    network = OpenNetwork()
     network.register(LEDGER, replace(CHAIN, vm="geth"), OPTIMISTIC, EMBEDDED_CHAIN)
     rollups = network.genesis.rollups
     for step_ms in (150, network.genesis.parameters.unbonding_ms, 150):
@@ -104,7 +53,7 @@ def test_rollups_whose_executors_never_ran_prevent_no_upgrade() -> None:
 
 
 def test_upgrade_resets_no_registered_chain() -> None:
-    network = Network(executes=[NEW])
+    network = OpenNetwork(executes=[NEW])
     network.register(CHAIN, replace(CHAIN, vm="geth"), EMBEDDED_CHAIN)
     payment, embedded = (network.transaction(rollup, HONEST, value=5) for rollup in (NEW, NEW + 2))
     leg = make_plain_leg(NEW, [sign(payment)], STRANGER.public_key)
@@ -121,7 +70,7 @@ def test_upgrade_resets_no_registered_chain() -> None:
 
 
 def test_U3_gas_of_registered_chains_stays_within_the_limit_across_an_upgrade() -> None:
-    network = Network()
+    network = OpenNetwork()
     network.register(*[EMBEDDED_CHAIN] * 3)
     assert "QUOTA_FULL" in network.run(network.call("register", encode(EMBEDDED_CHAIN)))[0]
     assert "NOT_ALLOWED" in network.run(network.call("register", encode(replace(EMBEDDED_CHAIN, call_group=1))))[0]
@@ -130,7 +79,7 @@ def test_U3_gas_of_registered_chains_stays_within_the_limit_across_an_upgrade() 
 
 
 def test_dead_rollup_with_a_full_backlog_holds_up_no_transfer() -> None:
-    network = Network()
+    network = OpenNetwork()
     network.register(LEDGER)
     leg, room = Leg(NEW, STRANGER.public_key, (), (), None), network.genesis.parameters.max_pending_items_per_rollup
     backlog = [network.bundle(STRANGER, leg, decide_within=MAX_DECIDE_WITHIN) for _ in range(room + 1)]
@@ -141,7 +90,7 @@ def test_dead_rollup_with_a_full_backlog_holds_up_no_transfer() -> None:
 
 
 def test_unsolicited_verdicts_are_never_verified_cost_a_block_nothing_and_expire() -> None:
-    network = Network()
+    network = OpenNetwork()
     network.register(LEDGER)
     pool = AttestationPool(network.genesis, verify_ed25519, network.engine, None, has_lane=True)
 
@@ -160,7 +109,7 @@ def test_unsolicited_verdicts_are_never_verified_cost_a_block_nothing_and_expire
 
 
 def test_idle_rollup_gets_few_of_its_roots_verified() -> None:
-    network = Network()
+    network = OpenNetwork()
     network.register(LEDGER)
     pool = AttestationPool(network.genesis, verify_ed25519, network.engine, None, has_lane=True)
     while (height := network.engine.height) < 6 * IDLE_HEIGHTS:
@@ -172,7 +121,7 @@ def test_idle_rollup_gets_few_of_its_roots_verified() -> None:
 
 
 def test_dead_rollups_free_their_places_keep_their_assets_and_cost_a_block_nothing() -> None:
-    network = Network()
+    network = OpenNetwork()
     network.run()
     before = count_calls(network.run)
     network.register(*[LEDGER, OPTIMISTIC] * (MAX_PLACES // 2))

@@ -160,9 +160,13 @@ class InitNetwork:
         header = BlockHeader(*position, base.digest, base.time_ms + step_ms, 0, base.cut)
         checked = [(each, check_item(each, self.genesis.item_rules, verify_ed25519)) for each in map(_encode, items)]
         self.engine.begin(replace(header, flags=FLAG_CLOSING) if closes else header, checked)
-        self.block = self.engine.complete()
+        self.block = self.complete_block()
         self._unordered.clear()
         return [each.reason or each.status.name for each in self.block.results[: len(items)]]
+
+    def complete_block(self) -> ExecutedBlock:
+        """Run the block that has begun. A subclass can supply decryption shares."""
+        return self.engine.complete()
 
 
 def _encode(item: SignedBundle | Transaction | bytes) -> bytes:

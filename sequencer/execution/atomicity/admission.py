@@ -36,17 +36,21 @@ def check_payer(block: OpenBlock, bundle: Bundle, origin: Origin, quote: Quote) 
     return (
         rejection
         or quote.refusal
-        or check_prepaid_room(bundle, system.get_amount, block.config.state_quotas, block.config.security.rollups)
+        or check_prepaid_room(bundle, system.get_amount, block.config.state_quotas, block.config.security)
     )
 
 
 def find_early_abort(block: OpenBlock, item: PendingItem, bundle: Bundle) -> BundleOutcome | None:
-    """Return an abort if the bundle needs a suspended rollup (A13), or would wait but may not (A26).
+    """Return an abort if the bundle needs a suspended or dormant rollup, or may not wait (A13, A26, A53).
 
     This also notes in the item what waiting would cost.
     """
     for rollup in bundle.rollups if bundle.decide_within else ():
-        if system_state.get_suspension(block.system, rollup):
+        if rollup in block.config.dormant_rollups and rollup in block.external:
+            # Users leave with encrypted, forced or mixed bundles, whose total is limited even without rent.
+            if item.origin is Origin.BATCH and not item.is_mixed:
+                return BundleOutcome(Status.ABORT, f"DORMANT:{block.config.names[rollup]}")
+        elif system_state.get_suspension(block.system, rollup):
             return BundleOutcome(Status.ABORT, f"SUSPENDED:{block.config.names[rollup]}")
     if not item.would_wait:
         return None
@@ -65,7 +69,7 @@ def find_early_abort(block: OpenBlock, item: PendingItem, bundle: Bundle) -> Bun
 def check_gas(block: OpenBlock, bundle: Bundle) -> Rejection | None:
     """Require that each budget has the gas that the bundle declares (A34)."""
     if any(block.meters.get_spare_gas(each) <= 0 for each in list_gas_demands(bundle, block.config.security.settings)):
-        return Rejection(Reason.GAS_FULL, "item")
+        return Rejection(Reason.GAS_FULL, "item", "a gas budget that the bundle needs is spent; retry later")
     return None
 
 
@@ -91,7 +95,9 @@ def check_capacity(block: OpenBlock, item: PendingItem, bundle: Bundle, aborts_e
 def can_deliver(block: OpenBlock, transfer: Transfer) -> bool:
     """Return whether the destination has room for a queued transfer (A19, Z8)."""
     contexts, table = block.supervisor.contexts, block.table
-    if transfer.source in contexts and transfer.destination in contexts:
+    # A dormant rollup may never get another proof, and its queue would occupy the system state for good.
+    is_dormant = transfer.destination in block.config.dormant_rollups
+    if transfer.source in contexts and transfer.destination in contexts and not is_dormant:
         waiting = table.rollups[transfer.destination].delivery_count
         if not segments.has_room_for_release(contexts[transfer.destination], waiting):
             return False

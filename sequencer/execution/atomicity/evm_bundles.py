@@ -190,13 +190,13 @@ class EvmRunner:
         if rejection := self.check_fees(bundle):
             return rejection
         if self.is_suspended:
-            return Rejection(Reason.GAS_FULL, "item")
+            return Rejection(Reason.GAS_FULL, "item", "a test control runs in this block; retry later")
         for rollup in bundle.rollups:
             # mutant: evm_gas_budget_ignored
             if self.meters.get_available_gas(rollup) <= 0:
-                return Rejection(Reason.GAS_FULL, "item")
+                return Rejection(Reason.GAS_FULL, "item", "the rollup has spent its gas budget; retry later")
             if self.config.is_development and bundle.get_gas(rollup) > self.vms[rollup].gas_left:
-                return Rejection(Reason.GAS_FULL, "item")
+                return Rejection(Reason.GAS_FULL, "item", "the block has too little gas left; retry later")
         return None
 
     def deposit(self, rollup: RollupId, address: bytes, wei: int) -> int:

@@ -70,8 +70,12 @@ class ExecutionConfig:
         """Return a rejection if one of the rollups is an embedded EVM rollup that has lost its gas budget (A53)."""
         for rollup in rollups if self.dormant_rollups else ():
             if rollup in self.dormant_rollups and rollup in self.evm_rollups:
-                detail = f"the rollup is dormant; pay its rent with `sequencer rollup renew {self.names[rollup]}`"
-                return Rejection(Reason.UNKNOWN_ROLLUP, "item", detail)
+                name = self.names[rollup]
+                detail = (
+                    f"rollup {name} is dormant, because its rent has run out; encrypt the transaction, "
+                    f"force it through the L1, or pay the rent with `sequencer rollup renew {name}`"
+                )
+                return Rejection(Reason.DORMANT, "item", detail)
         return None
 
 

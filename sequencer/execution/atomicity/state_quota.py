@@ -9,11 +9,12 @@ exit either happens at most once per entry that the quota has admitted, or has a
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container, Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from operator import attrgetter
 from typing import NamedTuple, TypeAlias
 
+from sequencer.execution.security.supervisor import SecurityConfig
 from sequencer.execution.staking import ledger
 from sequencer.protocol.chain.directory import ExecutorKey, SeatKeys, make_seat_key
 from sequencer.protocol.chain.staking import KeyRole
@@ -133,10 +134,12 @@ def _is_first_change(system: Journal, arguments: tuple[Argument, ...]) -> bool:
 
 
 def check_prepaid_room(
-    bundle: Bundle, read_amount: Callable[[str], int], quotas: Quotas, secured: Container[RollupId]
+    bundle: Bundle, read_amount: Callable[[str], int], quotas: Quotas, security: SecurityConfig
 ) -> Rejection | None:
     """Return a rejection if the bundle opens a nonce key or sends a transfer for which the state has no room."""
     for _, destination in bundle.sends:
+        if destination not in security.destinations:
+            continue  # The operation fails with the true cause, which is that the rollup has no balances.
         if destination in quotas and read_amount(make_size_key(destination)) >= quotas[destination]:
             detail = (
                 f"rollup {destination} has reached its quota; burn, and mint to an existing balance, instead of send"
@@ -145,7 +148,7 @@ def check_prepaid_room(
     if not (prepaid := compute_prepaid_bytes(bundle)):
         return None
     # A secured rollup cannot burn, so `send` is the exit from it.
-    exits = sum(count for (source, _), count in bundle.sends.items() if source in secured)
+    exits = sum(count for (source, _), count in bundle.sends.items() if source in security.rollups)
     prepaid -= DELIVERY_BYTES * exits
     if not prepaid or read_amount(SYSTEM_SIZE_KEY) + prepaid <= quotas[SYSTEM_NAMESPACE]:
         return None

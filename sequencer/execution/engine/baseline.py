@@ -10,10 +10,10 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple, TypeAlias
 
+from sequencer.execution.engine.stored_size import read_weighted_size
 from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.codec import encode
 from sequencer.protocol.crypto.merkle import compute_root
-from sequencer.protocol.items.assets import make_size_key
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, RollupId
 from sequencer.protocol.state.state_tree import StateTree
 
@@ -25,7 +25,7 @@ class BaselineState(NamedTuple):
 
     namespace: RollupId
     size: int
-    """In bytes (A28). It decides whether a snapshot contains the entries."""
+    """The weighted size in bytes (A28). It decides whether a snapshot contains the entries."""
     state: StateTree
 
 
@@ -38,11 +38,17 @@ def has_own_claims(genesis: Genesis, rollup: Rollup) -> bool:
     return genesis.l1 is not None if rollup.supports.evm_bundles else rollup.supports.account_claims
 
 
+def list_claim_sources(genesis: Genesis) -> list[RollupId]:
+    """Return the rollups from whose states claims are derived, in order of id."""
+    embedded = sorted(genesis.item_rules.embedded_rollups)
+    return [rollup for rollup in embedded if has_own_claims(genesis, genesis.get_rollup(rollup))]
+
+
 def make_baseline(genesis: Genesis, states: Mapping[RollupId, StateTree], index: BaselineState) -> Baseline:
     """Return the baseline for the next epoch."""
     read = states[SYSTEM_NAMESPACE].get
-    namespaces = (SYSTEM_NAMESPACE, *(each.id for each in genesis.rollups if has_own_claims(genesis, each)))
-    return (*(BaselineState(each, int(read(make_size_key(each)) or 0), states[each]) for each in namespaces), index)
+    namespaces = (SYSTEM_NAMESPACE, *list_claim_sources(genesis))
+    return (*(BaselineState(key, read_weighted_size(read, key), states[key]) for key in namespaces), index)
 
 
 def compute_baseline_root(baseline: Baseline) -> Digest | None:

@@ -180,7 +180,13 @@ class BlockDecryption:
             quote = payment.quote_admission(block.meters, block.config, bundle)
             rejection = admission.check_payer(block, bundle, Origin.BATCH, quote)
             if rejection is None:
-                rejection = admission.check_gas(block, bundle) if room else Rejection(Reason.DECRYPTION_FULL, "item")
+                rejection = (
+                    admission.check_gas(block, bundle)
+                    if room
+                    else Rejection(
+                        Reason.DECRYPTION_FULL, "item", "the block has too many encrypted bundles; retry later"
+                    )
+                )
             self._admissions.append(rejection or _Admitted(bundle, quote.fee))
             if rejection is None:
                 payment.charge(block, bundle, quote)

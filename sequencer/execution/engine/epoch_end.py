@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from sequencer.execution.atomicity.inbox import read_inbox_position
-from sequencer.execution.atomicity.system.directory import read_amended_genesis, record_directory
+from sequencer.execution.atomicity.system.directory import record_directory
 from sequencer.execution.atomicity.system.stake_operations import pay_out_unbonded
+from sequencer.execution.engine.agenda import Agenda
 from sequencer.execution.engine.genesis_state import make_initial_records, make_initial_state
 from sequencer.execution.staking.committees import record_epoch_end
 from sequencer.execution.staking.election import elect
@@ -27,17 +28,23 @@ ETHER_CLAIMS_KEY = "ether_claims"
 
 
 def end_epoch(
-    genesis: Genesis, closing: BlockHeader, system: Journal, entries: Mapping[RollupId, ExecutionEntry]
-) -> None:
-    """Elect the committee after the next one, and fix the next epoch's directory. `entries` has certified roots."""
+    genesis: Genesis, closing: BlockHeader, system: Journal, entries: Mapping[RollupId, ExecutionEntry], agenda: Agenda
+) -> Genesis:
+    """Elect the committee after the next one, and return the genesis with the next epoch's directory.
+
+    `entries` has the certified roots.
+    """
     record_epoch_end(system, closing, elect(system, genesis, closing))
-    pay_out_unbonded(system, BlockContext(closing.height, closing.time_ms), get_staking_rules(genesis))
-    if started := record_directory(system, genesis, closing, entries):
-        genesis = read_amended_genesis(system.get, genesis)
-        for rollup in map(genesis.get_rollup, started):
-            state = make_initial_state(genesis, rollup, dict(rollup.state))
-            for key, value in make_initial_records(genesis, rollup, state).items():
-                system.set(key, value)
+    pay_out_unbonded(
+        system, BlockContext(closing.height, closing.time_ms), get_staking_rules(genesis), agenda.liabilities
+    )
+    genesis, started = record_directory(system, genesis, closing, entries, agenda.directory)
+    for rollup in map(genesis.get_rollup, started):
+        state = make_initial_state(genesis, rollup, dict(rollup.state))
+        system.apply_writes(make_initial_records(genesis, rollup, state))
+        if rollup.supports.steps:
+            agenda.secured.add(rollup.id)
+    return genesis
 
 
 def record_ether_claims(genesis: Genesis, system: Journal, assets: tuple[AssetClaims, ...]) -> None:

@@ -31,6 +31,7 @@ from sequencer.execution.engine.history import (
     StateVersion,
     VersionHistory,
 )
+from sequencer.execution.engine.stored_size import read_stored_size
 from sequencer.execution.security.bonds import is_bonded
 from sequencer.execution.security.context import RollupContext
 from sequencer.execution.security.step_log import StepLog
@@ -164,7 +165,7 @@ class ExecutedState:
         for namespace, state in self._latest.states.items():
             root, size = self._state_sizes.get(namespace, (None, 0))
             if root != state.root:
-                size = self.get_state_bytes(namespace)
+                size = read_stored_size(self.get_system_value, namespace)
                 self._state_sizes[namespace] = (state.root, size)
             if size > MAX_INLINE_STATE_BYTES or namespace in self._external_rollups:
                 total += state.replaced_bytes + size
@@ -358,9 +359,7 @@ class ExecutedState:
         return (
             rejection
             or refusal
-            or check_prepaid_room(
-                bundle, self._system.get_amount, self._config.state_quotas, self._config.security.rollups
-            )
+            or check_prepaid_room(bundle, self._system.get_amount, self._config.state_quotas, self._config.security)
         )
 
     def check_header(self, header: BundleHeader, size: int, pending_fees: int) -> Rejection | None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from sequencer.execution.engine.stored_size import make_stored_size_key, measure_state
 from sequencer.execution.staking.genesis import (
     map_genesis_bonds,
     map_genesis_stakes,
@@ -43,6 +44,8 @@ def make_genesis_states(genesis: Genesis) -> Mapping[RollupId, StateTree]:
     raise_stakes(journal, map_genesis_bonds(genesis))
     register_validators(journal, genesis)
     journal.flush()
+    journal.set(make_stored_size_key(SYSTEM_NAMESPACE), measure_state(journal.base))
+    journal.flush()
     return {SYSTEM_NAMESPACE: journal.base, **states}
 
 
@@ -57,6 +60,8 @@ def make_initial_records(genesis: Genesis, rollup: Rollup, state: StateTree) -> 
     records: dict[str, StateValue] = {}
     if not rollup.supports.attestations and (size := sum(measure_entry(*entry) for entry in rollup.state)):
         records[make_size_key(rollup.id)] = size
+    if not rollup.supports.attestations and (size := measure_state(state)):
+        records[make_stored_size_key(rollup.id)] = size
     root = state.root
     if rollup.supports.validity_proofs:
         record = ValidityRecord.from_genesis(genesis.network_id, rollup.id, rollup.state)

@@ -27,6 +27,7 @@ from sequencer.execution.atomicity.pending_record import PendingRecord
 from sequencer.execution.atomicity.system.directory import read_amended_genesis
 from sequencer.execution.engine.baseline import BASELINE_KEY, Baseline, BaselineState, compute_baseline_root
 from sequencer.execution.engine.commitments import compute_exec_root, compute_outcome_root, compute_pending_root
+from sequencer.execution.engine.stored_size import read_weighted_size
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.commitment import Commitment
 from sequencer.protocol.chain.directory import MAX_DIRECTORY_ENTRIES
@@ -46,7 +47,6 @@ from sequencer.protocol.codec import (
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.errors import DecodeError, StoreError
 from sequencer.protocol.ethereum.block import EvmBlock
-from sequencer.protocol.items.assets import make_size_key
 from sequencer.protocol.items.leaves import ExecutionEntry
 from sequencer.protocol.items.outcome import OutcomeLeaf
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, Height, RollupId, StateKey, StoredValue
@@ -154,7 +154,7 @@ class EngineSnapshot:
         return replace(self, external_states=tuple(states))
 
     def find_large_states(self, max_inline_bytes: int) -> StateList:
-        """Return the states that every node holds and whose recorded size exceeds a limit (A28)."""
+        """Return the states that every node holds and whose weighted size exceeds a limit (A28)."""
         return [*self._find_large_baseline(max_inline_bytes), *self._find_large_current(max_inline_bytes).items()]
 
     def _find_large_baseline(self, max_inline_bytes: int) -> StateList:
@@ -272,7 +272,7 @@ def _find_omitted(
 
 
 def _is_large(system: StateTree, namespace: RollupId, max_inline_bytes: int) -> bool:
-    return int(system.get(make_size_key(namespace)) or 0) > max_inline_bytes
+    return read_weighted_size(system.get, namespace) > max_inline_bytes
 
 
 def extract_external_state(snapshot: bytes, rollup: RollupId, storage: StateStorage) -> ExternalSnapshot | None:

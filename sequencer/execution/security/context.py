@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Container
+from collections.abc import Container, Mapping
 from typing import NamedTuple
 
 from sequencer.protocol.chain.genesis import Rollup
+from sequencer.protocol.chain.kinds import Kind
 from sequencer.protocol.codec import encode
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import RollupId
@@ -24,6 +25,8 @@ class RollupContext(NamedTuple):
     parameters: Parameters
     destinations: Container[RollupId]
     """Where transfers can go: the rollups with balances, and `L1_DESTINATION` in a network with an L1."""
+    secured: Mapping[RollupId, Kind]
+    """The kind of each secured rollup."""
 
     @property
     def progress(self) -> Progress:

@@ -10,7 +10,7 @@ from dataclasses import replace
 
 from sequencer.execution.security import bonds, rewards
 from sequencer.execution.security.context import RollupContext
-from sequencer.execution.security.segments import encode_sender, make_sender_key
+from sequencer.execution.security.segments import encode_sender, make_sender_key, stop_counting_send
 from sequencer.execution.transfers import queues, reserves
 from sequencer.protocol.codec import decode
 from sequencer.protocol.items.inbox import ETHER
@@ -29,6 +29,7 @@ def finalize_segment(context: RollupContext, root: Digest, accounts: Sequence[Ad
     segment = context.get_segment(progress.final)
     for step in segment.steps:
         if sender := system.get(key := make_sender_key(rollup.id, step)):
+            stop_counting_send(context, step)
             system.set(key, None)
         if not isinstance(effect := system.get(key := make_effect_key(rollup.id, step)), bytes):
             continue

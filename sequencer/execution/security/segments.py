@@ -5,12 +5,13 @@ from __future__ import annotations
 from dataclasses import replace
 
 from sequencer.execution.security.context import RollupContext
+from sequencer.execution.transfers import queues
 from sequencer.protocol.codec import encode
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.items.secured_bundle import is_escape
-from sequencer.protocol.items.steps import MAX_SEGMENT_STEPS, Step, extend_chain
+from sequencer.protocol.items.steps import L1_DESTINATION, MAX_SEGMENT_STEPS, Step, extend_chain
 from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.protocol.security.payments import read_validity
 from sequencer.protocol.security.records import SIGNER_BYTES, Segment, make_segment_key, read_segment
@@ -69,9 +70,34 @@ def add_step(context: RollupContext, step: Step, signers: int) -> int:
     if step.bundle and (destinations := [to for source, to in step.bundle.sends if source == context.rollup.id]):
         sender = encode_sender(step.bundle.id, destinations[0])  # A step with several sends is void.
         context.system.set(make_sender_key(context.rollup.id, segment.steps[-1]), sender)
+        _count_send(context, segment.steps[-1], destinations[0])
     if len(segment.steps) == MAX_SEGMENT_STEPS:
         _close(context, segment)
     return progress.closed
+
+
+def _count_send(context: RollupContext, step: int, destination: int) -> None:
+    """Count a step's send towards the limit of its pair of rollups, unless the destination always empties its queue.
+
+    Only a validity rollup leaves released transfers queued (Z8), and an unknown id may yet become one. Other sends are
+    the users' way out, which a few cheap steps would close for a whole window if they counted too (W7).
+    """
+    has_balances = destination in context.destinations and destination != L1_DESTINATION
+    if not has_balances or (destination in context.secured and context.secured[destination].validity_proofs):
+        context.system.set(_make_counted_key(context.rollup.id, step), destination.to_bytes(8))
+        queues.count_step_send(context.system, context.rollup.id, destination, 1)
+
+
+def stop_counting_send(context: RollupContext, step: int) -> None:
+    """Remove the send of a step that has become final from the count of its pair, if it is in there."""
+    key = _make_counted_key(context.rollup.id, step)
+    if isinstance(destination := context.system.get(key), bytes):
+        context.system.set(key, None)
+        queues.count_step_send(context.system, context.rollup.id, int.from_bytes(destination), -1)
+
+
+def _make_counted_key(rollup: RollupId, step: int) -> str:
+    return f"counted_send/{rollup}/{step}"
 
 
 def close_if_due(context: RollupContext) -> bool:

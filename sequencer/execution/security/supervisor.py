@@ -47,7 +47,7 @@ class SecurityConfig(NamedTuple):
     """The setting of each secured rollup."""
 
     def make_context(self, rollup: RollupId, system: Journal, block: BlockContext) -> RollupContext:
-        return RollupContext(self.rollups[rollup], system, block, self.parameters, self.destinations)
+        return RollupContext(self.rollups[rollup], system, block, self.parameters, self.destinations, self.settings)
 
 
 NO_SECURED_ROLLUPS = SecurityConfig({}, Parameters(), (), {})

@@ -91,8 +91,13 @@ def start_unbonding(system: Journal, account: Address, amount: int) -> None:
     system.set(make_stake_key(account), Stake(stake.bonded - amount, stake.unbonding + amount, end_epoch).to_bytes())
 
 
-def release_stakes(system: Journal, block: BlockContext, rules: StakingRules) -> list[Release]:
-    """Visit the head of the queue after an election, and return the accounts whose unbonding is complete."""
+def release_stakes(
+    system: Journal, block: BlockContext, rules: StakingRules, liabilities: dict[Address, RollupId]
+) -> list[Release]:
+    """Visit the head of the queue after an election, and return the accounts whose unbonding is complete.
+
+    `liabilities` caches the rollup that holds an account's stake, which an abandoned rollup does for ever.
+    """
     head, epoch, releases = system.get_amount(_HEAD_KEY), system.get_amount(EPOCH_KEY), []
     end = min(system.get_amount(_TAIL_KEY), head + MAX_VISITS_PER_EPOCH)
     for key in map(_make_queue_key, range(head, end)):
@@ -100,9 +105,11 @@ def release_stakes(system: Journal, block: BlockContext, rules: StakingRules) ->
         assert isinstance(account, bytes)
         system.set(key, None)
         stake = read_stake(system.get, account)
+        is_due = is_liability_over(system.get, stake, block.time_ms, rules)
         # mutant: liable_bond_released
-        has_open_steps = any(is_liable(system.get, rollup, account, block.height) for rollup in rules.secured_rollups)
-        if stake.is_slashed or (is_liability_over(system.get, stake, block.time_ms, rules) and not has_open_steps):
+        has_open_steps = is_due and _has_open_steps(system.get, account, block, rules, liabilities)
+        if stake.is_slashed or (is_due and not has_open_steps):
+            liabilities.pop(account, None)
             releases.append(Release(account, stake.unbonding, measure_entry(key, account)))
             system.add(STAKED_KEY, -stake.unbonding)
             stake = Stake(stake.bonded, is_slashed=stake.is_slashed)
@@ -113,6 +120,18 @@ def release_stakes(system: Journal, block: BlockContext, rules: StakingRules) ->
         system.set(make_stake_key(account), stake.to_bytes())
     system.set(_HEAD_KEY, end)
     return releases
+
+
+def _has_open_steps(
+    read: ReadState, account: Address, block: BlockContext, rules: StakingRules, liabilities: dict[Address, RollupId]
+) -> bool:
+    if account in liabilities and is_liable(read, liabilities[account], account, block.height):
+        return True
+    for rollup in rules.secured_rollups:
+        if is_liable(read, rollup, account, block.height):
+            liabilities[account] = rollup
+            return True
+    return False
 
 
 def _enqueue(system: Journal, account: Address) -> None:

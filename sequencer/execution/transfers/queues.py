@@ -3,12 +3,11 @@
 Each destination has a queue of its own, so a rollup without room delays no other. The system state holds:
 
     transfer/<destination>/...           the queue
-    in_flight/<source>/<destination>     the number of queued transfers and of the sends in pending bundles
+    in_flight/<source>/<destination>     the number of queued transfers, of sends in pending bundles, and of sends
+                                         to a validity rollup in steps that are not final
 """
 
 from __future__ import annotations
-
-from collections.abc import Iterator
 
 from sequencer.execution.transfers import reserves
 from sequencer.protocol.codec import decode
@@ -41,11 +40,6 @@ def peek(system: Journal, destination: RollupId) -> Transfer | None:
     return None if data is None else decode(data, Transfer, "transfer")
 
 
-def iterate_queued(system: Journal, destination: RollupId) -> Iterator[Transfer]:
-    """Yield the queued transfers to a rollup, oldest first."""
-    return (decode(data, Transfer, "transfer") for data in _get_queue(system, destination).iterate())
-
-
 def pop(system: Journal, transfer: Transfer) -> None:
     """Remove the transfer that `peek` has returned."""
     # mutant: transfer_delivered_twice
@@ -62,7 +56,8 @@ def check_sends(system: Journal, bundle: Bundle, would_wait: bool) -> Rejection 
     limit = MAX_IN_FLIGHT * 3 // 4 if would_wait else MAX_IN_FLIGHT
     for (source, destination), count in bundle.sends.items():
         if system.get_amount(_make_count_key(source, destination)) + count > limit:
-            detail = f"at most {limit} transfers can be in flight from rollup {source} to {destination}; retry later"
+            detail = f"at most {limit} transfers can be in flight from rollup {source} to {destination}"
+            detail += "; retry once some are final and delivered, or send through another rollup"
             return Rejection(Reason.TRANSFERS_FULL, "item.body.legs", detail)
     return None
 
@@ -71,6 +66,11 @@ def count_pending_sends(system: Journal, bundle: Bundle, sign: int) -> None:
     """Count a bundle's sends as in flight when it starts to wait (1), and stop counting them at its decision (-1)."""
     for pair, count in bundle.sends.items():
         system.add(_make_count_key(*pair), sign * count)
+
+
+def count_step_send(system: Journal, source: RollupId, destination: RollupId, sign: int) -> None:
+    """Count a secured rollup's send as in flight when it becomes a step (1), and stop once that is final (-1)."""
+    system.add(_make_count_key(source, destination), sign)
 
 
 def find_congested_sources(system: Journal, bundle: Bundle) -> set[RollupId]:

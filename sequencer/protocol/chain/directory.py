@@ -55,6 +55,8 @@ from sequencer.protocol.primitives import (
 )
 
 DIRECTORY_KEY = "directory"
+ROLLUP_PREFIX = "rollup/"
+SEAT_PREFIX = "seat/"
 MAX_DIRECTORY_ENTRIES = 4_000
 """Limit on all rollups of a network, including the dormant ones."""
 MAX_PLACES = 256
@@ -237,27 +239,27 @@ class Listing(WireStruct, frozen=True):
 
 def make_listing_key(rollup: RollupId) -> str:
     """Return the system key of a registered rollup's `Listing`."""
-    return f"rollup/{rollup}"
+    return f"{ROLLUP_PREFIX}{rollup}"
 
 
 def make_start_key(rollup: RollupId) -> str:
     """Return the system key of a registered rollup's first height."""
-    return f"rollup/{rollup}/start"
+    return f"{ROLLUP_PREFIX}{rollup}/start"
 
 
 def make_paid_key(rollup: RollupId) -> str:
     """Return the system key of the time in milliseconds until which a rollup's rent is paid."""
-    return f"rollup/{rollup}/paid"
+    return f"{ROLLUP_PREFIX}{rollup}/paid"
 
 
 def make_dormant_key(rollup: RollupId) -> str:
     """Return the system key of what a dormant rollup keeps."""
-    return f"rollup/{rollup}/dormant"
+    return f"{ROLLUP_PREFIX}{rollup}/dormant"
 
 
 def make_seat_key(rollup: RollupId, seat: int) -> str:
     """Return the system key of a seat's `SeatKeys`."""
-    return f"seat/{rollup}/{seat}"
+    return f"{SEAT_PREFIX}{rollup}/{seat}"
 
 
 def make_rollup_name_key(name: str) -> str:
@@ -306,31 +308,43 @@ class AmendedGenesis(Genesis, frozen=True, kw_only=True):
         return frozenset(each.rollup.id for each in self.directory if each.is_dormant)
 
     @cached_property
-    def _first_heights(self) -> dict[RollupId, Height]:
-        return {each.rollup.id: each.first_height for each in self.directory}
+    def entries(self) -> dict[RollupId, DirectoryEntry]:
+        """The directory by id."""
+        return {entry.rollup.id: entry for entry in self.directory}
 
     def get_first_height(self, rollup: RollupId) -> Height:
-        return self._first_heights.get(rollup, 0)
+        return self.entries[rollup].first_height if rollup in self.entries else 0
 
 
 def list_entries(genesis: Genesis) -> Directory:
     """Return the directory that a genesis reflects."""
+    return genesis.directory if isinstance(genesis, AmendedGenesis) else tuple(map(_make_entry, genesis.rollups))
+
+
+def find_entry(genesis: Genesis, rollup: RollupId) -> DirectoryEntry | None:
+    """Return one entry of that directory, or None if the rollup is not in it."""
     if isinstance(genesis, AmendedGenesis):
-        return genesis.directory
-    entries = []
-    for rollup in genesis.rollups:
-        seats = tuple(structs.replace(each, account=each.account or each.public_key) for each in rollup.executors)
-        entries.append(DirectoryEntry(structs.replace(rollup, state=(), executors=seats)))
-    return tuple(entries)
+        return genesis.entries.get(rollup)
+    return _make_entry(genesis.get_rollup(rollup)) if rollup in genesis.item_rules.kinds else None
+
+
+def _make_entry(rollup: Rollup) -> DirectoryEntry:
+    seats = tuple(structs.replace(seat, account=seat.account or seat.public_key) for seat in rollup.executors)
+    return DirectoryEntry(structs.replace(rollup, state=(), executors=seats))
 
 
 def amend_genesis(genesis: Genesis, directory: Sequence[DirectoryEntry]) -> AmendedGenesis:
     """Return the genesis with the rollups of a directory, each with its initial state."""
-    base, rollups = genesis.original, []
+    base = genesis.original
     states = {rollup.id: rollup.state for rollup in base.rollups}
+    previous = genesis.entries if isinstance(genesis, AmendedGenesis) else {}
+    rollups = []
     for entry in directory:
-        state = states[entry.rollup.id] if entry.rollup.id in states else _make_standard_state(base, entry)
-        rollups.append(structs.replace(entry.rollup, state=state))
+        if previous.get(entry.rollup.id) == entry:
+            rollups.append(genesis.get_rollup(entry.rollup.id))
+        else:
+            state = states[entry.rollup.id] if entry.rollup.id in states else _make_standard_state(base, entry)
+            rollups.append(structs.replace(entry.rollup, state=state))
     fields = structs.asdict(base) | {"rollups": tuple(rollups)}
     return AmendedGenesis(**fields, base=base, directory=tuple(directory))
 

@@ -72,4 +72,4 @@ def sum_assets(entries: Iterable[tuple[str, StateValue]]) -> Counter[str]:
 @lru_cache(maxsize=2)  # A genesis can have 120,000 entries per rollup, and every epoch needs the sums.
 def sum_genesis_assets(genesis: Genesis) -> Mapping[str, int]:
     """Return the initial amount of each asset on all rollups together."""
-    return sum_assets(entry for rollup in genesis.rollups for entry in rollup.state)
+    return sum_assets(entry for rollup in genesis.original.rollups for entry in rollup.state)

@@ -29,6 +29,8 @@ class Reason(str, enum.Enum):
     WRONG_CHAIN = "WRONG_CHAIN"
     UNKNOWN_ROLLUP = "UNKNOWN_ROLLUP"
     """The rollup does not exist, or is of the wrong kind for an executor certificate or for data entries."""
+    DORMANT = "DORMANT"
+    """The rent of an embedded EVM rollup has run out, so it has no gas budget of its own (A53)."""
     BAD_DECIDE_WITHIN = "BAD_DECIDE_WITHIN"
     """The timeout is too short for an external rollup, or is not 0 although all rollups are embedded (A21)."""
     BAD_REFERENCE = "BAD_REFERENCE"
@@ -91,6 +93,13 @@ class Rejection:
     """The invalid field, such as "item.body.sequence"."""
     detail: str = ""
     """An explanation for human readers. It is never hashed."""
+
+    @property
+    def sentence(self) -> str:
+        """The explanation for a reader who does not see `path`, which is the subject of many details."""
+        if self.detail.startswith(("must ", "is ", "has ", "was ", "does ", "belongs ", "needs ", "can ", "Expected ")):
+            return f"{self.path}: {self.detail}"
+        return self.detail
 
 
 class Status(enum.IntEnum):

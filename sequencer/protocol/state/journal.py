@@ -7,6 +7,7 @@ them unless the bundle commits. Reverting takes time proportional to the number 
 from __future__ import annotations
 
 from collections.abc import Container
+from operator import itemgetter
 
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.primitives import StateValue
@@ -34,10 +35,12 @@ _UNWRITTEN = _Unwritten()
 class Journal:
     """Buffered writes with an undo log. Reads fall through to `base`."""
 
-    __slots__ = ("_reads", "_undo", "_writes", "base")
+    __slots__ = ("_reads", "_undo", "_writes", "base", "flushed_growth")
 
     def __init__(self, base: StateTree) -> None:
         self.base = base
+        self.flushed_growth = 0
+        """The net bytes that all flushes have added to `base`."""
         self._writes: dict[str, StateValue | None] = {}
         self._undo: list[tuple[str, StateValue | _Unwritten | None, int]] = []
         """The key, previous buffered value and change in size of each write."""
@@ -119,6 +122,7 @@ class Journal:
         """Replace `base` with that tree, and return the writes, which can no longer be reverted."""
         self.base = self.compute_state()
         writes, self._writes = self._writes, {}
+        self.flushed_growth += sum(map(itemgetter(2), self._undo))
         self._undo.clear()
         self._reads.clear()
         return writes

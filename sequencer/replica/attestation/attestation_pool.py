@@ -143,7 +143,8 @@ class AttestationPool:
         """The seats that have had such a vote verified, by the result of `find_report_height`."""
         self._checks: dict[Digest, Counter[tuple[Seat, bool]]] = {}
         """The verified votes on each undecided bundle, by seat and by whether the assumption was final."""
-        self._early, self._seat_count = EarlyVotes(), _count_seats(genesis)
+        self._early = EarlyVotes()
+        self._count_seats(genesis)
         self._newest: dict[tuple[RollupId, AttestationKind], Height] = {}
         """The height of the latest certified roots and heartbeat, which supersede older ones."""
         self._by_executor: dict[tuple[RollupId, int], OrderedDict[Digest, None]] = {}
@@ -164,7 +165,8 @@ class AttestationPool:
     def set_genesis(self, genesis: Genesis) -> None:
         """Follow a new directory, and drop the votes of each rollup in which a key was replaced (A52)."""
         before, after = self._genesis.item_rules.executor_sets, genesis.item_rules.executor_sets
-        self._genesis, self._seat_count = genesis, _count_seats(genesis)
+        self._genesis = genesis
+        self._count_seats(genesis)
         if changed := {rollup for rollup, executors in before.items() if after.get(rollup) != executors}:
             for tally in [each for each in self._tallies.values() if each.attestation.rollup in changed]:
                 self._remove(tally)
@@ -215,6 +217,11 @@ class AttestationPool:
             if not self._add(vote):
                 return
 
+    def _count_seats(self, genesis: Genesis) -> None:
+        self._seat_count = sum(len(rollup.executors) for rollup in genesis.rollups)
+        dormant = sum(len(genesis.get_rollup(rollup).executors) for rollup in genesis.dormant_rollups)
+        self._paid_seat_count = self._seat_count - dormant
+
     def _add(self, vote: ExecutorVote) -> bool:
         """Return False if the vote has turned out to be invalid."""
         attestation = vote.attestation
@@ -228,7 +235,10 @@ class AttestationPool:
             self._record_latest(vote)
         elif isinstance(attestation, VerdictAttestation) and self._state.get_deadline(attestation.bundle_id) is None:
             if self._state.get_decided_status(attestation.bundle_id) is None:
-                has_room = self._early.add(attestation.bundle_id, vote, self._state.height, self._seat_count)
+                has_share = attestation.rollup not in self._genesis.dormant_rollups
+                has_room = self._early.add(
+                    attestation.bundle_id, vote, self._state.height, self._paid_seat_count, has_share
+                )
                 self.counters.postponed += not has_room
         elif self._is_useful(vote):
             if not self._verify(vote):
@@ -437,10 +447,6 @@ def find_report_height(attestation: Attestation, genesis: Genesis, state: Execut
         return None
     is_active = abs(height - state.get_active_height(rollup)) < IDLE_HEIGHTS
     return height if is_active else height - height % IDLE_HEIGHTS
-
-
-def _count_seats(genesis: Genesis) -> int:
-    return sum(len(rollup.executors) for rollup in genesis.rollups)
 
 
 def compute_subject(attestation: Attestation) -> Digest:

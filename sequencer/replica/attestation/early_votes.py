@@ -30,10 +30,12 @@ class EarlyVotes:
         self._weights: Counter[Seat] = Counter()
         self.weight = 0
 
-    def add(self, bundle_id: Digest, vote: ExecutorVote, height: Height, seat_count: int) -> bool:
-        """Hold a vote of one of `seat_count` seats, and return whether there was room."""
+    def add(
+        self, bundle_id: Digest, vote: ExecutorVote, height: Height, seat_count: int, has_share: bool = True
+    ) -> bool:
+        """Hold a vote of a seat, and return whether there was room. `seat_count` seats have a reserved share."""
         seat, weight = (vote.attestation.rollup, vote.executor), _weigh(vote)
-        share = MAX_EARLY_WEIGHT // (2 * seat_count)
+        share = MAX_EARLY_WEIGHT // (2 * seat_count) if has_share else 0
         limit = MAX_EARLY_WEIGHT if self._weights[seat] + weight <= share else MAX_EARLY_WEIGHT // 2 + share
         if self.weight + weight > limit:
             return False

@@ -16,13 +16,14 @@ import trio
 from sequencer.execution.engine.commitments import compute_exec_root
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.engine.snapshot import NamespaceSnapshot
+from sequencer.execution.engine.stored_size import make_stored_size_key
 from sequencer.node.home.home import Home
 from sequencer.node.node import open_store
 from sequencer.node.store.states import STATE_DIRECTORY
 from sequencer.protocol.host.effects import SaveSnapshot
 from sequencer.protocol.items.assets import make_size_key
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId, StateValue
-from sequencer.protocol.state.journal import measure_entry
+from sequencer.protocol.state.journal import Journal, measure_entry
 from sequencer.sdk.transport import Endpoint
 from sequencer.testing.bench import erc20, slots
 from sequencer.testing.devnet.directory import RunOptions, create
@@ -42,12 +43,15 @@ def add_initial_entries(home: Home, entries: Mapping[RollupId, Iterable[tuple[st
     snapshot = engine.capture_snapshot()
     states = {old.entry.namespace: engine.get_state(old.entry.namespace) for old in snapshot.namespaces}
     for namespace, added in entries.items():
-        size = engine.get_state_bytes(namespace)
+        size = 0
         remaining = iter(added)
         while part := dict(islice(remaining, _ENTRIES_PER_UPDATE)):
             states[namespace] = states[namespace].update(part)
             size += sum(measure_entry(key, value) for key, value in part.items())
-        states[SYSTEM_NAMESPACE] = states[SYSTEM_NAMESPACE].update({make_size_key(namespace): size})
+        system = Journal(states[SYSTEM_NAMESPACE])
+        system.add(make_size_key(namespace), size)
+        system.add(make_stored_size_key(namespace), size)
+        states[SYSTEM_NAMESPACE] = system.compute_state()
     namespaces = tuple(
         NamespaceSnapshot(old.entry._replace(state_root=new.root), new)
         for old, new in zip(snapshot.namespaces, states.values(), strict=True)

@@ -19,6 +19,7 @@ from sequencer_spec.execution.security.uploads import Uploads
 from sequencer_spec.execution.security.validity import ValidityRollup
 from sequencer_spec.execution.staking import Staking
 from sequencer_spec.execution.state import ChainState, Environment
+from sequencer_spec.execution.stored_size import record_stored_sizes
 from sequencer_spec.execution.transfers import TransferQueues
 from sequencer_spec.execution.vm import BlockPosition
 from sequencer_spec.state_tree import compute_state_root
@@ -55,6 +56,7 @@ def make_genesis_state(genesis: Genesis, environment: Environment) -> ChainState
     )
     for rollup in genesis.rollups:
         start_rollup(state, rollup)
+    record_stored_sizes(state)
     return state
 
 

@@ -58,3 +58,9 @@ class Quotas:
 def measure_change(before: State, writes: Mapping[str, StateValue]) -> int:
     """Return the net bytes that the writes add to a state."""
     return measure(dict(writes)) - measure({key: before.get(key, 0) for key in writes})
+
+
+def get_weighted_size(system: Mapping[str, StateValue], namespace: RollupId) -> int:
+    """Return the size that decides whether a state is large, given the system state."""
+    weight = 32 if f"rollup/{namespace}/dormant" in system else 1
+    return weight * int(system.get(f"stored_bytes/{namespace}", 0))

@@ -117,6 +117,8 @@ class ChainState:
     window_clock: WindowClock = field(default_factory=WindowClock)
     meters: dict[tuple[RollupId, str], Meter] = field(default_factory=dict)
     """The meters that have been used, by namespace and resource (A54)."""
+    stored_sizes: State = field(default_factory=dict)
+    """The keys under `stored_bytes/` (A28)."""
     bridge: State = field(default_factory=dict)
     """The exit addresses and the roots of the latest ether tree and baseline, by system key (S5, S7, S12)."""
     clock_delay: int = 0
@@ -222,7 +224,7 @@ class ChainState:
     @property
     def system_state(self) -> State:
         """The state of namespace 0 (objects.md, "Exec root")."""
-        state: State = {**self.quotas.entries, **self.reserves.entries, **self.bridge}
+        state: State = {**self.quotas.entries, **self.reserves.entries, **self.bridge, **self.stored_sizes}
         state |= self.accounts.entries | self.transfers.entries | self.epochs.entries | self.staking.entries
         state |= self.inbox.entries | self.directory.entries | self.uploads.entries | self.development
         state |= {f"suspended/{rollup}": height for rollup, height in self.suspended.items()}

@@ -29,7 +29,7 @@ from sequencer_spec.types.primitives import StateKey, StoredValue
 DESCRIPTION = """
     Install the encoded `snapshot` of the block with the encoded `header`, whose encoded `commitment` is certified,
     under the encoded `genesis`. The node can obtain any of `states`, which are encoded lists of [key, value]. The
-    recorded sizes (A28) are certified, but need not be the true ones.
+    stored sizes (A28) are certified, but need not be the true ones.
     Output: {valid: false} unless the snapshot matches the commitment and has the form that messages.md defines.
     Otherwise {valid: true, obtained, stored}. Both are sorted lists of [namespace, root], with one element for each
     large state. The node obtains the first, and stores the second beside a snapshot that it then takes itself.
@@ -94,7 +94,7 @@ def _list_sizes(n: Network) -> Iterator[Case]:
     for size in (MAX_INLINE_STATE_BYTES, MAX_INLINE_STATE_BYTES + 1):
         is_large = size > MAX_INLINE_STATE_BYTES
         for namespace, name in ((0, "system state"), (ALPHA, "rollup")):
-            whole = certify_with(n, {0: {f"state_bytes/{namespace}": size}})
+            whole = certify_with(n, {0: {f"stored_bytes/{namespace}": size}})
             state, root = whole.namespaces[namespace].state, whole.namespaces[namespace].entry.state_root
             yield _make_case(f"the entries of a {name} of {size} bytes", n, whole, not is_large)
             yield _make_case(

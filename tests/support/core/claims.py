@@ -68,7 +68,9 @@ class ClaimsHarness(ExternalHarness):
         assert self.engine.claims is not None
         engine = self.engine
         deliveries = [each.transfer for each in engine.pending if each.transfer]
-        rebuilt = run_to_end(assign_claims(engine.genesis, (), engine.capture_states().states, deliveries)).claim_index
+        rebuilt = run_to_end(
+            assign_claims(engine.genesis, (), engine.capture_states().states, deliveries, ())
+        ).claim_index
         assert (rebuilt.size, rebuilt.state.root) == (self.engine.claims.index_bytes, self.engine.claims.index.root)
         return self.engine.claims
 

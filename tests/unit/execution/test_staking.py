@@ -266,7 +266,7 @@ def test_K4_stake_stays_slashable_until_its_last_epoch_is_anchored_or_the_bridge
         system = Journal(chain.engine.get_state(0))
         system.set(key, value)
         block = BlockContext(chain.engine.height, chain.engine.time_ms)
-        assert [each.amount for each in unbonding.release_stakes(system, block, rules)] == amounts
+        assert [each.amount for each in unbonding.release_stakes(system, block, rules, {})] == amounts
     assert chain.accuse(make_offence(chain.genesis, "v0", 1)) == ""
 
 

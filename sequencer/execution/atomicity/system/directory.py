@@ -15,6 +15,7 @@ from functools import cached_property
 
 from msgspec import structs
 
+from sequencer.execution.atomicity.meters import reset_state_price
 from sequencer.execution.atomicity.system import rent, seats, system_state
 from sequencer.execution.atomicity.system.stake_operations import parse_encoded
 from sequencer.execution.staking import ledger
@@ -29,7 +30,7 @@ from sequencer.protocol.chain.directory import (
     RollupRequest,
     amend_genesis,
     derive_chain_id,
-    hash_directory,
+    find_entry,
     list_entries,
     make_dormant_key,
     make_listing_key,
@@ -177,38 +178,63 @@ def read_dormant_entry(read: ReadState, rollup: RollupId) -> ExecutionEntry | No
     return decode(data, ExecutionEntry, "entry") if isinstance(data, bytes) else None
 
 
+def list_rollup_ids(read: ReadState, genesis: Genesis) -> list[RollupId]:
+    """Return the ids of all rollups in order, including those that have not started."""
+    ids = [rollup.id for rollup in genesis.original.rollups]
+    first_registered = ids[-1] + 1
+    return [*ids, *range(first_registered, first_registered + ledger.read_amount(read, _COUNT_KEY))]
+
+
 def list_rollups(read: ReadState, genesis: Genesis, epoch: Epoch) -> list[tuple[DirectoryEntry, bool]]:
     """Return all rollups with their keys in the current or next epoch, and whether each has started."""
-    first_id = genesis.original.rollups[-1].id + 1
-    ids = range(first_id, first_id + ledger.read_amount(read, _COUNT_KEY))
-    found = []
-    for entry in (*list_entries(genesis.original), *filter(None, (_read_registered(read, each) for each in ids))):
-        has_started = entry.rollup.id < first_id or entry.first_height > 0
-        found.append((structs.replace(entry, rollup=seats.fill_seats(read, entry.rollup, epoch)), has_started))
-    return found
+    return [_read_entry(read, genesis, rollup, epoch) for rollup in list_rollup_ids(read, genesis)]
+
+
+def _read_entry(read: ReadState, genesis: Genesis, rollup: RollupId, epoch: Epoch) -> tuple[DirectoryEntry, bool]:
+    original = find_entry(genesis.original, rollup)
+    entry = original or _read_registered(read, rollup)
+    assert entry is not None
+    has_started = original is not None or entry.first_height > 0
+    return structs.replace(entry, rollup=seats.fill_seats(read, entry.rollup, epoch)), has_started
 
 
 def record_directory(
-    system: Journal, genesis: Genesis, closing: BlockHeader, entries: Mapping[RollupId, ExecutionEntry]
-) -> list[RollupId]:
-    """Record the next epoch's directory, and return the rollups that start. `entries` has the certified roots."""
+    system: Journal,
+    genesis: Genesis,
+    closing: BlockHeader,
+    entries: Mapping[RollupId, ExecutionEntry],
+    due: set[RollupId],
+) -> tuple[Genesis, list[RollupId]]:
+    """Record the next epoch's directory. Return the genesis with that directory, and the rollups that start.
+
+    `entries` has the certified roots. Only the rollups in `due` are visited, and it loses those that cannot change
+    until one of their keys is written.
+    """
     if not system.get(_CHANGED_KEY):
-        return []
-    for entry, _ in list_rollups(system.get, genesis, closing.epoch + 1):
+        return genesis, []
+    changed = {}
+    started = []
+    for rollup in sorted(due):
+        entry, _ = _read_entry(system.get, genesis, rollup, closing.epoch + 1)
         seats.complete_transfers(system, entry.rollup, closing)
         _check_rent(system, entry, closing, entries)
-    directory, started = [], []
-    for entry, has_started in list_rollups(system.get, genesis, closing.epoch + 1):
+        entry, has_started = _read_entry(system.get, genesis, rollup, closing.epoch + 1)
+        is_paid = system.get(make_paid_key(rollup)) is not None
         # mutant: rollup_starts_with_vacant_seat
         is_staffed = all(each.public_key != NO_KEY for each in entry.rollup.executors)
-        if has_started:
-            directory.append(entry)
-        elif is_staffed and system.get(make_paid_key(entry.rollup.id)):
-            system.set(make_start_key(entry.rollup.id), closing.height + 1)
-            directory.append(structs.replace(entry, first_height=closing.height + 1))
-            started.append(entry.rollup.id)
-    system.set(DIRECTORY_KEY, hash_directory(encode(directory)))
-    return started
+        if has_started and entry != find_entry(genesis, rollup):
+            changed[rollup] = entry
+        elif not has_started and is_staffed and is_paid:
+            system.set(make_start_key(rollup), closing.height + 1)
+            changed[rollup] = structs.replace(entry, first_height=closing.height + 1)
+            started.append(rollup)
+        if not is_paid and not seats.has_due_transfer(system.get, entry.rollup, closing):
+            due.remove(rollup)
+    if changed or not genesis.directory_digest:
+        directory = {entry.rollup.id: entry for entry in list_entries(genesis)} | changed
+        genesis = amend_genesis(genesis, [directory[rollup] for rollup in sorted(directory)])
+        system.set(DIRECTORY_KEY, genesis.directory_digest)
+    return genesis, started
 
 
 def _check_rent(
@@ -221,6 +247,7 @@ def _check_rent(
     elif paid_ms and (listing := _read_listing(system.get, rollup)):
         if kept := rent.release(system, rollup, listing.request):
             system.set(make_dormant_key(rollup), kept)
+            reset_state_price(system, rollup)
         elif entry.first_height and not entry.is_dormant:
             system.set(make_dormant_key(rollup), entries[rollup].to_bytes())
             system_state.set_suspension(system, rollup, closing.height)

@@ -74,6 +74,14 @@ def complete_transfers(system: Journal, rollup: Rollup, closing: BlockHeader) ->
             system.set(make_seat_key(rollup.id, seat), SeatKeys(key, key, closing.epoch + 1).to_bytes())
 
 
+def has_due_transfer(read: ReadState, rollup: Rollup, closing: BlockHeader) -> bool:
+    """Return whether a later closing block can complete a transfer even if no further step becomes final."""
+    return any(
+        read_offer(read, rollup.id, seat)[1] is not None and not is_liable(read, rollup.id, owner, closing.height + 1)
+        for seat, owner in enumerate(rollup.seat_accounts)
+    )
+
+
 def _make_offer_key(rollup: RollupId, seat: int) -> str:
     return f"{make_seat_key(rollup, seat)}/offer"
 

@@ -18,7 +18,7 @@ from sequencer.protocol.items.accusation import Accusation, Offence
 from sequencer.protocol.items.assets import SYSTEM_SIZE_KEY, make_fee_balance_key
 from sequencer.protocol.items.bundle import ACCUSE, BOND, SET_KEYS, UNBOND, UNJAIL
 from sequencer.protocol.items.outcome import Reason, Rejection
-from sequencer.protocol.primitives import Address
+from sequencer.protocol.primitives import Address, RollupId
 from sequencer.protocol.state.journal import Journal
 from sequencer.vm.builtin.context import (
     LegContext,
@@ -118,9 +118,11 @@ def apply_accusation(
     return None
 
 
-def pay_out_unbonded(system: Journal, block: BlockContext, rules: StakingRules) -> None:
+def pay_out_unbonded(
+    system: Journal, block: BlockContext, rules: StakingRules, liabilities: dict[Address, RollupId]
+) -> None:
     """Return the stakes whose unbonding period is over to their fee balances (K4)."""
-    for account, amount, freed_bytes in release_stakes(system, block, rules):
+    for account, amount, freed_bytes in release_stakes(system, block, rules, liabilities):
         savepoint = system.savepoint()
         system.add(make_fee_balance_key(account), amount)
         system.add(SYSTEM_SIZE_KEY, system.get_growth_since(savepoint) - freed_bytes)

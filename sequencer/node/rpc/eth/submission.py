@@ -42,15 +42,17 @@ Submit: TypeAlias = Callable[[bytes], Awaitable[Accepted | Rejection]]
 
 def make_rejection_error(rejection: Rejection, is_bundle: bool = True) -> RpcError:
     """Return an error whose message starts with geth's wording. For a bundle, it also names the leg."""
-    message = rejection.detail
+    message = rejection.sentence
     if is_bundle and rejection.path.startswith("item.transactions["):
         message += f" (at txs{rejection.path.removeprefix('item.transactions')})"
     if rejection.reason is Reason.QUEUE_FULL:
         subject = {"item.body.sequence": "the nonce ", "item.body.payer": "the sender "}.get(rejection.path, "")
-        return RpcError(ErrorCode.LIMIT_EXCEEDED, f"txpool is full: {subject}{message}", {"limit": "backlog"})
+        return RpcError(ErrorCode.LIMIT_EXCEEDED, f"txpool is full: {subject}{rejection.detail}", {"limit": "backlog"})
     if rejection.reason is Reason.CONDITION_FAILED:
         return RpcError(ErrorCode.REJECTED, message)
-    return make_error(f"oversized data: the item {message}" if rejection.path == "item" else message)
+    if rejection.reason is Reason.OVERSIZE and rejection.path == "item":
+        return make_error(f"oversized data: the item {rejection.detail}")
+    return make_error(message)
 
 
 async def submit_to_mempool(node: RpcBackend, item: bytes) -> Accepted | Rejection:

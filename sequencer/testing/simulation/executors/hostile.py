@@ -168,3 +168,4 @@ def _list_requests(account: Address) -> Iterator[RollupRequest]:
             f"{HOSTILE}-{security.value}", PAYMENT_VM, (account,), gas_per_second=MIN_GAS_PER_SECOND, security=security
         )
     yield RollupRequest(_DEAD, PAYMENT_VM, (account,))
+    yield RollupRequest(f"{HOSTILE}-ledger", PAYMENT_VM, state_quota=QUOTA_UNIT)

@@ -499,7 +499,7 @@ _WATCHING = (
     Mutant(
         "liable_bond_released",
         "W5",
-        Edit("any($_)", "False"),
+        Edit("is_due", "False"),
         killed_by=("K1", "K4"),
         options=SimulationOptions(optimistic="always", epochs="always", faults=()),
         seed=19,

@@ -71,7 +71,7 @@ def check_evm_admission(state: ChainState, entry: LogEntry, item: EvmBundle) -> 
     """Apply the five checks in order (A31, A43, A44, B8)."""
     legs = list_legs(state, item)
     if not (entry.is_forced or entry.is_decrypted) and any(map(state.directory.is_dormant, item.rollups)):
-        return "UNKNOWN_ROLLUP"
+        return "DORMANT"
     if not item.is_plain and item.terms.valid_until < state.block.time_ms // 1_000:
         return "EXPIRED"
     limited = {evm: sum(leg.gas for other, leg in legs if other is evm) for evm, _ in legs if evm.has_controls}

@@ -11,7 +11,7 @@ from sequencer_spec.execution.legs import find_writes, get_inputs, select_output
 from sequencer_spec.execution.security import steps
 from sequencer_spec.execution.security.witness import PartialTree
 from sequencer_spec.execution.state import ChainState, ExecutedStep
-from sequencer_spec.execution.vm import State
+from sequencer_spec.execution.vm import BALANCE_VMS, State
 from sequencer_spec.state_tree import compute_state_root
 from sequencer_spec.types.attestation import Assertion
 from sequencer_spec.types.outcome import Status
@@ -37,6 +37,19 @@ def record_steps(state: ChainState, entry: LogEntry) -> None:
             if rollup in state.proven:
                 state.proven[rollup].add_payment(step, state.rollups)
             state.secured[rollup].add_step(step, seats, state.block)
+            count_last_send(state, rollup)
+
+
+def count_last_send(state: ChainState, rollup: RollupId) -> None:
+    """Count the newest step's send as in flight if its destination is a validity rollup or has no balances (A19)."""
+    secured = state.secured[rollup]
+    step = secured.segments[-1].first_step + len(secured.segments[-1].signers) - 1
+    if step not in secured.senders:
+        return
+    destination = int.from_bytes(secured.senders[step][32:])
+    if destination in state.proven or state.rollups.vms.get(destination) not in BALANCE_VMS:
+        secured.counted_sends[step] = destination
+        state.transfers.in_flight[rollup, destination] += 1
 
 
 def execute_step(state: ChainState, entry: LogEntry, rollup: RollupId) -> State:

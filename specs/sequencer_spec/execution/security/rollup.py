@@ -94,6 +94,8 @@ class SecuredRollup:
         """The item id and the segment's last height of each final void step."""
         self.senders: dict[int, bytes] = {}
         """The bundle id and the first destination of each step that has a `send` and is not final."""
+        self.counted_sends: dict[int, int] = {}
+        """The destination of each of those steps whose send counts as in flight (A19)."""
         self.liable: dict[Address, Height] = {}
         self.step_fees = self.paid_rewards = 0
 
@@ -136,6 +138,7 @@ class SecuredRollup:
         state[f"rewards/{key}"] = self.step_fees - self.paid_rewards
         state |= {f"effect/{key}/{step}": encode(result) for step, result in effects.items()}
         state |= {f"sender/{key}/{step}": sender for step, sender in self.senders.items()}
+        state |= {f"counted_send/{key}/{step}": to.to_bytes(8) for step, to in self.counted_sends.items()}
         return state | {f"liable/{key}/{account.hex()}": height for account, height in self.liable.items()}
 
     def _count_steps(self, segments: int) -> int:

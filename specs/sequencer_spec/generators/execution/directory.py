@@ -285,7 +285,7 @@ def _(s: Scenario) -> None:
     s.advance(3)
     _pay_ether(s, 0)
     s.advance(3, restart=True)
-    _pay_ether(s, 1, "UNKNOWN_ROLLUP")
+    _pay_ether(s, 1, "DORMANT")
     register(s, "three", "evm", state_quota=1)
     _run(s, "renew", NEW, payer=BOB)
     _run(s, "renew", NEW + 1, expect="NO:system:QUOTA_FULL@*")
@@ -342,7 +342,7 @@ def _(s: Scenario) -> None:
     s.advance(2)
     s.certify(RootAttestation(NEW, 5, 5, fill(1), fill(2)), "roots")
     s.advance(2, restart=True)
-    s.bundle(put(NEW), expect="SUSPENDED:new")
+    s.bundle(put(NEW), expect="DORMANT:new")
     s.certify(RootAttestation(NEW, 7, 7, fill(3), fill(4)), "roots", expect="STALE")
     s.certify(HeartbeatAttestation(NEW, 7), "heartbeat", expect="STALE")
     _run(s, "renew", NEW)
@@ -455,10 +455,50 @@ def _(s: Scenario) -> None:
 def _(s: Scenario) -> None:
     register(s, "one", "evm", state_quota=1 << 20)
     s.advance(6)
-    wrap(s, make_transaction(chain_id=s.state.evms[NEW].chain_id), put(ALPHA), expect="UNKNOWN_ROLLUP")
+    wrap(s, make_transaction(chain_id=s.state.evms[NEW].chain_id), put(ALPHA), expect="DORMANT")
     with s.inbox_range():
         s.entry(deposit(NEW, make_transaction().sender, 10**9), "a deposit")
         _pay_ether(s, 0)
+
+
+@DIRECTORY.case("a forced bundle takes assets out of a dormant attested rollup", "A53", has_l1=True, unbonding_ms=5_000)
+def _(s: Scenario) -> None:
+    register(s, "new", "transfer", seats=(BOB,))
+    set_executor(s, NEW, 0, "new-a")
+    s.advance(3)
+    s.bundle(leg(ALPHA, op("send", NEW, "usd", ALICE, 5)))
+    s.advance(3)
+    leave = leg(NEW, op("send", ALPHA, "usd", ALICE, 5))
+    s.bundle(leave, expect="DORMANT:new")
+    with s.inbox_range():
+        forced = s.bundle(leave)
+    s.yes(forced, NEW)
+    s.expected_credits = {4: [5], 7: [5]}
+
+
+@DIRECTORY.case("a secured send to a validity rollup or an unknown one counts until it is final", "A19 W7", **SECURED)
+def _(s: Scenario) -> None:
+    register(s, "new", "transfer", **OPTIMISTIC)
+    register(s, "proven", "transfer", **VALIDITY)
+    set_executor(s, NEW, 0, "new-a")
+    set_executor(s, NEW + 1, 0, "proven-a")
+    s.advance(3)
+    _run(s, "bond", 1_000_000, payer=BOB)
+    for destination in (ALPHA, NEW + 1, NEW + 2):
+        s.bundle(leg(NEW, op("send", destination, "usd", ALICE, 5)), within=0)
+    register(s, "later", "transfer", state_quota=1 << 20)
+    s.advance(2)
+    assert +s.state.transfers.in_flight == {(NEW, NEW + 1): 1, (NEW, NEW + 2): 1}
+    s.certify(make_true_assertion(s.state, NEW, 0), "assertion")
+    s.advance(4, restart=True)
+    assert not +s.state.transfers.in_flight
+
+
+@DIRECTORY.case("a send to a data rollup fails for its destination, and not for a quota", "A28")
+def _(s: Scenario) -> None:
+    register(s, "news", "data")
+    s.advance(3)
+    s.bundle(leg(ALPHA, op("send", NEW, "usd", ALICE, 5)), expect="NO:alpha:BAD_DESTINATION@*")
 
 
 @DIRECTORY.case("a renewal that runs out within its epoch leaves a rollup dormant", "A53.5 A53.7", unbonding_ms=5_000)

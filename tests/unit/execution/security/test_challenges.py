@@ -247,6 +247,7 @@ def count_mutations_without_effect(seed: int, count: int) -> int:
         "started/",
         "completed/",
         "state_bytes/",
+        "stored_bytes/",
     )
     witness_bytes = len(encode(challenges["correct step"].witness))
     for _ in range(count):

@@ -6,6 +6,7 @@ import secrets
 
 import trio
 
+from sequencer.api.errors import explain_abort
 from sequencer.execution.atomicity.development.controller import BUSY, NO_SNAPSHOT
 from sequencer.node.rpc.backend import RpcBackend
 from sequencer.node.rpc.eth.backend import EvmBackend
@@ -41,7 +42,7 @@ async def send_control(node: RpcBackend, backend: EvmBackend, control: Control) 
         else:
             return True
         if reason not in (BUSY, NO_SNAPSHOT):
-            raise make_error(f"this test control aborted with {reason}")
+            raise make_error(f"this test control aborted with {reason}. {explain_abort(reason)}")
         if reason == NO_SNAPSHOT or isinstance(control, controls.TakeSnapshot):
             return False
         if len(entries) > 1:  # The parts of two nodes would otherwise keep replacing each other.
@@ -59,7 +60,7 @@ async def _send_entry(node: RpcBackend, backend: EvmBackend, entry: Control | Pa
     (submitted,) = await node.submit_items((item.item_bytes,))
     if (rejection := submitted.rejection) is not None:
         if rejection.reason not in _TRANSIENT_REJECTIONS:
-            raise make_error(f"this test control {rejection.detail}")
+            raise make_error(f"this test control was rejected: {rejection.sentence}")
         await trio.sleep(RETRY_SECONDS)
         return BUSY
     await backend.wait_until_executed({item.id})

@@ -9,7 +9,7 @@ from itertools import cycle
 import trio
 
 from sequencer.api import ethereum as api
-from sequencer.api.errors import ErrorCode, RpcError
+from sequencer.api.errors import ErrorCode, RpcError, explain_abort
 from sequencer.node.rpc.backend import RpcBackend, UnavailableError
 from sequencer.node.rpc.eth.chain import make_error, require
 from sequencer.node.rpc.eth.gateway.payer import PLAIN_NONCE_KEY, Payer
@@ -101,7 +101,7 @@ class BundleTable:
         wrapper = check_wrapper(self._payer.build(legs, MAX_NONCE_KEY), self._node.genesis.item_rules)
         if isinstance(wrapper, Rejection):
             raise RpcError(
-                ErrorCode.SERVER_ERROR, wrapper.detail, {"reason": wrapper.reason.value, "path": wrapper.path}
+                ErrorCode.SERVER_ERROR, wrapper.sentence, {"reason": wrapper.reason.value, "path": wrapper.path}
             )
         return Submission(tuple(leg.transaction for leg in wrapper.legs), bundle.valid_until)
 
@@ -114,8 +114,13 @@ class BundleTable:
         while True:
             state = self._node.get_executed_state()
             require(admission.check_expiry(submission.valid_until, state.time_ms // 1_000))
-            for rollup in (self._find_source(each.chain_id, "$").rollup for each in submission.transactions):
-                if state.is_suspended(rollup.id):
+            rollups = [self._find_source(leg.chain_id, "$").rollup for leg in submission.transactions]
+            is_mixed = any(rollup.supports.evm_bundles for rollup in rollups)
+            for rollup in rollups:
+                if rollup.id in state.genesis.dormant_rollups:
+                    if rollup.supports.evm_bundles or not is_mixed:
+                        raise make_error(explain_abort(f"DORMANT:{rollup.name}"))
+                elif state.is_suspended(rollup.id):
                     raise UnavailableError(f"{rollup.name} is suspended; retry later")
             simulation = await simulate(submission.transactions, self._find_source)
             if not simulation.failure or simulation.failure.code != "NONCE" or trio.current_time() > deadline:

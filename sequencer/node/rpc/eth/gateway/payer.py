@@ -87,8 +87,10 @@ class Payer:
                 (result,) = await self._node.submit_items([item])
         if (rejection := result.rejection) is None:
             return wrapper.id
-        if rejection.reason is Reason.OVERSIZE:
+        if rejection.reason is Reason.OVERSIZE and rejection.path == "item":
             raise make_error(f"oversized data: the wrapper {rejection.detail}")
+        if rejection.reason in (Reason.OVERSIZE, Reason.DORMANT):  # Retrying would not help.
+            raise make_error(rejection.sentence)
         problem = f"{rejection.reason.value} at {rejection.path}: {rejection.detail}"
         error = UnfundedError if rejection.reason is Reason.UNFUNDED else UnavailableError
         raise error(f"the wrapper of the gateway {to_hex(self.address)} was rejected: {problem}")

@@ -140,7 +140,7 @@ class Gateway:
         with refuse_invalid():
             transaction = decode_entry(raw, self.rollup.id, rules)
         if rejection := check_transaction_rules(transaction, self.rollup.id, True, rules):
-            raise make_error(rejection.detail)
+            raise make_error(rejection.sentence)
         require(admission.check_gas_cap(transaction.gas, MAX_WRAPPER_GAS))
         if self._problem is not None and self._pool.entries:
             raise make_error(self._problem)

@@ -1,0 +1,47 @@
+"""Record the real size of each state that every node holds, which decides between memory and disk (A28).
+
+A quota counts only what clients pay for. The *stored size* in the system key `stored_bytes/<namespace>` also counts
+uploads, the records of steps, block hashes and whatever a plug-in writes at the end of a block. It is part of the
+state, so nodes agree on the form of a snapshot, and none has to scan a state after a restart.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from sequencer.protocol.chain.directory import make_dormant_key
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, ReadState, RollupId
+from sequencer.protocol.state.journal import Journal, measure_entry
+from sequencer.protocol.state.state_tree import StateTree
+
+DORMANT_WEIGHT = 32
+"""Each byte of a dormant rollup counts this often, so at most 64 KiB of one stay in memory and in snapshots."""
+
+
+def make_stored_size_key(namespace: RollupId) -> str:
+    """Return the system key of a namespace's stored size."""
+    return f"stored_bytes/{namespace}"
+
+
+def read_stored_size(read: ReadState, namespace: RollupId) -> int:
+    """Return a namespace's stored size in bytes, which is 0 for an external rollup."""
+    return int(read(make_stored_size_key(namespace)) or 0)
+
+
+def read_weighted_size(read: ReadState, namespace: RollupId) -> int:
+    """Return the size that is compared with the limit on the states that a snapshot contains."""
+    size = read_stored_size(read, namespace)
+    return size * DORMANT_WEIGHT if size and read(make_dormant_key(namespace)) else size
+
+
+def measure_state(state: StateTree) -> int:
+    """Return the bytes of all entries. This reads the whole state."""
+    return sum(measure_entry(key, value) for key, value in state.iterate_entries())
+
+
+def record_stored_sizes(system: Journal, rollups: Mapping[RollupId, Journal]) -> None:
+    """Add the growth of a block's journals to the stored sizes. Call this once, after the block's other writes."""
+    # The system comes last, because the size of a rollup may be a new entry of it.
+    for namespace, journal in (*rollups.items(), (SYSTEM_NAMESPACE, system)):
+        if growth := journal.flushed_growth + journal.get_growth_since(0):
+            system.add(make_stored_size_key(namespace), growth)

@@ -1,0 +1,76 @@
+"""A network from `init` on which a stranger registers rollups."""
+
+from __future__ import annotations
+
+import cProfile
+from collections.abc import Callable
+from dataclasses import replace
+from typing import Any
+
+from sequencer.execution.continuation.export import VerifiedExport
+from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.node.genesis.continuation import Continuation, generate_continuation
+from sequencer.protocol.chain.directory import QUOTA_UNIT, RollupRequest, make_executor_key
+from sequencer.protocol.chain.kinds import MIN_GAS_PER_SECOND, Security
+from sequencer.protocol.codec import encode
+from sequencer.protocol.crypto.signatures import Ed25519Signer
+from sequencer.protocol.items.attestation import (
+    Attestation,
+    ExecutorVote,
+    compute_attestation_signing_bytes,
+)
+from sequencer.protocol.items.bundle import Argument
+from sequencer.protocol.items.item import SignedBundle
+from tests.support.init_network import HONEST, InitNetwork, make_leg
+
+ALPHA, BETA, NEW = 1, 2, 6
+STRANGER = Ed25519Signer(b"\x07" * 32)
+LEDGER = RollupRequest("new", "transfer", (STRANGER.public_key,))
+CHAIN = replace(LEDGER, vm="evm", gas_per_second=MIN_GAS_PER_SECOND, funded_address=HONEST)
+EMBEDDED_CHAIN = RollupRequest("new", "evm", state_quota=QUOTA_UNIT, funded_address=HONEST)
+OPTIMISTIC = replace(LEDGER, gas_per_second=MIN_GAS_PER_SECOND, security=Security.OPTIMISTIC)
+
+
+def get_seat(rollup: int) -> Ed25519Signer:
+    return Ed25519Signer(rollup.to_bytes(32))
+
+
+class OpenNetwork(InitNetwork):
+    def __init__(self, **options: Any) -> None:
+        super().__init__(f"--alloc=0x{STRANGER.public_key.hex()},fees={10**13}", **options)
+
+    def call(self, name: str, argument: Argument) -> SignedBundle:
+        return self.bundle(STRANGER, make_leg(0, STRANGER, name, argument))
+
+    def register(self, *requests: RollupRequest) -> None:
+        items = []
+        for rollup, request in enumerate(requests, self.genesis.rollups[-1].id + 1):
+            items.append(self.call("register", encode(replace(request, name=f"r{rollup}"))))
+            if request.seats:
+                key = make_executor_key(self.genesis.network_id, STRANGER.public_key, rollup, 0, get_seat(rollup))
+                items.append(self.call("set_executor", encode(key)))
+        assert set(self.run(*items, closes=True)) == {"COMMIT"}
+
+    def upgrade(self, *parameters: str) -> None:
+        """Continue from the snapshot without external states, as a validator exports it."""
+        old, snapshot = self.engine, replace(self.engine.capture_snapshot(), external_states=())
+        export = VerifiedExport(old.genesis.original, old.commitment, (), old.genesis.committee, snapshot)
+        genesis = generate_continuation(Continuation(export, parameters=parameters), ["val0"]).genesis
+        executes = old.local_rollups - old.genesis.item_rules.embedded_rollups
+        self.engine = ExecutionEngine.restore(genesis, old.take_snapshot(), genesis.header, executes)
+        self.run()
+
+    def send_gold(self, destination: int, to: bytes) -> SignedBundle:
+        return self.bundle(self.keys["bob"], make_leg(ALPHA, self.keys["bob"], "send", destination, "gold", to, 1))
+
+    def vote(self, attestation: Attestation) -> ExecutorVote:
+        return ExecutorVote(
+            attestation, 0, get_seat(NEW).sign(compute_attestation_signing_bytes(self.genesis.hash, attestation))
+        )
+
+
+def count_calls(action: Callable[[], object]) -> int:
+    """Measure work in a way that does not depend on the machine's load."""
+    with cProfile.Profile() as profile:
+        action()
+    return sum(each.callcount for each in profile.getstats())
