@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import NamedTuple
 
 from sequencer.protocol.state.journal import Journal
@@ -31,6 +32,9 @@ class StateQueue(NamedTuple):
     def peek(self) -> bytes | None:
         value = self.journal.get(f"{self.name}/{self.head}")
         return value if isinstance(value, bytes) else None
+
+    def iterate(self) -> Iterator[bytes]:
+        return (bytes(self.journal.get(f"{self.name}/{position}") or b"") for position in range(self.head, self.tail))
 
     def pop(self) -> None:
         self.journal.set(f"{self.name}/{self.head}", None)

@@ -70,7 +70,7 @@ from sequencer.testing.simulation.evm.wrappers import WrapperClients
 from sequencer.testing.simulation.executors.behaviours import Executor
 from sequencer.testing.simulation.executors.cluster import ExecutorCluster
 from sequencer.testing.simulation.executors.dormancy import LeavingUser
-from sequencer.testing.simulation.executors.hostile import HostileRegistrant
+from sequencer.testing.simulation.executors.hostile import LEAVE_UNTIL_US, HostileRegistrant
 from sequencer.testing.simulation.executors.registration import RollupTeam, list_newcomers
 from sequencer.testing.simulation.executors.workload import NetworkWorkload
 from sequencer.testing.simulation.faults.executors import plan_outage
@@ -492,7 +492,7 @@ class Simulation:
         self._run_until(HEAL_US)
         if not self.history.has_failed:
             self.scheduler.call_at(HEAL_US, self._start_probes)
-            self._run_until(STOP_US)
+            self._run_until(STOP_US if self.leaving_user is None else LEAVE_UNTIL_US)
         run_until_nothing_is_owed(self.history, self.advance, self._list_liveness_checkers())
         self.wait_for_progress()
         if not self.history.has_failed:

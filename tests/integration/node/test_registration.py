@@ -160,7 +160,9 @@ async def test_A52_registered_rollups_survive_a_new_key_a_restart_and_a_continua
 
 @pytest.mark.slow
 async def test_A53_executor_of_a_dormant_rollup_approves_encrypted_exits(tmp_path: Path, nursery: trio.Nursery) -> None:
-    cluster = NodeCluster(tmp_path, nursery, ("val0",), epoch_ms=EPOCH_MS, unbonding_ms=10_000, is_development=True)
+    cluster = NodeCluster(
+        tmp_path, nursery, ("val0",), epoch_ms=EPOCH_MS, parameters={"unbonding_ms": 10_000}, is_development=True
+    )
     alice = cluster.accounts["alice"]
     await cluster.start()
     addresses = cluster.nodes["val0"].addresses
@@ -182,7 +184,7 @@ async def test_A53_executor_of_a_dormant_rollup_approves_encrypted_exits(tmp_pat
 
             await send("alpha", "ledger", 2)
             while not (await client.sync_rollups()).dormant_rollups:
-                await trio.sleep(0.2)
+                await trio.lowlevel.checkpoint()
             assert (await send("ledger", "alpha", 1)).reason == "DORMANT:ledger"
             for _ in range(2):
                 while (receipt := await send("ledger", "alpha", 1, encrypt=True)).reason.startswith("TIMEOUT"):

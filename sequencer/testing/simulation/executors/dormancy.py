@@ -10,9 +10,9 @@ from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.simulation.checkers.history import RunHistory
-from sequencer.testing.simulation.client import STOP_US, Client, TrackedTransaction
+from sequencer.testing.simulation.client import Client, TrackedTransaction
 from sequencer.testing.simulation.encryption import EncryptingClients
-from sequencer.testing.simulation.executors.hostile import HOSTILE
+from sequencer.testing.simulation.executors.hostile import HOSTILE, LEAVE_UNTIL_US
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import SECOND, Scheduler
@@ -38,7 +38,7 @@ class LeavingUser(Observer):
         self._reference = reference
         self._workload = workload
         self._encrypting = encrypting
-        self._account = workload.accounts[-1]
+        self._account = workload.accounts[1]
         self._entered: set[RollupId] = set()
         self._left: set[RollupId] = set()
         self._exits: dict[Digest, Rollup] = {}
@@ -51,7 +51,7 @@ class LeavingUser(Observer):
         self._scheduler.call_after(SECOND, self._take_turn, client)
 
     def _take_turn(self, client: Client) -> None:
-        if self._scheduler.now_us > STOP_US:
+        if self._scheduler.now_us >= LEAVE_UNTIL_US:
             return
         self._scheduler.call_after(SECOND, self._take_turn, client)
         if any(transaction.is_pending() for transaction in self._sent):

@@ -40,6 +40,8 @@ from sequencer.testing.simulation.workload import ASSETS
 
 HOSTILE = "hostile"
 """The name of its account, and the start of its rollups' names."""
+LEAVE_UNTIL_US = STOP_US + 10 * SECOND
+"""Rents run out at about `STOP_US`, so a run with this registrant gives users more time to leave."""
 MAX_PENDING = 48
 """A backlog that is cheap to fill in the reference interpreter."""
 _DEAD, _LIAR, _BALANCE = f"{HOSTILE}-dead", f"{HOSTILE}-liar", 10**13
@@ -123,7 +125,7 @@ class HostileRegistrant:
                 for node in self._rng.sample(nodes, 2):
                     node.handle(ExecutorVotesReceived(tuple(votes)))
         self.counts["rollups_dormant"] = len(self._reference.network.dormant_rollups)
-        if self._scheduler.now_us < STOP_US:
+        if self._scheduler.now_us < LEAVE_UNTIL_US:
             self._scheduler.call_after(SECOND, self._vote, nodes)
 
     def _sign(self, rollup: Rollup, attestation: Attestation) -> ExecutorVote:

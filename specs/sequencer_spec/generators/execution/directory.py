@@ -461,7 +461,9 @@ def _(s: Scenario) -> None:
         _pay_ether(s, 0)
 
 
-@DIRECTORY.case("a forced bundle takes assets out of a dormant attested rollup", "A53", has_l1=True, unbonding_ms=5_000)
+@DIRECTORY.case(
+    "a forced bundle takes assets out of a dormant attested rollup", "A53.8", has_l1=True, unbonding_ms=5_000
+)
 def _(s: Scenario) -> None:
     register(s, "new", "transfer", seats=(BOB,))
     set_executor(s, NEW, 0, "new-a")
@@ -476,7 +478,9 @@ def _(s: Scenario) -> None:
     s.expected_credits = {4: [5], 7: [5]}
 
 
-@DIRECTORY.case("a secured send to a validity rollup or an unknown one counts until it is final", "A19 W7", **SECURED)
+@DIRECTORY.case(
+    "a secured send to a validity rollup or an unknown one counts until it is final", "A19 A28.7 W7", **SECURED
+)
 def _(s: Scenario) -> None:
     register(s, "new", "transfer", **OPTIMISTIC)
     register(s, "proven", "transfer", **VALIDITY)
@@ -492,6 +496,39 @@ def _(s: Scenario) -> None:
     s.certify(make_true_assertion(s.state, NEW, 0), "assertion")
     s.advance(4, restart=True)
     assert not +s.state.transfers.in_flight
+
+
+@DIRECTORY.case(
+    "the queue of a dormant validity rollup empties",
+    "A53 Z8.3",
+    has_l1=True,
+    unbonding_ms=20_000,
+    executes=None,
+    **SECURED,
+)
+def _(s: Scenario) -> None:
+    register(s, "new", "transfer", **OPTIMISTIC)
+    register(s, "proven", "transfer", **VALIDITY)
+    set_executor(s, NEW, 0, "new-a")
+    set_executor(s, NEW + 1, 0, "proven-a")
+    s.advance(3)
+    _run(s, "bond", 1_000_000, payer=BOB)
+    for _ in range(8):
+        with s.inbox_range():
+            for _ in range(64):
+                s.entry(deposit(NEW + 1, BOB, 1), "deposit")
+        s.advance()
+    with s.inbox_range():
+        s.entry(deposit(NEW, ALICE, 5), "deposit")
+    for amount in (2, 3):
+        s.bundle(leg(NEW, op("send", NEW + 1, "eth", ALICE, amount)), within=0)
+    s.advance(2)
+    s.certify(make_true_assertion(s.state, NEW, 0), "assertion")
+    s.advance(5)
+    assert len(s.state.transfers.queues[NEW + 1].values) == 2
+    _run(s, "set_exit", bytes(range(20)))
+    s.advance(6)
+    assert not s.state.transfers.queues[NEW + 1].values
 
 
 @DIRECTORY.case("a send to a data rollup fails for its destination, and not for a quota", "A28")
