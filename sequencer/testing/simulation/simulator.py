@@ -400,7 +400,7 @@ class Simulation:
             assets,
             *self._make_isolation_observers(scheme),
             WaitChecker(history, self._check_item, reference, self.roles.unreliable),
-            WaitChecker(history, self._check_item, reference),
+            *self._make_dormancy_observers(workload),
             *self._make_execution_observers(),
             self.staking,
             self.commitments,
