@@ -221,7 +221,7 @@ def test_W5_unbonded_seat_does_not_count_and_its_stake_waits_for_finality() -> N
         system.set("epoch", 100)
         for time_ms in (1, 10):
             block = BlockContext(log.validator.height + 100_000, log.validator.time_ms + time_ms)
-            pay_out_unbonded(system, block, get_staking_rules(log.genesis))
+            pay_out_unbonded(system, block, get_staking_rules(log.genesis), {})
         return read_stake(system.get, account).unbonding
 
     assert (log.attest(assertion, (1, 2)), release()) == ("", BOND)
