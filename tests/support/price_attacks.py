@@ -17,10 +17,11 @@ from sequencer.protocol.ethereum.state import read_account
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.items.attestation import Verdict, VerdictAttestation, compute_assumption
-from sequencer.protocol.items.bundle import ANY_PRICE, AccessMode, Bundle, Leg, Operation
+from sequencer.protocol.items.bundle import ANY_PRICE, AccessMode, Argument, Bundle, Leg, Operation, OutputReference
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.wrapper import make_plain_leg
 from sequencer.protocol.pricing import MIN_PRICE, Resource
+from sequencer.protocol.security.window_clock import ESCALATION_MS, read_window_clock
 from tests.support.init_network import ATTACKER, GWEI, HONEST, PENNILESS, InitNetwork, make_leg, sign
 
 ALPHA, BETA, EVM_A, EVM_B, ATTESTED, EXTERNAL_EVM, OPTIMISTIC, OPTIMISTIC_EVM, VALIDITY = range(1, 10)
@@ -202,7 +203,9 @@ def restart_uploads(net: Network) -> Items:
     def make_part(payer: Ed25519Signer) -> Leg:
         return Leg(0, payer.public_key, (), (Operation("upload", (640 << 10, 0)),), None, (bytes(60 << 10),))
 
-    return [*(net.attack(make_part(net.attacker)) for _ in range(9)), net.bundle(net.user, make_part(net.user))]
+    # The meter counts less and less while the price stops the window clock (W11), so the attacker has to send more.
+    parts = 9 * (ESCALATION_MS + read_window_clock(net.engine.get_system_value).stopped_ms) // ESCALATION_MS
+    return [*(net.attack(make_part(net.attacker)) for _ in range(parts)), net.bundle(net.user, make_part(net.user))]
 
 
 def fill_joint_slots(net: Network) -> Items:
@@ -231,9 +234,10 @@ def fill_room_for_sends(net: Network) -> Items:
     """Keep all the sends waiting that two rollups allow between them."""
 
     def make_legs(payer: Ed25519Signer, count: int) -> tuple[Leg, Leg]:
-        asset = f"a{int.from_bytes(next(net.names))}"  # The bundles share no key, so they do not pay for keys.
-        sends = (Operation("send", (BETA, asset, payer.public_key, 0)),) * count
-        return Leg(ALPHA, payer.public_key, (), sends, None), Leg(ATTESTED, payer.public_key, (), (), ())
+        # The sends cannot run without the verdict, so they need no funds and declare no keys to pay for.
+        amounts: list[Argument] = [OutputReference(0, "amount"), *[1] * (count - 1)]
+        sends = tuple(Operation("send", (BETA, "gold", payer.public_key, amount)) for amount in amounts)
+        return Leg(ATTESTED, payer.public_key, (), (), ()), Leg(ALPHA, payer.public_key, (), sends, ())
 
     attacks = [net.attack(*make_legs(net.attacker, 64), decide_within=256) for _ in range(net.count_missing(12))]
     return [*net.refuse_due(), *attacks, net.bundle(net.user, *make_legs(net.user, 1), decide_within=10)]

@@ -154,6 +154,7 @@ def _add_surcharges(meters: Meters, config: ExecutionConfig, bundle: Bundle, fee
         meter = each.namespace, each.resource
         if meters.has(*meter) and (price := meters.get_price(*meter)) > MIN_PRICE:
             fee += fees.compute_surcharge(each, min(price, limit), config.parameters)
+            # mutant: price_limit_caps_fee
             if price > limit:
                 problem = f"the price of {each.resource} on {config.names[each.namespace]} is {round_price(price)}"
                 detail = f"is {bundle.max_price}, but {problem}; raise it, or wait for the price to fall"

@@ -6,8 +6,10 @@ import random
 from collections.abc import Callable, Container
 from typing import TypeAlias
 
+from msgspec.structs import replace
+
 from sequencer.protocol.crypto.signatures import Signer
-from sequencer.protocol.items.bundle import Bundle, Leg
+from sequencer.protocol.items.bundle import DEFAULT_MAX_PRICE, Bundle, Leg
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.primitives import Address
 from sequencer.testing.simulation.client import RETRY_US, START_US, STOP_US, Client, TrackedTransaction
@@ -33,6 +35,7 @@ class Senders:
         nonce_key: int,
         eager: Container[Address] = (),
         stop_us: float = STOP_US,
+        max_price: int = DEFAULT_MAX_PRICE,
     ) -> None:
         self._scheduler = scheduler
         self._rng = rng
@@ -42,6 +45,7 @@ class Senders:
         self._nonce_key = nonce_key
         self._eager = eager
         self._stop_us = stop_us
+        self._max_price = max_price
 
     def add(self, signer: Signer, draw: Draw) -> None:
         """Schedule an account's first turn."""
@@ -63,6 +67,7 @@ class Senders:
         for sequence, (legs, needs_verdict) in enumerate(drafts, first_sequence):
             within = self._genesis.item_rules.min_decide_within + self._rng.choice((0, 3)) if needs_verdict else 0
             bundle = Bundle(self._genesis.network_id, payer, self._nonce_key, sequence, 0, FOREVER, within, (), legs)
+            bundle = replace(bundle, max_price=self._max_price)
             signed = SignedBundle(bundle, (signer.sign(bundle.signing_bytes),))
             transactions.append(self._client.describe(signed, is_owed=False))
         return transactions

@@ -90,6 +90,7 @@ from sequencer.testing.simulation.options import (
     SimulationOptions,
 )
 from sequencer.testing.simulation.paths import PathChecker
+from sequencer.testing.simulation.price_trials import run_price_trials
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.runtime.fallback import SimulatedFallbacks
 from sequencer.testing.simulation.runtime.gossip import SimulatedGossip
@@ -500,6 +501,8 @@ class Simulation:
         if not self.history.has_failed:
             with self._accept_proofs():
                 self.upgrades.run()
+        if self.options.has("paying_attacker", self.seed) and not self.history.has_failed:
+            run_price_trials(self.seed, self.history)
         return self._make_result()
 
     def _run_until_upgrade(self) -> None:

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.ethereum.binding import add_marker, compute_binding
 from sequencer.protocol.ethereum.transaction import Transaction, get_address, sign_transaction
-from sequencer.protocol.items.bundle import AccessMode, Leg, Operation
+from sequencer.protocol.items.bundle import DEFAULT_MAX_PRICE, AccessMode, Leg, Operation
 from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS, compute_extra, make_legs
 from sequencer.protocol.primitives import Address, RollupId
 from sequencer.testing.simulation.checkers.execution.isolation import BYSTANDER
@@ -51,9 +51,11 @@ class PayingAttacker:
         self.counts: Counter[str] = Counter()
 
     def start(self, client: Client) -> None:
-        """Schedule its transactions."""
+        """Schedule its transactions. A third of the attacks accept only the lowest price, and wait for it."""
         for nonce_key, draw in enumerate((self._grow_state, self._hold_key, self._declare_gas)):
-            Senders(self._scheduler, self._rng, self._reference, client, nonce_key).add(self._signer, draw)
+            max_price = self._rng.choice((1, DEFAULT_MAX_PRICE, DEFAULT_MAX_PRICE))
+            senders = Senders(self._scheduler, self._rng, self._reference, client, nonce_key, max_price=max_price)
+            senders.add(self._signer, draw)
         self._note_prices(client.nodes)
 
     def _note_prices(self, nodes: Sequence[SimulatedNode]) -> None:

@@ -20,6 +20,7 @@ from sequencer.testing.simulation.mutants.edits import ALWAYS, DROP, NEVER, Edit
 from sequencer.testing.simulation.mutants.runner import HALT, Mutant
 from sequencer.testing.simulation.options import SimulationOptions
 
+_WITH_PRICE_TRIALS = SimulationOptions(faults=(), paying_attacker="always")
 _MUTATED_EPOCHS = SimulationOptions(byzantine=1, behaviours=("field_mutator",), epochs="always")
 
 
@@ -356,6 +357,9 @@ _ATOMICITY = (
     Mutant("blocking_unbounded", "A25", NEVER, killed_by=("A8", "A13")),
     Mutant("congestion_ignored", "A25", Edit("2 * $_ >= $_", "False"), killed_by=("A8", "A13")),
     Mutant("held_keys_free", "A25", Edit("$_ * $_ + $_ * $_", "0"), killed_by=("A8", "A17")),
+    Mutant("airdrop_raises_price", "I31", Edit("max($_, $SMALL)", "$SMALL"), seed=4, options=_WITH_PRICE_TRIALS),
+    Mutant("long_wait_keeps_lowest_price", "I31", NEVER, seed=3, options=_WITH_PRICE_TRIALS),
+    Mutant("price_limit_caps_fee", "I31", NEVER, options=_WITH_PRICE_TRIALS),
     Mutant("pending_limits_ignored", "A3", ALWAYS),
     Mutant(
         "transfer_delivered_twice",

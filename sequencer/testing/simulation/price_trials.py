@@ -1,0 +1,218 @@
+"""Check that prices are fair to honest heavy users, and against attackers who accept only the lowest price (I31).
+
+A price takes minutes or megabytes to move, which a simulated cluster cannot afford. A *trial* therefore runs one
+client against one execution engine, with limits that the seed draws. The checks use neither the constants of the
+prices nor the reference interpreter, so they also notice a rule that is unfair in the specification.
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable, Iterator
+from itertools import count
+from typing import TypeAlias
+
+from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.protocol.chain.block import BlockHeader
+from sequencer.protocol.chain.genesis import Genesis, GenesisExecutor, GenesisValidator, Rollup, RollupKind
+from sequencer.protocol.chain.kinds import MIN_GAS_PER_SECOND, Security
+from sequencer.protocol.crypto.signatures import SCHEME
+from sequencer.protocol.items.attestation import (
+    ExecutorVote,
+    Verdict,
+    VerdictAttestation,
+    compute_assumption,
+    compute_attestation_signing_bytes,
+    make_executor_certificate,
+)
+from sequencer.protocol.items.bundle import AccessMode, Bundle, Leg, Operation
+from sequencer.protocol.items.item import SignedBundle, check_item
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.items.secured_bundle import STEP_GAS_PER_WORK
+from sequencer.protocol.parameters import MAX_DECIDE_WITHIN, Parameters
+from sequencer.protocol.pricing import MIN_PRICE
+from sequencer.protocol.primitives import RollupId
+from sequencer.testing.simulation.checkers.history import RunHistory
+from sequencer.testing.simulation.genesis import GENESIS_TIME_MS
+from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
+from sequencer.testing.simulation.workload import FOREVER
+
+MAX_UNPAID_PRICE = 2 * MIN_PRICE
+"""The last uses that are admitted at the lowest price raise it, but never this far."""
+_LARGE, _SMALL, _SLOW, _SECURED = range(1, 5)
+"""Two embedded rollups, named after their quotas, an attested one whose executor the client is, and a secured one."""
+
+
+class Trial:
+    """A network with one client, who accepts only the lowest price. Each block takes one tick of half a second."""
+
+    def __init__(self, rng: random.Random) -> None:
+        scheme = SimulatedScheme()
+        self.rng = rng
+        self._signer = scheme.make_signer("client")
+        self._verifier = scheme.make_verifier()
+        self._account = self._signer.public_key
+        self.engine = ExecutionEngine(self._draw_genesis(scheme), frozenset())
+        self._numbers = count()
+        self._sequence = 0
+
+    def _draw_genesis(self, scheme: SimulatedScheme) -> Genesis:
+        own_seat = (GenesisExecutor("slow-0", self._account),)
+        other_seat = (GenesisExecutor("secured-0", scheme.make_signer("secured-0").public_key),)
+        rollups = (
+            Rollup(
+                _LARGE, "large", "key_value", RollupKind.EMBEDDED, (), (), state_quota=self.rng.randint(1, 128) << 25
+            ),
+            Rollup(_SMALL, "small", "key_value", RollupKind.EMBEDDED, (), (), state_quota=1 << 20),
+            Rollup(_SLOW, "slow", "key_value", RollupKind.EXTERNAL, (), own_seat),
+            Rollup(
+                _SECURED,
+                "secured",
+                "transfer",
+                RollupKind.EXTERNAL,
+                (),
+                other_seat,
+                gas_per_second=MIN_GAS_PER_SECOND,
+                security=Security.OPTIMISTIC,
+            ),
+        )
+        return Genesis(
+            name="price trial",
+            time_ms=GENESIS_TIME_MS,
+            scheme=SCHEME,
+            validators=(GenesisValidator("val0", scheme.make_signer("val0").public_key, 1, "", "", ""),),
+            rollups=rollups,
+            fee_balances=((self._account, 10**13),),
+            parameters=Parameters(
+                max_joint_bundles_per_rollup=self.rng.randint(12, 20),
+                max_pending_items_per_rollup=self.rng.randint(256, 4_096),
+                max_blocking_ticks=self.rng.randint(8, 10),
+            ),
+        )
+
+    def sign(self, *legs: Leg, decide_within: int = 0) -> bytes:
+        """Return the client's next bundle."""
+        network_id = self.engine.genesis.network_id
+        bundle = Bundle(network_id, self._account, 0, self._sequence, 0, FOREVER, decide_within, (), legs, max_price=1)
+        self._sequence += 1
+        return SignedBundle(bundle, (self._signer.sign(bundle.signing_bytes),)).item_bytes
+
+    def write(self, rollup: RollupId, kibibytes: int) -> bytes:
+        """Return a bundle that adds about this much state."""
+        writes = tuple(Operation("set", (f"kv/{next(self._numbers)}", bytes(1_000))) for _ in range(kibibytes))
+        return self.sign(Leg(rollup, self._account, (), writes, None))
+
+    def use_gas(self, share: float) -> bytes:
+        """Return a bundle that takes about this share of the secured rollup's gas for one tick."""
+        work = int(share * MIN_GAS_PER_SECOND / 2 / STEP_GAS_PER_WORK)
+        leg = Leg(_SECURED, self._account, (), (Operation("read", ("kv/a",)),) * work, None)
+        return self.sign(leg, leg, leg, leg)  # Four operations are one unit of work.
+
+    def hold_key(self) -> bytes:
+        """Return a bundle that holds a new key while it waits for a verdict, with the longest deadline."""
+        held = Leg(_LARGE, self._account, (), (), ((f"kv/{next(self._numbers)}", AccessMode.WRITE),))
+        return self.sign(held, Leg(_SLOW, self._account, (), (), ()), decide_within=MAX_DECIDE_WITHIN)
+
+    def fill_slots(self) -> list[bytes]:
+        """Return the bundles that are missing from the three quarters of the joint slots that one partner may take."""
+        limit = 3 * self.engine.genesis.parameters.max_joint_bundles_per_rollup // 4
+        return [self.hold_key() for _ in range(limit - len(self.list_waiting()))]
+
+    def list_waiting(self) -> list[Bundle]:
+        """Return the bundles that wait for a verdict, oldest first."""
+        return [item.bundle for item in self.engine.pending if item.bundle and item.bundle.decide_within]
+
+    def run_block(self, items: list[bytes]) -> bool:
+        """Execute the items, and return whether all of them have committed or are waiting."""
+        genesis = self.engine.genesis
+        parent = self.engine.header.get_base(genesis.committee.size)
+        position = parent.epoch, parent.view + 1, parent.height + 1, parent.view
+        header = BlockHeader(*position, parent.digest, parent.time_ms + genesis.parameters.idle_ms, 0, parent.cut)
+        ordered = [*items, *self._make_due_verdicts()]
+        self.engine.begin(header, [(item, check_item(item, genesis.item_rules, self._verifier)) for item in ordered])
+        results = self.engine.complete().results
+        self._sequence = self.engine.get_sequence(self._account, 0)
+        return all(result.status in (Status.COMMIT, Status.PENDING) for result in results)
+
+    def _make_due_verdicts(self) -> Iterator[bytes]:
+        """Answer at the last moment, because a timeout would suspend the rollup."""
+        for bundle in self.list_waiting():
+            if self.engine.get_deadline(bundle.id) == self.engine.height + 1:
+                verdict = VerdictAttestation(_SLOW, bundle.id, Verdict.YES, "", (), compute_assumption((), ()))
+                signature = self._signer.sign(compute_attestation_signing_bytes(self.engine.genesis.hash, verdict))
+                yield make_executor_certificate([ExecutorVote(verdict, 0, signature)]).item_bytes
+
+
+Blocks: TypeAlias = Iterator[list[bytes]]
+Behaviour: TypeAlias = Callable[[Trial], Blocks]
+
+
+def airdrop(trial: Trial) -> Blocks:
+    """Add over a MiB at once, which is at most four percent of the quota."""
+    yield [trial.write(_LARGE, 48) for _ in range(trial.rng.randint(23, 26))]
+
+
+def launch(trial: Trial) -> Blocks:
+    """Use almost half of a gas budget, and all joint slots, for a quarter of a minute."""
+    for _ in range(30):
+        yield [trial.use_gas(trial.rng.uniform(0.3, 0.42)), *trial.fill_slots()]
+
+
+def contend_for_key(trial: Trial) -> Blocks:
+    """Queue behind slow bundles for twenty seconds."""
+    for _ in range(40):
+        waiting = trial.list_waiting()
+        yield [trial.sign(waiting[0].legs[0]) if waiting else trial.hold_key()]
+
+
+def occupy_state(trial: Trial) -> Blocks:
+    """Try to fill a quota in one block."""
+    yield [trial.write(_SMALL, trial.rng.randint(44, 52)) for _ in range(20)]
+
+
+def occupy_gas(trial: Trial) -> Blocks:
+    """Try to use a whole gas budget."""
+    for _ in range(20):
+        yield [trial.use_gas(trial.rng.uniform(0.9, 1))]
+
+
+def occupy_slots(trial: Trial) -> Blocks:
+    """Take every joint slot that becomes free, for the longest time."""
+    for _ in range(150):
+        yield trial.fill_slots()
+
+
+def occupy_keys(trial: Trial) -> Blocks:
+    """Have many slow bundles admitted at once, and then let one after the other block an item."""
+    for _ in range(100):
+        waiting = trial.list_waiting()
+        yield [trial.sign(waiting[0].legs[0])] if waiting else trial.fill_slots()
+
+
+HEAVY_USERS: tuple[Behaviour, ...] = (airdrop, launch, contend_for_key)
+ATTACKERS: tuple[Behaviour, ...] = (occupy_state, occupy_gas, occupy_slots, occupy_keys)
+
+
+def find_unfairness(behaviour: Behaviour, rng: random.Random) -> str | None:
+    """Run one trial, and describe the first unfair price, if any."""
+    trial = Trial(rng)
+    is_honest = behaviour in HEAVY_USERS
+    has_risen = False
+    for items in behaviour(trial):
+        is_served = trial.run_block(items)
+        for _, resource, price in trial.engine.meters.list_raised_prices():
+            has_risen = True
+            if is_honest or price >= MAX_UNPAID_PRICE:
+                return f"has raised the price of {resource} to {price / MIN_PRICE:.2f}"
+        if is_honest and not is_served:
+            return "was refused"
+    return None if is_honest or has_risen else "has kept a resource without raising its price"
+
+
+def run_price_trials(seed: int, history: RunHistory) -> None:
+    """Run one heavy user and one attacker, and report a violation to `history`."""
+    rng = random.Random(f"{seed}/price trials")
+    for behaviour in (rng.choice(HEAVY_USERS), rng.choice(ATTACKERS)):
+        if problem := find_unfairness(behaviour, rng):
+            detail = f"in the price trial {behaviour.__name__}, a client who pays only the lowest price {problem}"
+            history.report_shared("I31", max(history.log, default=0), detail)
