@@ -20,7 +20,6 @@ from sequencer.testing.simulation.mutants.edits import ALWAYS, DROP, NEVER, Edit
 from sequencer.testing.simulation.mutants.runner import HALT, Mutant
 from sequencer.testing.simulation.options import SimulationOptions
 
-_WITH_PRICE_TRIALS = SimulationOptions(faults=(), paying_attacker="always")
 _MUTATED_EPOCHS = SimulationOptions(byzantine=1, behaviours=("field_mutator",), epochs="always")
 
 
@@ -357,9 +356,6 @@ _ATOMICITY = (
     Mutant("blocking_unbounded", "A25", NEVER, killed_by=("A8", "A13")),
     Mutant("congestion_ignored", "A25", Edit("2 * $_ >= $_", "False"), killed_by=("A8", "A13")),
     Mutant("held_keys_free", "A25", Edit("$_ * $_ + $_ * $_", "0"), killed_by=("A8", "A17")),
-    Mutant("airdrop_raises_price", "I31", Edit("max($_, $SMALL)", "$SMALL"), seed=4, options=_WITH_PRICE_TRIALS),
-    Mutant("long_wait_keeps_lowest_price", "I31", NEVER, seed=3, options=_WITH_PRICE_TRIALS),
-    Mutant("price_limit_caps_fee", "I31", NEVER, options=_WITH_PRICE_TRIALS),
     Mutant("pending_limits_ignored", "A3", ALWAYS),
     Mutant(
         "transfer_delivered_twice",
@@ -548,6 +544,13 @@ _VALIDITY = (
     ),
 )
 
+_WITH_PRICE_TRIALS = SimulationOptions(faults=(), paying_attacker="always")
+_PRICES = (
+    Mutant("airdrop_raises_price", "I31", Edit("max($_, $SMALL)", "$SMALL"), seed=4, options=_WITH_PRICE_TRIALS),
+    Mutant("long_wait_keeps_lowest_price", "I31", NEVER, seed=3, options=_WITH_PRICE_TRIALS),
+    Mutant("price_limit_caps_fee", "I31", NEVER, options=_WITH_PRICE_TRIALS),
+)
+
 GROUPS: dict[str, tuple[Mutant, ...]] = {
     "agreement": _AGREEMENT,
     "data": _DATA,
@@ -562,6 +565,7 @@ GROUPS: dict[str, tuple[Mutant, ...]] = {
     "atomicity": tuple(replace(mutant, external=True) for mutant in _ATOMICITY),
     "security": (*_WATCHING, *(replace(mutant, external=True, options=_WITH_OPTIMISTIC) for mutant in _SECURITY)),
     "validity": _VALIDITY,
+    "prices": _PRICES,
 }
 MUTANTS = {mutant.name: mutant for group in GROUPS.values() for mutant in group}
 
