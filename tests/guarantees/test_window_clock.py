@@ -93,8 +93,9 @@ class Network(InitNetwork):
 
 @pytest.mark.slow
 def test_W11_price_of_state_neither_refuses_a_challenge_nor_stops_the_clock() -> None:
-    net = Network()
-    net.raise_price(Resource.STATE, 2 * MAX_CHALLENGE_PRICE)
+    """Under the default quota, raising this price would take millions of payments."""
+    net = Network("--param", f"system_state_quota={16 << 20}")
+    net.raise_price(Resource.STATE, MAX_CHALLENGE_PRICE)
     net.assert_theft()
     net.expect_proven_fraud(blocks=2)
     assert net.clock == WindowClock()

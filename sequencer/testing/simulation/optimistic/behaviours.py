@@ -12,7 +12,9 @@ from sequencer.protocol.items.attestation import Assertion, Attestation, Executo
 from sequencer.protocol.items.inbox import ETHER
 from sequencer.protocol.items.steps import L1_DESTINATION, MIN_WITHDRAWAL_GWEI, Applied, StepResult, Void
 from sequencer.protocol.items.transfer import Transfer
-from sequencer.protocol.primitives import Height
+from sequencer.protocol.pricing import MIN_PRICE, Resource
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Height
+from sequencer.protocol.security.window_clock import MAX_CHALLENGE_PRICE
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.testing.byzantine.faulty_executor import falsify
 from sequencer.testing.simulation.executors.behaviours import DeadExecutor, Executor, LyingExecutor
@@ -78,10 +80,12 @@ class TransferForger(_DishonestSeat):
 
 
 class PricingForger(TransferForger):
-    """Lies only once its accomplice has had the time to raise the price of uploads beyond what watchers pay."""
+    """Lies only while its accomplice keeps the price of uploads beyond what watchers pay."""
 
     def forge(self, attestation: Attestation) -> Attestation:
-        return super().forge(attestation) if self._scheduler.now_us >= HEAL_US + 5 * SECOND else attestation
+        assert self.replica is not None
+        price = self.replica.engine.meters.get_price(SYSTEM_NAMESPACE, Resource.UPLOADS)
+        return super().forge(attestation) if price > 1.5 * MAX_CHALLENGE_PRICE * MIN_PRICE else attestation
 
 
 class RootForger(TransferForger):

@@ -84,8 +84,8 @@ class OptimisticClients:
             attack.add(self._scheme.make_signer(ACCOMPLICE), self._raise_upload_price)
 
     def _raise_upload_price(self, payer: Address) -> list[Draft]:
-        """Return the parts that raise the price to about three times what watchers pay, from shortly before the lie."""
-        if self._scheduler.now_us < HEAL_US - 5 * SECOND:
+        """Return the parts that raise the price to about three times what watchers pay."""
+        if self._scheduler.now_us < HEAL_US // 2:
             return []
         rule = make_price_rule(Resource.UPLOADS, self._genesis.parameters)
         goal = rule.tolerance + int(rule.adjustment * math.log(3 * MAX_CHALLENGE_PRICE))
