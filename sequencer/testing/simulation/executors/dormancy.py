@@ -20,6 +20,8 @@ from sequencer.testing.simulation.workload import ASSETS, FOREVER, Workload
 from sequencer.vm.registry import has_balances
 
 NONCE_KEY = 11
+DEPOSIT = 100
+"""More than the registrant steals from its attested rollup during a run."""
 
 
 class LeavingUser(Observer):
@@ -64,18 +66,18 @@ class LeavingUser(Observer):
                 continue
             if rollup.id not in self._entered:
                 self._entered.add(rollup.id)
-                self._add_send(client, home, rollup)
+                self._add_send(client, home, rollup, DEPOSIT)
             elif rollup.id in network.dormant_rollups and rollup.id not in self._left:
                 self._left.add(rollup.id)
-                if bundle_id := self._add_send(client, rollup, home):
+                if bundle_id := self._add_send(client, rollup, home, 1):
                     self._exits[bundle_id] = rollup
         client.send(self._sent)
 
-    def _add_send(self, client: Client, source: Rollup, destination: Rollup) -> Digest | None:
+    def _add_send(self, client: Client, source: Rollup, destination: Rollup, amount: int) -> Digest | None:
         """Sign a transfer and return its id, or None if it needs encryption and this run has none."""
         network = self._reference.network
         needs_verdict = source.supports.attestations and not source.supports.escapes
-        send = Operation("send", (destination.id, ASSETS[0], self._account, 1))
+        send = Operation("send", (destination.id, ASSETS[0], self._account, amount))
         bundle = Bundle(
             network_id=network.network_id,
             payer=self._account,
