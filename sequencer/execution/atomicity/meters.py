@@ -108,6 +108,8 @@ class Meters:
 
     def get_price(self, namespace: RollupId, resource: Resource) -> int:
         """Return the price in billionths of the lowest fee."""
+        if resource is not Resource.GAS and namespace not in self.rules[namespace].congested:
+            return MIN_PRICE
         excess = self.get_gas_excess(namespace) if resource is Resource.GAS else self._read(namespace, resource)[1]
         return self.rules[namespace].prices[resource].compute_price(excess)
 
