@@ -110,7 +110,7 @@ export type Genesis = Omit<c.Decoded<typeof genesis>, "rollups"> & {
   validatorsHash: Hex;
   /** The committee of the first two epochs. */
   members: Member[];
-  /** The shortest timeout, in blocks, of a bundle that touches an external rollup (A21). */
+  /** The shortest timeout, in ticks, of a bundle that touches an external rollup (A21). */
   minDecideWithin: number;
 };
 
@@ -203,8 +203,14 @@ export function decodeGenesis(data: Uint8Array): Genesis {
     validatorsHash: hashCommittee(firstEpoch, members),
     members,
     supplies: sumSupplies(fields),
-    minDecideWithin: Math.min(longestFaultyRun(seed, powers, faultyPower) + 5, 256),
+    minDecideWithin: minimumTimeout(longestFaultyRun(seed, powers, faultyPower)),
   };
+}
+
+/** Return the fewest ticks that leave executors time after a run of faulty leaders (A21). */
+function minimumTimeout(faultyRun: number): number {
+  const catchUpTicks = Math.min(2 * faultyRun + 1, 7);
+  return Math.min(faultyRun + catchUpTicks + 2, 256);
 }
 
 const directory = c.list(
