@@ -17,6 +17,8 @@ MIN_PRICE = 10**9
 """The price of a resource that is not scarce. A price of gas is thus also a base fee in wei."""
 ADJUSTMENT_SECONDS = 16
 """A price changes by a factor of e in this time if its resource is used at twice the target, or not at all."""
+MIN_ADJUSTMENT_BURSTS = 3
+"""One block can use a burst and one more transaction at the old price of gas, which must not double it."""
 STATE_FILL_SECONDS = 90 * 86_400
 """A state that grows at its target fills its quota in this time."""
 MIN_STATE_TARGET = 128
@@ -79,7 +81,8 @@ def make_price_rule(resource: Resource, parameters: Parameters, state_quota: int
     match resource:
         case Resource.GAS:
             target = (parameters.evm_gas_per_second + 1) // 2
-            return PriceRule(target, parameters.evm_gas_burst + target, ADJUSTMENT_SECONDS * target, exponent)
+            adjustment = max(ADJUSTMENT_SECONDS * target, MIN_ADJUSTMENT_BURSTS * parameters.evm_gas_burst)
+            return PriceRule(target, parameters.evm_gas_burst + target, adjustment, exponent)
         case Resource.STATE:
             target = max(MIN_STATE_TARGET, state_quota // STATE_FILL_SECONDS)
             # mutant: airdrop_raises_price

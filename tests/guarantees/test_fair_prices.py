@@ -19,7 +19,7 @@ from sequencer.protocol.items.bundle import Leg, Operation
 from sequencer.protocol.pricing import MIN_PRICE, Resource
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE
 from tests.support import price_attacks as attacks
-from tests.support.init_network import GWEI, HONEST, PENNILESS, InitNetwork, make_leg
+from tests.support.init_network import ATTACKER, GWEI, HONEST, PENNILESS, InitNetwork, make_leg
 from tests.support.price_attacks import (
     ALPHA,
     BETA,
@@ -205,6 +205,19 @@ def test_A54_attacker_at_the_lowest_price_neither_doubles_it_nor_shuts_out_a_use
         served.append(net.run(*attack.make_items(net), step_ms=attack.block_ms)[-1] in ADMITTED)
         assert net.get_multiple(attack.namespace, attack.resource) < 2
     assert sum(served) >= len(served) / 4
+
+
+@pytest.mark.parametrize("chains", [2, 32])
+def test_A54_largest_transactions_at_the_lowest_base_fee_do_not_double_it(chains: int) -> None:
+    """`init` divides the gas per second among its chains, but each of them accepts the largest transaction."""
+    net = InitNetwork("--rollups", ",".join(f"chain{number}:evm" for number in range(chains)))
+    base_fees = []
+    for _ in range(40):
+        first = net.transaction(1, HONEST, to=b"", data=b"\xfe", gas=16_000_000, max_fee_per_gas=GWEI)
+        second = net.transaction(1, ATTACKER, to=b"", data=b"\xfe", gas=1 << 24, max_fee_per_gas=GWEI)
+        net.run(first, second, step_ms=500 * chains)
+        base_fees.append(net.engine.get_base_fee(1))
+    assert GWEI < max(base_fees) < 2 * GWEI
 
 
 def test_A54_sends_count_before_their_delivery_and_only_new_balances_count_after_it() -> None:

@@ -32,7 +32,7 @@ def get_constants(state: ChainState, namespace: RollupId, resource: str) -> tupl
     if resource == "gas":
         parameters = get_budget_parameters(state, namespace)
         target = (parameters.evm_gas_per_second + 1) // 2
-        return target, parameters.evm_gas_burst + target, 16 * target
+        return target, parameters.evm_gas_burst + target, max(16 * target, 3 * parameters.evm_gas_burst)
     if resource == "state":
         quota = get_priced_quota(state, namespace)
         return max(128, quota // 7_776_000), max(quota // 16, min(2**20, quota // 2)), 2**19

@@ -181,7 +181,7 @@ def read_dormant_entry(read: ReadState, rollup: RollupId) -> ExecutionEntry | No
 def list_rollup_ids(read: ReadState, genesis: Genesis) -> list[RollupId]:
     """Return the ids of all rollups in order, including those that have not started."""
     ids = [rollup.id for rollup in genesis.original.rollups]
-    first_registered = ids[-1] + 1
+    first_registered = max(ids, default=0) + 1
     return [*ids, *range(first_registered, first_registered + ledger.read_amount(read, _COUNT_KEY))]
 
 
