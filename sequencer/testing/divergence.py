@@ -161,7 +161,13 @@ def list_differences(height: Height, expected: States, actual: States) -> list[D
         if expected[namespace] != actual[namespace]
         for key in {key for key, _ in expected[namespace].items() ^ actual[namespace].items()}
     ]
-    return sorted(differences, key=lambda found: (_RANK_BY_RULE.get(found.rule, -1), -found.rollup, found.key))
+    return sorted(differences, key=_rank_difference)
+
+
+def _rank_difference(difference: Difference) -> tuple[bool, int, int, str]:
+    # Every missing or additional key also changes a stored size.
+    is_stored_size = difference.key.startswith("stored_bytes/")
+    return is_stored_size, _RANK_BY_RULE.get(difference.rule, -1), -difference.rollup, difference.key
 
 
 def find_divergence(

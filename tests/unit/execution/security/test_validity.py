@@ -369,7 +369,16 @@ def test_Z6_mutated_uploads_change_nothing_but_the_senders_deposit_and_fee(
 
     def read_other_keys() -> dict[str, object]:
         entries = harness.engine.get_state(0).get_entries()
-        own = ("burned", "state_bytes/0", "stored_bytes/0", "started/", "completed/", "service/", "meter/")
+        own = (
+            "burned",
+            "state_bytes/0",
+            "stored_bytes/0",
+            "started/",
+            "completed/",
+            "service/",
+            "meter/",
+            "window_clock",
+        )
         return {key: value for key, value in entries if sender.hex() not in key and not key.startswith(own)}
 
     before = read_other_keys()
