@@ -13,12 +13,15 @@ from sequencer.node.rpc.methods.security import describe_window_clock
 from sequencer.ordering.mempool.screening import ItemScreen
 from sequencer.ordering.mempool.window import UPLOAD_RESERVE, AdmissionWindow
 from sequencer.protocol.crypto.signatures import Ed25519Signer
+from sequencer.protocol.items.attestation import Assertion
 from sequencer.protocol.items.bundle import ANY_PRICE, Leg
 from sequencer.protocol.items.steps import Applied
 from sequencer.protocol.pricing import MIN_PRICE, Resource
 from sequencer.protocol.security.records import Progress, read_progress, read_upload
+from sequencer.protocol.security.uploads import AccountAssertion, make_announced_legs, make_upload_legs
 from sequencer.protocol.security.window_clock import MAX_CHALLENGE_PRICE, MAX_STEP_MS, WindowClock, read_window_clock
 from sequencer.replica.attestation.watcher import Watcher, compute_max_upload_fee
+from sequencer.vm.steps import StepVM
 from tests.support.init_network import InitNetwork, make_leg
 from tests.support.tools import needs_engine
 
@@ -57,7 +60,7 @@ class Network(InitNetwork):
     def clock(self) -> WindowClock:
         return read_window_clock(self.engine.get_system_value)
 
-    def assert_theft(self) -> None:
+    def make_theft(self) -> Assertion:
         true = self.engine.get_step_log(VAULT).make_assertion(VAULT, 0, 0, 1)
         assert true is not None
         (result,) = true.results
@@ -65,7 +68,46 @@ class Network(InitNetwork):
         assert result.transfer is not None
         reserve = int(self.engine.get_system_value(f"reserve/{VAULT}/gold") or 0)
         false = replace(result, transfer=replace(result.transfer, amount=reserve))
-        assert self.run(self.certify(replace(true, results=(false,)))) == ["COMMIT"]
+        return replace(true, results=(false,))
+
+    def assert_theft(self) -> None:
+        assert self.run(self.certify(self.make_theft())) == ["COMMIT"]
+
+    def upload(self, signer: Ed25519Signer, legs: list[Leg]) -> None:
+        assert set(self.run(*[self.bundle(signer, leg, max_price=ANY_PRICE) for leg in legs])) == {"COMMIT"}
+
+    def assert_theft_with_new_bond(self) -> list[Leg]:
+        """Assert falsely from a new account, and return the attacker's own announcement and challenge."""
+        alice = self.keys["alice"]
+        liar = Ed25519Signer(next(self._new_accounts))
+        bond = self.genesis.parameters.executor_bond
+        self.run(self.bundle(alice, make_leg(0, alice, "pay", liar.public_key, bond + GUIDE_FUNDS)))
+        self.run(self.bundle(liar, make_leg(0, liar, "bond", bond)))
+        false = replace(self.make_theft(), height=self.engine.height)
+        self.upload(liar, make_upload_legs(AccountAssertion(false), liar.public_key))
+        vm = self.engine.create_vms()[VAULT]
+        assert isinstance(vm, StepVM)
+        challenge = self.engine.get_step_log(VAULT).make_challenge(vm, self.engine.get_state(VAULT))
+        return make_announced_legs(challenge, self.attacker.public_key)
+
+    def prove_fraud_first(self, legs: list[Leg]) -> int:
+        """Overtake the watcher at a high price, and return what it has lost."""
+        balance = self.engine.get_fee_balance(self.watcher_key.public_key)
+        self.raise_price(Resource.UPLOADS, 24)
+        self.upload(self.attacker, legs[:1])
+        for _ in range(10):
+            self.run(*self.poll_watcher(), step_ms=200)
+        self.upload(self.attacker, legs[1:])
+        assert self.progress.asserted == 0
+        return balance - self.engine.get_fee_balance(self.watcher_key.public_key)
+
+    def wait_for_challenge(self) -> int:
+        """Return the milliseconds until the watcher publishes a challenge. It must warn for all that time."""
+        start_ms = self.engine.time_ms
+        while not self.poll_watcher():
+            assert "draining" in (self.watcher.problem or "")
+            self.run(step_ms=2 * self.genesis.parameters.idle_ms)
+        return self.engine.time_ms - start_ms
 
     def raise_price(self, resource: Resource, goal: int) -> int:
         """Raise a price above `goal` within milliseconds, and return what that has cost."""
@@ -85,10 +127,11 @@ class Network(InitNetwork):
         return [item for message in self.watcher.poll(self.engine.height) for item in message.items]
 
     def expect_proven_fraud(self, blocks: int) -> None:
+        frauds = self.progress.frauds
         for _ in range(blocks):
             self.run(*self.poll_watcher(), step_ms=500)
         self.watcher.on_executed(self.engine)
-        assert (self.progress.frauds, self.progress.final, self.watcher.problem) == (1, 0, None)
+        assert (self.progress.frauds, self.progress.final, self.watcher.problem) == (frauds + 1, 0, None)
 
 
 @pytest.mark.slow
@@ -177,6 +220,36 @@ def test_W13_watcher_warns_when_its_challenge_is_lost_for_any_other_reason() -> 
         net.run()
     assert "segment 0" in (net.watcher.problem or "")
     net.expect_proven_fraud(blocks=10)
+
+
+def test_W13_watcher_does_not_blame_its_peers_for_a_price_that_has_just_fallen() -> None:
+    net = Network()
+    net.raise_price(Resource.UPLOADS, 650)
+    net.assert_theft()
+    for _ in range(150):
+        net.run(*net.poll_watcher(), step_ms=500)
+        assert "peers" not in (net.watcher.problem or "")
+    assert net.progress.frauds == 1
+
+
+def test_W13_attacker_who_proves_its_own_frauds_wastes_one_challenge_in_three_quarters_of_a_window() -> None:
+    """The window has its default length, and a long idle interval lets it pass in few blocks."""
+    net = Network("--param", "idle_ms=10000")
+    net.run(step_ms=61_000)
+    wait_ms = net.genesis.parameters.challenge_ms * 3 // 4
+    losses = [net.prove_fraud_first(net.assert_theft_with_new_bond()) for _ in range(4)]
+    assert sum(losses) == losses[0] > 0
+
+    legs = net.assert_theft_with_new_bond()
+    assert net.wait_for_challenge() == wait_ms
+    assert net.prove_fraud_first(legs) > 0
+    net.assert_theft_with_new_bond()
+    assert net.wait_for_challenge() == wait_ms
+    net.expect_proven_fraud(blocks=12)
+
+    # The reward has made up for both losses, so the watcher no longer waits.
+    net.assert_theft_with_new_bond()
+    net.expect_proven_fraud(blocks=2)
 
 
 def test_O6_backlog_of_many_payers_leaves_room_for_a_challenge() -> None:

@@ -36,11 +36,13 @@ ASSERTION_HEIGHTS = 4
 """An assertion that has not reached the log is signed anew at multiples of this height, as all executors do."""
 RESEND_HEIGHTS = 8
 OVERDUE_HEIGHTS = 3 * RESEND_HEIGHTS
-"""A watcher warns if the log lacks its challenge this long after the false assertion."""
+"""A watcher warns if the log lacks its challenge this long after it could first have been admitted."""
 RESERVED_CHALLENGES = 2
 """A watcher pays for assertions only while it keeps the fees of this many challenges. Anybody can make assertions due
 by sending escapes, and faulty executors can make a challenge stale by challenging themselves first.
 """
+MIN_REMAINING_MS = 300_000
+"""A postponed challenge starts when a quarter of `challenge_ms` remains of its window, or this time if that is more."""
 NONCE_KEY = 0
 """An upload can open this nonce key however full or expensive the system state is (A28, A54)."""
 
@@ -68,6 +70,10 @@ class Watcher:
         self._next_publication: Height = 0
         self._false_segment: int | None = None
         """That of the false assertion which stood after the previous block."""
+        self._balance_to_recover = 0
+        """The highest fee balance with which this watcher has started a challenge."""
+        self._waiting_height: Height = 0
+        """The latest height at which a challenge was postponed or too expensive."""
         self._divergence: str | None = None
         self._shortfall: str | None = None
         self._obstacle: str | None = None
@@ -87,16 +93,21 @@ class Watcher:
         self._shortfall = self._find_shortfall(
             engine, MAX_CHALLENGE_PRICE * MIN_PRICE, is_asserting=fallback is not None
         )
-        self._obstacle = self._find_refusal(engine, log.fraud) or _find_unchecked(log, context.progress)
+        is_idle = self._has_upload_ended(engine)
+        postponement = self._find_postponement(engine, context, log.fraud) if is_idle else None
+        if postponement or _is_too_expensive(engine):
+            self._waiting_height = engine.height
+        self._obstacle = postponement or self._find_refusal(engine, log.fraud) or _find_unchecked(log, context.progress)
         # Most challenges are far below the largest size, so one is worth trying at any price.
-        if self._has_upload_ended(engine) and self._find_shortfall(engine, MIN_PRICE, is_asserting=False) is None:
+        if is_idle and not postponement and self._find_shortfall(engine, MIN_PRICE, is_asserting=False) is None:
             if log.fraud is not None:
+                self._balance_to_recover = max(self._balance_to_recover, engine.get_fee_balance(self._account))
                 vm = engine.create_vms()[self._rollup]
                 assert isinstance(vm, StepVM)
                 self._upload(
                     engine,
                     log.make_challenge(vm, engine.get_state(self._rollup)),
-                    _has_time_to_announce(context, log.fraud),
+                    announces=_get_remaining_ms(context, log.fraud) > 2 * ANNOUNCEMENT_MS,
                 )
             elif fallback is not None and self._shortfall is None:
                 self._upload(engine, AccountAssertion(fallback))
@@ -140,6 +151,26 @@ class Watcher:
         remedy = f"fund 0x{self._account.hex()} with {needed} fee units, using `sequencer account pay`"
         return f"this node could not pay for {duty}; {remedy}"
 
+    def _find_postponement(
+        self, engine: ExecutionEngine, context: RollupContext, false: Assertion | None
+    ) -> str | None:
+        """Return why the challenge of a false assertion is left until late in its window, if it is.
+
+        Whoever asserts falsely can prove that fraud first, and so waste the fees of this node's challenge. That drops
+        all later assertions too, so a watcher that waits loses at most one challenge for each wait.
+        """
+        loss = self._balance_to_recover - engine.get_fee_balance(self._account)
+        if false is None or loss <= 0:
+            return None
+        margin_ms = max(context.parameters.challenge_ms // 4, MIN_REMAINING_MS)
+        if _get_remaining_ms(context, false) <= margin_ms:
+            return None
+        return (
+            f"this node has not recovered the fees of an earlier challenge, so it leaves the false assertion on "
+            f"segment {false.segment} until the last {margin_ms // 1_000} s of its window; somebody may be draining "
+            f"0x{self._account.hex()}, which needs {loss} more fee units to challenge at once"
+        )
+
     def _find_refusal(self, engine: ExecutionEngine, false: Assertion | None) -> str | None:
         """Return why the challenge of a false assertion is not in the log, unless it can still be on its way."""
         if false is None:
@@ -149,10 +180,9 @@ class Watcher:
         if record is None or (upload is not None and upload.is_complete):
             return None
         subject = f"the challenge of the false assertion on segment {false.segment}"
-        price = round_price(engine.meters.get_price(SYSTEM_NAMESPACE, Resource.UPLOADS))
-        if price > MAX_CHALLENGE_PRICE:
+        if _is_too_expensive(engine):
             return f"{subject} waits for the price of uploads to fall to {MAX_CHALLENGE_PRICE}, and so does its window"
-        if engine.height > record.height + OVERDUE_HEIGHTS:
+        if engine.height > max(record.height, self._waiting_height) + OVERDUE_HEIGHTS:
             return f"{subject} has not been ordered; check this node's peers and fee balance"
         return None
 
@@ -199,6 +229,10 @@ def _find_unchecked(log: StepLog, progress: Progress) -> str | None:
     )
 
 
-def _has_time_to_announce(context: RollupContext, false: Assertion) -> bool:
+def _is_too_expensive(engine: ExecutionEngine) -> bool:
+    return round_price(engine.meters.get_price(SYSTEM_NAMESPACE, Resource.UPLOADS)) > MAX_CHALLENGE_PRICE
+
+
+def _get_remaining_ms(context: RollupContext, false: Assertion) -> int:
     record = read_assertion(context.system.get, false.rollup, false.segment)
-    return record is not None and record.end_ms - context.window_time_ms > 2 * ANNOUNCEMENT_MS
+    return 0 if record is None else record.end_ms - context.window_time_ms

@@ -21,6 +21,7 @@ from sequencer_spec.types.uploads import MAX_UPLOAD_BYTES, AccountAssertion, Ann
 
 RESEND_HEIGHTS = 8
 ANNOUNCEMENT_MARGIN_MS = 20_000
+MIN_REMAINING_MS = 300_000
 RESERVED_CHALLENGES = 2
 
 
@@ -55,6 +56,8 @@ class Watcher:
         self.parts: list[Bundle] = []
         """Those that the log lacks. If there are two, the first is an announcement."""
         self._due_height = 0
+        self._balance_to_recover = 0
+        """The highest fee balance with which a challenge has started."""
 
     def on_executed(self, state: ChainState) -> None:
         """Start an upload if one is due."""
@@ -82,6 +85,11 @@ class Watcher:
         self, state: ChainState, challenge: Challenge | None, remaining_ms: int, funds: int
     ) -> list[UploadContent]:
         if challenge is not None:
+            balance = state.fee_balances.get(self._account, 0)
+            margin_ms = max(state.parameters.challenge_ms // 4, MIN_REMAINING_MS)
+            if balance < self._balance_to_recover and remaining_ms > margin_ms:
+                return []
+            self._balance_to_recover = max(self._balance_to_recover, balance)
             announcement = Announcement(hash_tagged(Tag.UPLOAD, self._account, encode(challenge)))
             return [announcement, challenge] if remaining_ms > ANNOUNCEMENT_MARGIN_MS else [challenge]
         assertion = find_next_assertion(state, self._rollup)

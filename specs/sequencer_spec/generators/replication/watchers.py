@@ -15,14 +15,14 @@ from sequencer_spec.signatures import sign
 from sequencer_spec.types.attestation import Assertion
 from sequencer_spec.types.item import SignedBundle
 from sequencer_spec.types.steps import Applied
-from sequencer_spec.types.uploads import Announcement
+from sequencer_spec.types.uploads import AccountAssertion, Announcement
 
 DEPOSIT = 5_000_000
 
 
 def list_rows() -> Rows:
     """Yield the cases."""
-    for group in (_assert, _challenge, _bid, _skip_steps):
+    for group in (_assert, _challenge, _postpone, _bid, _skip_steps):
         yield from group()
 
 
@@ -138,6 +138,17 @@ def _challenge() -> Rows:
     s.extend()
     s.install_snapshot().block(_lie(s, 1)).expect_published("upload 0 * announcement")
     yield "A watcher keeps its steps across a snapshot that skips none", "W13.1 W13.2", s
+
+
+def _postpone() -> Rows:
+    # The reward from so small a bond is less than the fees of the first challenge.
+    s = _start("upload", 3_000_000, challenge_ms=302_001)
+    s.add(leg(0, op("bond", 1_000)), within=0)
+    s.block(_lie(s, 0)).expect_published("upload 0 * announcement")
+    _order_part(_order_part(s))
+    _upload(s, AccountAssertion(_lie(s, 1)))
+    s.block().expect_published().block().expect_published().block().expect_published("upload 2 * announcement")
+    yield "A watcher that has not recovered its fees challenges when 300 s remain", "W13.1", s
 
 
 def _bid() -> Rows:
