@@ -62,7 +62,7 @@ _AGREEMENT = (
     Mutant("pace_ignored", "P4", Edit("$_ + $_", "0")),
     Mutant("second_proposal", "R1", Edit("$_.PROPOSAL not in $_", "True"), killed_by=("R1", "I9"), seed=5),
     Mutant("block_time_ignores_clock", "P5", Edit("max($EARLIEST, $_)", "$EARLIEST")),
-    Mutant("non_leader_proposal", "V2", (NEVER, NEVER), seed=2, options=_byzantine("field_mutator")),
+    Mutant("non_leader_proposal", "V2", (NEVER, NEVER), options=_byzantine("field_mutator"), seed=4),
     Mutant("notarize_twice", "V1", Edit("$_.NOTARIZE not in $_", "True")),
     Mutant(
         "skipped_nullification",
@@ -84,8 +84,8 @@ _AGREEMENT = (
         seed=35,
     ),
     Mutant("availability_unchecked", "V6", Edit("$_ if $_ else $ACCEPT", "$ACCEPT"), killed_by=("V6", "I8")),
-    Mutant("weak_quorum_of_one", "V6", Edit("$_ + 1", "1"), killed_by=("V6", "I8"), seed=0),
-    Mutant("early_block_accepted", "V7", NEVER, options=_byzantine("field_mutator"), seed=4),
+    Mutant("weak_quorum_of_one", "V6", Edit("$_ + 1", "1"), killed_by=("V6", "I8"), seed=1),
+    Mutant("early_block_accepted", "V7", NEVER, options=_byzantine("field_mutator"), seed=0),
     Mutant("vote_before_persist", "V10", Edit("$EFFECTS.append($A)", "$EFFECTS.insert(-1, $A)")),
     # The second edit drops the logged certificate, which would otherwise move the validator to the next view.
     Mutant(
@@ -148,9 +148,7 @@ _DATA = (
             Edit("False", "header.position not in self.chain"),
             Edit("$_ + len($CHAIN)", "max($CHAIN, default=0)"),
         ),
-        scenario=scenarios.gap_below_tip,
-        seed=4,
-    ),
+        scenario=scenarios.gap_below_tip, seed=0),
     Mutant(
         "have_choice_not_restored",
         "L4",
@@ -265,7 +263,7 @@ _LIVENESS = (
     Mutant("certificate_not_awaited", "T3", Edit("$_ if $_ else $SHORT", "$SHORT"), seed=3),
     Mutant("inactive_too_soon", "T5", Edit("$AGE <= $_", "$AGE <= 1")),
     Mutant("resend_too_soon", "T4", Edit("$_ * $TIMEOUT", "$TIMEOUT")),
-    Mutant("store_forgets_votes", "R1", Edit("$_", "()"), killed_by=("F5", "D3")),
+    Mutant("store_forgets_votes", "R1", Edit("$_", "()"), killed_by=("F5", "D3"), seed=4),
     Mutant("store_forgets_certificates", "R1", Edit("$_", "()"), killed_by=("F5",)),
     Mutant("store_forgets_batches", "R1", Edit("$_", "()"), killed_by=("D1",), seed=2),
     Mutant("sync_before_write", "D1", (Edit("$FILE.write($_)", "($FILE.sync(), $MATCH)"), DROP)),
@@ -282,7 +280,7 @@ _LIVENESS = (
         scenario=scenarios.log_of_another_epoch,
         scenario_only=True,
     ),
-    Mutant("vote_log_not_restored", "R1", Edit("$_", "()"), killed_by=("R1", "V12"), seed=18),
+    Mutant("vote_log_not_restored", "R1", Edit("$_", "()"), killed_by=("R1", "V12"), seed=0),
 )
 
 _EXECUTION = (
@@ -334,7 +332,7 @@ _ATOMICITY = (
         "ancestors_untracked", "A9", (Edit("$_", "[]"), Edit("$_", "0")), killed_by=("A3", "A8", "A9", "A11"), seed=1
     ),
     Mutant("executor_signature_unchecked", "A9", Edit("$_($_, $_, $SIGNATURE)", "$SIGNATURE"), seed=1),
-    Mutant("executor_threshold_f", "A9", Edit("$F + 1", "$F"), seed=1),
+    Mutant("executor_threshold_f", "A9", Edit("$F + 1", "$F"), seed=0),
     Mutant("sequence_reused", "A6", NEVER, seed=2),
     Mutant("legs_unsigned", "A1", Edit("[$_ for $_ in $_]", "()")),
     Mutant(
@@ -393,20 +391,18 @@ _DEADLINES = (
         "uncounted_time_discarded",
         "A55",
         Edit("min($ELAPSED + $_, $LIMIT)", "min($ELAPSED, $LIMIT)"),
-        options=_WITH_EXECUTORS,
-    ),
+        options=_WITH_EXECUTORS, seed=2),
     Mutant(
         "old_blocking_limit_kept",
         "U4",
         DROP,
         killed_by=("I30",),
-        options=SimulationOptions(external="always", upgrades="always"),
-    ),
+        options=SimulationOptions(external="always", upgrades="always"), seed=6),
 )
 
 _WITH_EPOCHS = SimulationOptions(epochs="always")
 _EPOCHS = (
-    Mutant("closing_flag_unchecked", "E3", NEVER, options=_MUTATED_EPOCHS, seed=0),
+    Mutant("closing_flag_unchecked", "E3", NEVER, options=_MUTATED_EPOCHS, seed=2),
     # The engine would refuse the block and stop the node, so its check is removed too.
     Mutant("suffix_executed", "E4", (ALWAYS, NEVER), options=_WITH_EPOCHS, seed=10),
     Mutant("epoch_entered_early", "E5", Edit("$_ and $_ and $_", "self.is_closed"), options=_WITH_EPOCHS),
@@ -462,8 +458,7 @@ _ENCRYPTION = (
             " if isinstance(a, Rejection) and (c := self._verify(_Admitted(b, 0)))])",
         ),
         killed_by=("I25",),
-        options=_WITH_ENCRYPTION,
-    ),
+        options=_WITH_ENCRYPTION, seed=1),
     Mutant("ciphertext_proof_unchecked", "H1", Edit("$_ == $_", "True"), killed_by=("I25",), options=_WITH_ENCRYPTION),
     Mutant("shares_unverified", "H2", NEVER, killed_by=("H10", "I26"), options=_byzantine("false_shares"), seed=0),
     Mutant("shares_not_resent", "H7", DROP, killed_by=("I26",), scenario=scenarios.lost_shares, scenario_only=True),
@@ -519,9 +514,7 @@ _SECURITY = (
             "$MATCH or isinstance(result, Void) and bonds.slash(context, [context.rollup.seat_accounts[seat]"
             " for seat in context.get_segment(assertion.segment).iterate_signers(step)], 'W7', None)",
         ),
-        killed_by=("W5", "K3"),
-        seed=1,
-    ),
+        killed_by=("W5", "K3"), seed=3),
     Mutant("challenged_assertion_unchecked", "W12", Edit("$A is not None and $_", "$A is not None"), killed_by=("W8",)),
     Mutant(
         "challenged_step_unchecked", "W12", Edit("not $A or $_", "not $A or index >= len(digests)"), killed_by=("W10",)
