@@ -126,8 +126,9 @@ def compute_base_fee(parent: Header, parameters: Parameters) -> int:
     """Return the base fee of the block after `parent` (A42)."""
     target = (parameters.evm_gas_per_second + 1) // 2
     tolerance = parameters.evm_gas_burst + target
-    priced = min(max(0, parent.excess - tolerance), parameters.max_price_exponent * 16 * target)
-    return fake_exponential(MIN_BASE_FEE, priced, 16 * target)
+    adjustment = max(16 * target, 3 * parameters.evm_gas_burst)
+    priced = min(max(0, parent.excess - tolerance), parameters.max_price_exponent * adjustment)
+    return fake_exponential(MIN_BASE_FEE, priced, adjustment)
 
 
 def compute_eip1559_base_fee(parent: Header) -> int:
