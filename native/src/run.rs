@@ -22,6 +22,8 @@ type Task = Coroutine<Vec<u8>, Suspension, Result<Vec<u8>, String>>;
 pub struct Run {
     task: Option<Task>,
     worker: Option<Receiver<()>>,
+    /// The read for which the task waits, with its chain id.
+    unanswered: Option<(u64, Query)>,
 }
 
 #[pymethods]
@@ -30,12 +32,14 @@ impl Run {
     fn new(request: &[u8]) -> PyResult<Self> {
         let request = rmp_serde::from_slice(request).map_err(|error| PyValueError::new_err(error.to_string()))?;
         let stack = SPARE_STACKS.with_borrow_mut(Vec::pop).map_or_else(|| DefaultStack::new(STACK_BYTES), Ok)?;
-        Ok(Self { task: Some(Coroutine::with_stack(stack, |yielder, _| execute(request, yielder))), worker: None })
+        let task = Coroutine::with_stack(stack, |yielder, _| execute(request, yielder));
+        Ok(Self { task: Some(task), worker: None, unanswered: None })
     }
 
     /// Run one slice, and return the response if it was the last.
     ///
     /// A slice waits for another thread without the GIL, for at most `wait_seconds`, or without limit if that is `None`.
+    /// A read that returns `None` ends the slice, and the next slice repeats that read.
     /// Raises `ValueError` if the request or state is invalid, and `OverflowError` if the trace is too large.
     fn step<'py>(
         &mut self,
@@ -44,10 +48,15 @@ impl Run {
     ) -> PyResult<Option<Bound<'py, PyBytes>>> {
         // After an error the task is dropped, so it can never continue with a wrong value.
         let mut task = self.task.take().ok_or_else(|| PyRuntimeError::new_err("the run has ended"))?;
-        let mut answer = Vec::new();
         while self.wait_for_worker(state.py(), wait_seconds) {
-            match task.resume(std::mem::take(&mut answer)) {
-                CoroutineResult::Yield(Suspension::Read(chain_id, query)) => answer = read(state, chain_id, &query)?,
+            let answer = match &self.unanswered {
+                Some((chain_id, query)) => read(state, *chain_id, query)?,
+                None => Some(Vec::new()),
+            };
+            let Some(answer) = answer else { break };
+            self.unanswered = None;
+            match task.resume(answer) {
+                CoroutineResult::Yield(Suspension::Read(chain_id, query)) => self.unanswered = Some((chain_id, query)),
                 CoroutineResult::Yield(Suspension::Wait(worker)) => self.worker = Some(worker),
                 CoroutineResult::Yield(Suspension::Pause) => break,
                 CoroutineResult::Yield(Suspension::TraceTooLarge) => return Err(PyOverflowError::new_err("trace")),
@@ -77,7 +86,7 @@ impl Run {
     }
 }
 
-fn read(state: &Bound<'_, PyAny>, chain_id: u64, query: &Query) -> PyResult<Vec<u8>> {
+fn read(state: &Bound<'_, PyAny>, chain_id: u64, query: &Query) -> PyResult<Option<Vec<u8>>> {
     let py = state.py();
     let answer = match query {
         Query::Account(address) => state.call_method1(intern!(py, "read_account"), (chain_id, address.as_slice())),
@@ -88,9 +97,12 @@ fn read(state: &Bound<'_, PyAny>, chain_id: u64, query: &Query) -> PyResult<Vec<
         Query::BlockHash(number) => state.call_method1(intern!(py, "read_block_hash"), (chain_id, number)),
         Query::Chain(other) => state.call_method1(intern!(py, "open_chain"), (other,)),
     }?;
+    if answer.is_none() {
+        return Ok(None);
+    }
     let answer = answer.extract::<&[u8]>()?;
     if !query.accepts(answer.len()) {
         return Err(PyValueError::new_err("the state has a malformed value"));
     }
-    Ok(answer.to_vec())
+    Ok(Some(answer.to_vec()))
 }

@@ -94,11 +94,9 @@ class EvmRunner:
         self._linked: set[EvmVM] = set()
         self.is_suspended = False
         """Whether the block has a test control that excludes Ethereum transactions (A44)."""
-        self.missing: NotLoadedError | None = None
-        """The value of an upstream for which `run_loading` has paused."""
 
     def run_loading(self, start: Callable[[], Sliced[_T]]) -> Sliced[_T]:
-        """Run a computation. Whenever it misses a value of an upstream, undo it, pause and start it again (A56).
+        """Run a computation. Whenever it raises `NotLoadedError`, undo it, yield the error and start it again (A56).
 
         Only its writes to the rollups are undone, so whatever else it does before its last read must be idempotent.
         """
@@ -107,11 +105,10 @@ class EvmRunner:
             try:
                 return (yield from start())
             except NotLoadedError as error:
-                self.missing = error.with_traceback(None)
+                missing = error.with_traceback(None)
             for vm, savepoint in savepoints.items():
                 vm.journal.revert(savepoint)
-            yield
-            self.missing = None
+            yield missing
 
     @property
     def evm_block(self) -> BlockContext:

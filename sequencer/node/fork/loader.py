@@ -1,4 +1,4 @@
-"""Load the values of an upstream that a computation has missed, so that it can start again."""
+"""Load the values of an upstream that a computation has missed, so that it can go on or start again."""
 
 from __future__ import annotations
 
@@ -61,13 +61,30 @@ async def open_upstreams(home: Home) -> AsyncIterator[dict[RollupId, RemoteUpstr
         yield upstreams
 
 
+async def load_missing(missing: NotLoadedError) -> None:
+    """Load the value at which a computation within `run_loading` has paused.
+
+    Raises:
+        NotLoadedError: The provider has failed, which is the error's cause. Code that handles the `RpcError` of a
+            transaction thus cannot mistake that failure for one.
+    """
+    assert isinstance(missing.upstream, RemoteUpstream)
+    try:
+        await missing.upstream.load(missing.key)
+    except ProviderError as error:
+        raise missing from error
+
+
 async def run_loading(attempt: Callable[[], Awaitable[_T]]) -> _T:
     """Repeat `attempt` until it misses no value, or raise `ProviderError`. It must have no effect before a miss."""
     while True:
         try:
             return await attempt()
         except NotLoadedError as error:
-            upstream, key = error.upstream, error.key
+            if isinstance(error.__cause__, ProviderError):
+                raise error.__cause__ from None
+            upstream = error.upstream
+            key = error.key
         assert isinstance(upstream, RemoteUpstream)
         await upstream.load(key)
 

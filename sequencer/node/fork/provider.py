@@ -4,15 +4,18 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from typing import Any, TypeVar
+from functools import partial
+from typing import Any, TypeVar, cast
 from urllib.parse import urlsplit
 
 import trio
-from msgspec import Struct
+from msgspec import Struct, json
 
+from sequencer.api.encoding import encode_json
 from sequencer.api.errors import ErrorCode, RevertError, RpcError
 from sequencer.api.ethereum import Data, Hash, Quantity, Quantity64
 from sequencer.api.l1_urls import resolve_urls
+from sequencer.node.fork.answers import AnswerCache
 from sequencer.protocol.errors import SequencerError
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.pin import Pin
@@ -23,6 +26,8 @@ from sequencer.sdk.errors import ResponseError
 ATTEMPTS = 8
 """A call fails after about two seconds of errors, or seven seconds of throttling."""
 MAX_CONCURRENT_CALLS = 8
+MAX_REFUSED_HASHES = 3
+"""A provider is asked only by block number once it has refused this many block hashes in a row."""
 _T = TypeVar("_T")
 _ORIGIN = r"(?i)https?://\S*[^\s:;]|(?<=connecting to )\(.*?\)"
 """What `L1Client` leaves of a URL, also in errors of TCP. Some providers put the secret in the host name."""
@@ -48,6 +53,20 @@ class UpstreamBlock(Struct):
     timestamp: Quantity64
 
 
+class _Location(Struct, rename="camel"):
+    """A block has the first field, and a mined transaction the second."""
+
+    number: Quantity64 | None = None
+    block_number: Quantity64 | None = None
+
+
+class _Answer(Struct, array_like=True):
+    """The result of a forwarded call, or the message and the output with which it has reverted."""
+
+    result: Any = None
+    revert: tuple[str, bytes] | None = None
+
+
 class Provider:
     """The JSON-RPC endpoints of one rollup's upstream. Each method may raise `ProviderError`."""
 
@@ -58,6 +77,8 @@ class Provider:
         hosts = (re.escape(urlsplit(url).hostname or "") for url in resolve_urls(",".join(urls)))
         self._origin = re.compile(rf"{_ORIGIN}|(?<!\w)(?:{'|'.join(hosts)})(?!\w)")
         self._limiter = trio.Semaphore(MAX_CONCURRENT_CALLS)
+        self._answers = AnswerCache()
+        self._refused_hashes = 0
         if chain_id is not None:
             self._client.require_chain(chain_id)
 
@@ -72,14 +93,42 @@ class Provider:
         except SequencerError as error:
             raise self._explain(error) from None
 
-    async def query_all(self, calls: Sequence[tuple[Any, ...]]) -> list[Any]:
-        """Run `query` concurrently for each tuple of its arguments, and return the results in order."""
+    async def query_state(self, pin: Pin, result: type[_T], method: str, *parameters: object) -> _T:
+        """Like `query`, for a method whose last parameter is a block. This appends the pin as that parameter."""
+        try:
+            async with self._limiter:
+                value, is_by_number = await self._client.retry(
+                    partial(self._query_state_once, pin, result, method, *parameters)
+                )
+        except SequencerError as error:
+            raise self._explain(error) from None
+        if is_by_number:
+            await self._check_pin(pin)
+        return value
+
+    async def _query_state_once(self, pin: Pin, result: type[_T], method: str, *parameters: object) -> tuple[_T, bool]:
+        """Return a value, and whether the provider was asked by number, because not all accept a hash (EIP-1898)."""
+        if self._refused_hashes < MAX_REFUSED_HASHES:
+            try:
+                value = await self._client.query_once(result, method, *parameters, {"blockHash": pin.hash})
+            except SequencerError as error:
+                if classify_failure(error) is not Failure.REFUSED:
+                    raise
+            else:
+                self._refused_hashes = 0
+                return value, False
+        value = await self._client.query_once(result, method, *parameters, hex(pin.number))
+        self._refused_hashes += 1
+        return value, True
+
+    async def query_states(self, pin: Pin, calls: Sequence[tuple[Any, ...]]) -> list[Any]:
+        """Run `query_state` concurrently for each tuple of its other arguments, and return the results in order."""
         results: list[Any] = [None] * len(calls)
         errors: list[ProviderError] = []
 
         async def run(index: int) -> None:
             try:
-                results[index] = await self.query(*calls[index])
+                results[index] = await self.query_state(pin, *calls[index])
             except ProviderError as error:
                 errors.append(error)
                 nursery.cancel_scope.cancel()
@@ -93,18 +142,51 @@ class Provider:
         return results
 
     async def forward(self, pin: Pin, result: type[_T], method: str, *parameters: object) -> _T:
-        """Like `query`, for a client's call about the blocks up to the pin. It may also raise `RevertError`."""
-        await self._check_pin(pin)
+        """Like `query`, for a client's call about the blocks up to the pin. It may also raise `RevertError`.
+
+        `result` must consist of plain JSON types. A repeated call is answered from memory.
+        """
+        key = encode_json([pin.hash, method, parameters]).encode()
+        if (cached := self._answers.get(key)) is not None:
+            answer = json.decode(cached, type=_Answer)
+        else:
+            answer = await self._ask_history(result, method, *parameters)
+            await self._check_pin(pin)
+            if answer != _Answer():  # A server that lags can answer null for something that exists.
+                self._answers.add(key, json.encode(answer))
+        if answer.revert is not None:
+            raise RevertError(*answer.revert)
+        return cast("_T", answer.result)
+
+    async def _ask_history(self, result: type[_T], method: str, *parameters: object) -> _Answer:
         try:
             async with self._limiter:
-                return await self._client.query(result, method, *parameters)
+                return _Answer(await self._client.query(result, method, *parameters))
         except SequencerError as error:
             if isinstance(error, ResponseError) and classify_failure(error) is Failure.REVERTED:
                 output = re.fullmatch(r"0x((?:[0-9a-fA-F]{2})*)", str(error.data.get("data")))
-                raise RevertError(
-                    error.message.split(": ", 2)[-1], bytes.fromhex(output[1] if output else "")
-                ) from None
+                return _Answer(revert=(error.message.split(": ", 2)[-1], bytes.fromhex(output[1] if output else "")))
             raise self._explain(error, is_forwarded=True) from None
+
+    async def locate_block(self, pin: Pin, digest: bytes) -> int | None:
+        """Return the number of a block, or None if the block is unknown or later than the pin."""
+        return await self._locate(pin, "eth_getBlockByHash", digest, False)
+
+    async def locate_transaction(self, pin: Pin, digest: bytes) -> int | None:
+        """Return the number of a transaction's block, or None if it is unknown or later than the pin."""
+        return await self._locate(pin, "eth_getTransactionByHash", digest)
+
+    async def _locate(self, pin: Pin, method: str, digest: bytes, *options: object) -> int | None:
+        key = method.encode() + digest
+        if (cached := self._answers.get(key)) is not None:
+            return int.from_bytes(cached)
+        kind: Any = _Location | None
+        found: _Location = await self.query(kind, method, digest, *options) or _Location()
+        number = found.block_number if found.number is None else found.number
+        if number is None or number > pin.number:
+            return None
+        self._answers.add(key, number.to_bytes(8))
+        return number
 
     def _explain(self, error: SequencerError, is_forwarded: bool = False) -> ProviderError:
         problem, code = self._origin.sub("the provider", str(error)), ErrorCode.SERVER_ERROR
@@ -142,14 +224,14 @@ class Provider:
     async def fetch(self, pin: Pin, key: str) -> dict[str, bytes]:
         """Return the state entry of a slot, a block hash or an account, the last together with those of its code."""
         kind, name, *slot = key.split("/")
-        address, block = f"0x{name}", {"blockHash": pin.hash}  # A number could name another block after a reorg.
+        address = f"0x{name}"
         if kind == "s":
-            value = await self.query(Quantity, "eth_getStorageAt", address, f"0x{slot[0]}", block)
+            value = await self.query_state(pin, Quantity, "eth_getStorageAt", address, f"0x{slot[0]}")
             return {key: value.to_bytes(32).lstrip(b"\0")}
         if kind == "h":
             return {key: await self._fetch_hash(pin, pin.number - (pin.number - int(name)) % BLOCK_HASHES)}
         fields = (Quantity64, "eth_getTransactionCount"), (Quantity, "eth_getBalance"), (Data, "eth_getCode")
-        nonce, balance, code = await self.query_all([(*field, address, block) for field in fields])
+        nonce, balance, code = await self.query_states(pin, [(*field, address) for field in fields])
         account = Account(nonce, balance, keccak(code))
         return {key: account.to_bytes(), **dict(list_code_entries(account.code_hash, code))}
 

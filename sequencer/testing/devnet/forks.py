@@ -124,9 +124,9 @@ async def _find_block_at(provider: Provider, head: UpstreamBlock, time: int) -> 
 
 
 async def _inspect(provider: Provider, head: UpstreamBlock, block: UpstreamBlock, funded: Collection[bytes]) -> Fork:
-    pin, at = Pin(await provider.get_chain_id(), block.number, block.hash, block.timestamp), {"blockHash": block.hash}
-    multicall = await provider.query(Data, "eth_getCode", MULTICALL_ADDRESS, at)
-    nonces = await provider.query_all([(Quantity64, "eth_getTransactionCount", each, at) for each in funded])
+    pin = Pin(await provider.get_chain_id(), block.number, block.hash, block.timestamp)
+    multicall = await provider.query_state(pin, Data, "eth_getCode", MULTICALL_ADDRESS)
+    nonces = await provider.query_states(pin, [(Quantity64, "eth_getTransactionCount", address) for address in funded])
     is_pruning = await provider.has_pruned(max(0, head.number - PRUNING_DEPTH))
     return Fork(pin, dict(zip(funded, nonces, strict=True)), bool(multicall), is_pruning)
 

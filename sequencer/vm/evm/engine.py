@@ -26,6 +26,7 @@ from sequencer.vm.evm.execution import (
     Tracer,
     TransientStorage,
 )
+from sequencer.vm.evm.upstream import NotLoadedError
 
 RESPONSIVE_WAIT_SECONDS = 0.002
 """The `Engine.wait_seconds` of a node, which must keep voting while another thread works."""
@@ -83,25 +84,38 @@ _encode, _decode = msgspec.msgpack.Encoder().encode, msgspec.msgpack.Decoder(_Re
 
 
 class _StateReader:
-    """Answers the engine's reads. Empty bytes stand for something that does not exist."""
+    """Answers the engine's reads. Empty bytes stand for something that does not exist, and None pauses the engine."""
 
     def __init__(self, chain_id: int, sender: bytes, journal: Journal, find_journal: JournalFinder | None) -> None:
         self.journals = {chain_id: journal}
         self._signer = chain_id, sender
         self._find_journal = find_journal
+        self.missing: NotLoadedError | None = None
+        """Why the latest read has paused the engine, which repeats that read in its next slice."""
 
-    def read_account(self, chain_id: int, address: bytes) -> bytes:
+    def _read(self, chain_id: int, key: str) -> bytes | None:
+        try:
+            value = layout.read_bytes(self.journals[chain_id], key)
+        except NotLoadedError as error:
+            if self.missing is not None:
+                raise
+            self.missing = error.with_traceback(None)
+            return None
+        self.missing = None
+        return value
+
+    def read_account(self, chain_id: int, address: bytes) -> bytes | None:
         """Return the nonce in 8 bytes, the balance in 32 bytes and the code hash."""
-        return layout.read_bytes(self.journals[chain_id], layout.make_account_key(address))
+        return self._read(chain_id, layout.make_account_key(address))
 
     def read_code(self, chain_id: int, code_hash: bytes) -> bytes:
         return layout.read_code(self.journals[chain_id], code_hash)
 
-    def read_storage(self, chain_id: int, address: bytes, slot: bytes) -> bytes:
-        return layout.read_bytes(self.journals[chain_id], layout.make_storage_key(address, int.from_bytes(slot)))
+    def read_storage(self, chain_id: int, address: bytes, slot: bytes) -> bytes | None:
+        return self._read(chain_id, layout.make_storage_key(address, int.from_bytes(slot)))
 
-    def read_block_hash(self, chain_id: int, number: int) -> bytes:
-        return layout.read_bytes(self.journals[chain_id], layout.make_block_hash_key(number))
+    def read_block_hash(self, chain_id: int, number: int) -> bytes | None:
+        return self._read(chain_id, layout.make_block_hash_key(number))
 
     def open_chain(self, chain_id: int) -> bytes:
         """Return the block and the `tx.origin` of another chain."""
@@ -118,11 +132,11 @@ class _RecordingReader(_StateReader):
         super().__init__(chain_id, sender, journal, find_journal)
         self._slots = defaultdict[int, dict[bytes, set[bytes]]](dict)
 
-    def read_account(self, chain_id: int, address: bytes) -> bytes:
+    def read_account(self, chain_id: int, address: bytes) -> bytes | None:
         self._slots[chain_id].setdefault(address, set())
         return super().read_account(chain_id, address)
 
-    def read_storage(self, chain_id: int, address: bytes, slot: bytes) -> bytes:
+    def read_storage(self, chain_id: int, address: bytes, slot: bytes) -> bytes | None:
         self._slots[chain_id].setdefault(address, set()).add(slot)
         return super().read_storage(chain_id, address, slot)
 
@@ -174,7 +188,7 @@ class Engine(NamedTuple):
             InvariantViolation: The caller has not checked the transaction, its fee or its sender's balance (A31), or
                 the state has a malformed value.
             LocalError: The tracer's options are invalid, or the trace exceeds its limit.
-            NotLoadedError: A journal lacks a value of its upstream.
+            NotLoadedError: A journal lacks a value of its upstream, and the caller has not loaded it when asked.
         """
         slots = [(address, slot.to_bytes(32), value) for (address, slot), value in transient.items()]
         request = self.fork, environment, _list_fields(transaction), _CROSSING_RULES, slots
@@ -184,7 +198,7 @@ class Engine(NamedTuple):
         reader = make_reader(environment.chain_id, transaction.sender, journal, find_journal)
         try:
             while (encoded := run.step(reader, self.wait_seconds)) is None:
-                yield
+                yield reader.missing
         except OverflowError:
             remedy = "use the callTracer, or set disableStack and disableStorage and leave enableMemory off"
             raise LocalError(f"the trace is too large; {remedy}", check="trace.size") from None

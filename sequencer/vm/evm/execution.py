@@ -11,6 +11,7 @@ from sequencer.protocol.ethereum.console import ConsoleOutput
 from sequencer.protocol.ethereum.state import Account
 from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES, MAX_CODE_BYTES
 from sequencer.protocol.items.bundle import GAS_PER_WORK
+from sequencer.vm.evm.upstream import NotLoadedError
 
 GAS_PER_SLICE = 100_000
 """A running transaction pauses whenever it has consumed this much gas, which takes under 10 ms for most code."""
@@ -19,8 +20,12 @@ WORK_PER_SLICE = GAS_PER_SLICE // GAS_PER_WORK
 PRECOMPILES = frozenset(number.to_bytes(ADDRESS_BYTES) for number in (*range(1, 0x12), 0x100))
 
 _T = TypeVar("_T")
-Sliced: TypeAlias = Generator[None, None, _T]
-"""A computation that yields after each bounded slice of work and finally returns its result."""
+Sliced: TypeAlias = Generator[NotLoadedError | None, None, _T]
+"""A computation that yields after each bounded slice of work and finally returns its result.
+
+On a fork, a slice can end at a value that has not been loaded, and then yields the error. A caller that loads the value
+lets the computation go on from there. Otherwise the next slice raises that error (A56).
+"""
 TransientStorage: TypeAlias = Mapping[tuple[bytes, int], bytes]
 """Values of 32 bytes by address and slot (EIP-1153)."""
 

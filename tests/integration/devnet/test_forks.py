@@ -247,16 +247,16 @@ def test_history_is_refused_once_the_provider_has_another_block_at_the_pin(a: Ch
     other = ask(a.proxy.target, "eth_getBlockByNumber", hex(a.pin), False) | {"hash": word(1)}
     a.proxy.intercept = lambda call: {"result": other} if call["method"] == "eth_getBlockByNumber" else None
     with pytest.raises(CallError, match="no longer in the provider's chain"):
-        read_slot(a.url, STORE, 0, hex(a.pin))
+        read_slot(a.url, STORE, 777, hex(a.pin - 1))
     with pytest.raises(CallError, match="no longer in the provider's chain"):
-        ask(a.url, "eth_getLogs", {"fromBlock": hex(a.pin)})
+        ask(a.url, "eth_getLogs", {"fromBlock": hex(a.pin), "topics": [word(777)]})
 
 
 def test_history_query_that_the_provider_refuses_keeps_its_code_and_does_not_blame_the_url(a: Chain) -> None:
     refusal = {"error": {"code": -32005, "message": "query returned more than 10000 results"}}
     a.proxy.intercept = lambda call: refusal if call["method"] == "eth_getLogs" else None
     with pytest.raises(CallError, match=r'"code": -32005.*10000 results.*; change the query'):
-        ask(a.url, "eth_getLogs", {"fromBlock": "earliest"})
+        ask(a.url, "eth_getLogs", {"fromBlock": "earliest", "topics": [word(778)]})
 
 
 def test_genesis_hides_the_predeploys_but_keeps_multicall_and_nonces(b: Chain) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from dataclasses import replace
 
 import pytest
@@ -45,10 +46,12 @@ class ForkHarness(EvmHarness):
     def __init__(self, delay: int = 0) -> None:
         super().__init__(make_genesis())
         self.rollup, self.misses, self._delay = self.genesis.rollups[-1], list[str](), delay
+        self.reads = Counter[str]()
         self.upstream = Upstream(self.rollup, self._look_up)
         self.engine = ExecutionEngine(self.genesis, frozenset(), load_node_vms(self.genesis, (), [self.upstream]))
 
     def _look_up(self, key: str) -> bytes | None:
+        self.reads[key] += 1
         if key.startswith("c/") or self.misses.count(key) >= self._delay:
             return VALUES.get(key, b"")
         self.misses.append(key)
@@ -67,6 +70,12 @@ def test_A56_result_does_not_depend_on_when_values_arrive(last: bytes, counts: l
         assert each.get_account(CHAIN_B, ALICE).nonce == 2
     assert len(set(cold.misses)) > (COLD_SLOTS if last == READER else 1)
     assert warm.engine.commitment == cold.engine.commitment
+
+
+def test_A56_transaction_goes_on_after_a_miss_without_reading_earlier_slots_again() -> None:
+    harness = ForkHarness(delay=1)
+    harness.run(encode_plain(harness.make(CHAIN_B, to=READER, gas=800_000)))
+    assert [harness.reads[layout.make_storage_key(READER, slot)] for slot in range(COLD_SLOTS)] == [2] * COLD_SLOTS
 
 
 @pytest.mark.parametrize("key", [SLOT, layout.make_account_key(COUNTER)])

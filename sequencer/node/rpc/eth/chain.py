@@ -13,7 +13,6 @@ from typing import Any, TypeAlias, TypeVar
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.ethereum import BlockId, BlockNumber
 from sequencer.execution.atomicity.evm_bundles import EvmRunner
-from sequencer.node.fork.provider import UpstreamBlock
 from sequencer.node.http.limits import RpcLimits
 from sequencer.node.rpc.eth.backend import EvmBackend
 from sequencer.node.rpc.eth.pool import MempoolView, Pool
@@ -187,9 +186,8 @@ class Chain:
             return self.resolve_number(block) < self.first_number
         if await self.get_block(block) is not None:
             return False
-        kind: Any = UpstreamBlock | None
-        found = await self.upstream.provider.query(kind, "eth_getBlockByHash", block, False)
-        return found is not None and found.number < self.first_number
+        number = await self.upstream.provider.locate_block(self.upstream.pin, block)
+        return number is not None and number < self.first_number
 
     def resolve_number(self, block: BlockNumber | None) -> int:
         """Return the number of a tag. Blocks are final at once, so all tags but `earliest` mean the head."""

@@ -17,10 +17,12 @@ from weakref import WeakValueDictionary
 import trio
 
 from sequencer.api.errors import ErrorCode, RpcError
+from sequencer.node.fork.loader import load_missing
 from sequencer.node.http.cpu_budget import charge_cpu, cpu_checkpoint, get_client
 from sequencer.protocol.errors import InvariantViolation
 from sequencer.vm.evm.engine import RESPONSIVE_WAIT_SECONDS
 from sequencer.vm.evm.execution import Sliced
+from sequencer.vm.evm.upstream import NotLoadedError
 
 MAX_EXECUTIONS = 32
 MAX_EXECUTIONS_PER_ADDRESS = 4
@@ -50,12 +52,14 @@ async def run_sliced(computation: Sliced[_T]) -> _T:
     Raises:
         RpcError: The engine refused a transaction or panicked. In a block that would stop the node, but a client's
             overrides and tracers reach states that no block can.
+        NotLoadedError: A value of a fork's upstream is missing, and `run_loading` has to handle that.
     """
     with closing(computation):
         try:
             while True:
                 await cpu_checkpoint()
-                await _advance(computation)
+                if (missing := await _advance(computation)) is not None:
+                    await load_missing(missing)
         except _FinishedError as finished:
             result: _T = finished.args[0]
             return result
@@ -72,29 +76,33 @@ class _FinishedError(Exception):
     """Carries a computation's result, because `StopIteration` cannot leave a coroutine."""
 
 
-async def _advance(computation: Sliced[object]) -> None:
+async def _advance(computation: Sliced[object]) -> NotLoadedError | None:
     """Run one slice, and further ones for as long as they wait for a thread. Charge the client for that thread.
 
     The engine does not report its threads. The charge is what all other threads used meanwhile, up to one core.
+    The result is the value of an upstream at which the computation has paused, if any.
     """
     started, others = time.perf_counter(), _measure_other_threads()
     try:
-        while _run_slice(computation):
+        while True:
+            missing, was_idle = _run_slice(computation)
+            if missing is not None or not was_idle:
+                return missing
             with trio.CancelScope(shield=True):
                 await trio.sleep(POLL_SECONDS)
     finally:
         charge_cpu(max(0, min(_measure_other_threads() - others, time.perf_counter() - started)))
 
 
-def _run_slice(computation: Sliced[object]) -> bool:
-    """Return whether the slice was idle for so long that it may have given up waiting for a thread."""
+def _run_slice(computation: Sliced[object]) -> tuple[NotLoadedError | None, bool]:
+    """Return what the slice yields, and whether it was idle long enough to have given up waiting for a thread."""
     wall, cpu = time.perf_counter(), time.thread_time()
     try:
-        next(computation)
+        missing = next(computation)
     except StopIteration as stop:
         raise _FinishedError(stop.value) from None
     wall, cpu = time.perf_counter() - wall, time.thread_time() - cpu
-    return wall >= RESPONSIVE_WAIT_SECONDS and wall - cpu > RESPONSIVE_WAIT_SECONDS / 2
+    return missing, wall >= RESPONSIVE_WAIT_SECONDS and wall - cpu > RESPONSIVE_WAIT_SECONDS / 2
 
 
 def _measure_other_threads() -> float:

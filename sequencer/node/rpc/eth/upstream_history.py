@@ -42,10 +42,6 @@ class _UndecodedMethod(Method[_Undecoded, object]):
         return _Undecoded(value)
 
 
-class _Location(Struct, rename="camel"):
-    block_number: api.Quantity64 | None = None
-
-
 def forward_history(endpoint: Endpoint, chain: Chain, upstream: RemoteUpstream, names: Iterable[str]) -> None:
     """Make these methods ask the provider if their parameters name one of its blocks or transactions."""
 
@@ -70,6 +66,4 @@ async def _is_upstream(chain: Chain, upstream: RemoteUpstream, params: Struct) -
         return await chain.is_upstream(block)
     if await queries.get_raw_transaction(chain, api.HashParams(digest)) is not None:
         return False
-    kind: Any = _Location | None
-    found = await upstream.provider.query(kind, "eth_getTransactionByHash", digest)
-    return found is not None and found.block_number is not None and found.block_number <= upstream.pin.number
+    return await upstream.provider.locate_transaction(upstream.pin, digest) is not None

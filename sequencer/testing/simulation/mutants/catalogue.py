@@ -148,7 +148,9 @@ _DATA = (
             Edit("False", "header.position not in self.chain"),
             Edit("$_ + len($CHAIN)", "max($CHAIN, default=0)"),
         ),
-        scenario=scenarios.gap_below_tip, seed=0),
+        scenario=scenarios.gap_below_tip,
+        seed=0,
+    ),
     Mutant(
         "have_choice_not_restored",
         "L4",
@@ -391,13 +393,17 @@ _DEADLINES = (
         "uncounted_time_discarded",
         "A55",
         Edit("min($ELAPSED + $_, $LIMIT)", "min($ELAPSED, $LIMIT)"),
-        options=_WITH_EXECUTORS, seed=2),
+        options=_WITH_EXECUTORS,
+        seed=2,
+    ),
     Mutant(
         "old_blocking_limit_kept",
         "U4",
         DROP,
         killed_by=("I30",),
-        options=SimulationOptions(external="always", upgrades="always"), seed=6),
+        options=SimulationOptions(external="always", upgrades="always"),
+        seed=6,
+    ),
 )
 
 _WITH_EPOCHS = SimulationOptions(epochs="always")
@@ -458,7 +464,9 @@ _ENCRYPTION = (
             " if isinstance(a, Rejection) and (c := self._verify(_Admitted(b, 0)))])",
         ),
         killed_by=("I25",),
-        options=_WITH_ENCRYPTION, seed=1),
+        options=_WITH_ENCRYPTION,
+        seed=1,
+    ),
     Mutant("ciphertext_proof_unchecked", "H1", Edit("$_ == $_", "True"), killed_by=("I25",), options=_WITH_ENCRYPTION),
     Mutant("shares_unverified", "H2", NEVER, killed_by=("H10", "I26"), options=_byzantine("false_shares"), seed=0),
     Mutant("shares_not_resent", "H7", DROP, killed_by=("I26",), scenario=scenarios.lost_shares, scenario_only=True),
@@ -514,7 +522,9 @@ _SECURITY = (
             "$MATCH or isinstance(result, Void) and bonds.slash(context, [context.rollup.seat_accounts[seat]"
             " for seat in context.get_segment(assertion.segment).iterate_signers(step)], 'W7', None)",
         ),
-        killed_by=("W5", "K3"), seed=3),
+        killed_by=("W5", "K3"),
+        seed=3,
+    ),
     Mutant("challenged_assertion_unchecked", "W12", Edit("$A is not None and $_", "$A is not None"), killed_by=("W8",)),
     Mutant(
         "challenged_step_unchecked", "W12", Edit("not $A or $_", "not $A or index >= len(digests)"), killed_by=("W10",)
