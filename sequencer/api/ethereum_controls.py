@@ -6,13 +6,25 @@ from typing import TYPE_CHECKING, Any
 
 from sequencer.api.encoding import StrictStruct, make_scalar
 from sequencer.api.ethereum import Address, Code, Data, Quantity, Quantity64, read_quantity
+from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.items.control import MAX_SECONDS
+
+MIN_INTERVAL_SECONDS = 0.001
 
 
 def _read_seconds(value: object, path: str) -> int:
     """Parse a quantity or, as Hardhat does, a decimal string."""
     is_decimal = type(value) is str and value.isascii() and value.isdigit() and len(value) < 20
     return read_quantity(int(str(value)) if is_decimal else value, path, MAX_SECONDS)
+
+
+def _read_interval(value: object, path: str) -> float:
+    """Parse a number of seconds that may have a fraction."""
+    if type(value) is not float:
+        return _read_seconds(value, path)
+    if value != 0 and not MIN_INTERVAL_SECONDS <= value <= MAX_SECONDS:
+        raise DecodeError(path, f"must be 0, or from {MIN_INTERVAL_SECONDS} to {MAX_SECONDS} seconds")
+    return value
 
 
 def _read_mine_options(value: object, path: str) -> tuple[int | None, int]:
@@ -26,9 +38,11 @@ def _read_mine_options(value: object, path: str) -> tuple[int | None, int]:
 
 if TYPE_CHECKING:
     Seconds = int
+    Interval = float
     MineOptions = tuple[int | None, int]
 else:
     Seconds = make_scalar("Seconds", _read_seconds)
+    Interval = make_scalar("Interval", _read_interval)
     MineOptions = make_scalar("MineOptions", _read_mine_options)
 
 
@@ -42,6 +56,12 @@ class TimeParams(StrictStruct, frozen=True):
     """A timestamp or a duration."""
 
     seconds: Seconds
+
+
+class IntervalParams(StrictStruct, frozen=True):
+    """The time between blocks."""
+
+    seconds: Interval
 
 
 class SwitchParams(StrictStruct, frozen=True):

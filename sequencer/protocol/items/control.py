@@ -90,17 +90,17 @@ class Mine(WireStruct, frozen=True, tag=6, tag_field="kind"):
 
 
 class SetMining(WireStruct, frozen=True, tag=7, tag_field="kind"):
-    """Say whether endpoints mine transactions at once, and after how many seconds a block is due. 0 is never."""
+    """Say whether endpoints mine transactions at once, and after what time a block is due. 0 is never."""
 
     is_automatic: bool
-    interval: _Seconds = 0
+    interval_ms: Annotated[int, Meta(ge=0, le=1_000 * MAX_SECONDS)] = 0
 
 
 class Trigger(enum.IntEnum):
     """The reason for mining, which determines the rollups that seal a block."""
 
     AUTOMATIC = 0
-    """Only the rollups with new transactions seal one."""
+    """The rollups with new transactions seal one, and so do the other members of their call groups."""
     MANUAL = 1
     """All rollups seal one."""
     INTERVAL = 2

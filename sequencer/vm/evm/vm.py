@@ -141,7 +141,10 @@ class EvmVM(JournalVM):
 
     def get_environment(self, block: BlockContext) -> Environment:
         """Return the environment of the rollup's next block if the sequencer's `block` seals it."""
-        return self._open_block._replace(timestamp=max(block.time_ms // 1_000, self._open_block.timestamp))
+        timestamp = block.time_ms // 1_000
+        if not self._has_controls:  # A test control can set the clock back (A43).
+            timestamp = max(timestamp, self._open_block.timestamp)
+        return self._open_block._replace(timestamp=timestamp)
 
     def execute_transaction(
         self,

@@ -95,7 +95,7 @@ class SetMining:
 
     KIND: ClassVar = 7
     is_automatic: bool
-    interval: Seconds
+    interval_ms: Annotated[int, Range(0, 1_000 * MAX_SECONDS)]
 
 
 class Trigger(IntEnum):

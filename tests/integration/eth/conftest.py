@@ -72,6 +72,11 @@ class EthNode:
         digest = await self.call("eth_sendRawTransaction", sign(transaction).raw, path=path)
         return await self.poll("eth_getTransactionReceipt", digest, path=path)
 
+    async def wait_for_next_block(self) -> None:
+        """Wait for a new block of evm-a, whose calls see all earlier writes to other chains."""
+        number = int(await self.call("eth_blockNumber"), 16)
+        await self.poll("eth_getBlockByNumber", hex(number + 1), False)
+
     async def deploy(self, code: bytes, chain_id: int = 901) -> bytes:
         initcode = bytes((0x60, len(code))) + bytes.fromhex("8060095f395ff3") + code
         receipt = await self.transact(self.wallet.make(chain_id, to=b"", data=initcode))

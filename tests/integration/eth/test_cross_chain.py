@@ -61,6 +61,7 @@ async def test_calls_and_estimates_reach_the_other_chain_and_leave_nothing_there
     counter, reverter = await node.deploy(COUNTER, CHAIN_B), await node.deploy(REVERTER, CHAIN_B)
     call = {"from": ALICE, **remote(counter)}
     gas = int(await node.call("eth_estimateGas", call), 16)
+    await node.wait_for_next_block()
     assert (await node.call("eth_fillTransaction", call))["tx"]["gas"] == hex(gas)
     assert (await node.call("eth_createAccessList", call))["accessList"] == [
         {"address": to_hex(SWITCH_ADDRESS), "storageKeys": []}
@@ -102,9 +103,7 @@ async def test_old_block_sees_the_other_chain_at_its_height_or_fails_without_tha
     trace = await node.call("debug_traceTransaction", first["transactionHash"], CALLS)
 
     # This discards the states of evm-b in memory, but not those of evm-a.
-    snapshot = await node.call("evm_snapshot")
-    await node.transact(node.wallet.make(CHAIN_B, to=counter))
-    await node.call("evm_revert", snapshot)
+    await node.call("anvil_setBalance", BOB, "0x1", path=B)
     for _ in range(32):
         await node.call("evm_increaseTime", 1)
 
@@ -151,7 +150,7 @@ async def test_trace_omits_other_chains_unless_the_whole_tree_is_requested(
 ) -> None:
     counter, relay = await node.deploy(COUNTER), await node.deploy(RELAY, CHAIN_B)
     call = remote(relay, remote(counter, chain_id=CHAIN_A)["data"])
-    simulated = await node.call("debug_traceCall", call, "latest", WHOLE_TREE)
+    simulated = await node.call("debug_traceCall", call, "pending", WHOLE_TREE)
     receipt = await node.transact(node.wallet.make(gas=300_000, **call))
     digest, a, b = receipt["transactionHash"], hex(CHAIN_A), hex(CHAIN_B)
     expected = [(a, to_hex(CALLS_ADDRESS)), (b, to_hex(relay)), (b, to_hex(CALLS_ADDRESS)), (a, to_hex(counter))]

@@ -90,7 +90,7 @@ def test_A44_malformed_control_or_one_for_another_kind_of_rollup_is_rejected(har
 
 def test_A43_idle_rollup_seals_a_block_only_at_the_mining_interval(harness: Harness) -> None:
     assert harness.run(step_ms=60_000).evm_blocks == ()
-    harness.apply(controls.SetMining(False, 5))
+    harness.apply(controls.SetMining(False, 5_000))
     assert [len(harness.run(step_ms=2_000).evm_blocks) for _ in range(5)] == [0, 0, 2, 0, 2]
 
 

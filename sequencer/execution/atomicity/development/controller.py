@@ -128,17 +128,25 @@ class Controller:
             self._system.set(SETTINGS_KEY, self._settings.to_bytes())
 
     def _seal_due_blocks(self, trigger: Trigger) -> None:
-        settings, period_ms = self._settings, 1_000 * self._settings.interval
+        settings = self._settings
+        period_ms = settings.interval_ms
         late_ms = self._block.time_ms - settings.due_ms
         is_due = period_ms > 0 and late_ms >= (-period_ms if trigger is Trigger.INTERVAL else 0)
         if is_due:
             self._settings = settings._replace(due_ms=settings.due_ms + (max(0, late_ms) // period_ms + 1) * period_ms)
-        if is_due or trigger is not Trigger.AUTOMATIC:
-            due = list(self._vms.values())
-        else:
-            due = [vm for vm in self._vms.created.values() if vm.has_content]
-        if due:
-            self._seal(due)
+        if self._vms and (is_due or trigger is not Trigger.AUTOMATIC):
+            self._seal(self._vms.values())
+        elif changed := self._list_changed_groups():
+            self._seal(changed)
+
+    def _list_changed_groups(self) -> list[EvmVM]:
+        """Return the rollups that have content, and the other members of their call groups, which can read it."""
+        changed = [vm for vm in self._vms.created.values() if vm.has_content]
+        groups = {vm.rollup.call_group for vm in changed} - {0}
+        if not groups:
+            return changed
+        members = [self._vms[rollup.id] for rollup in self._genesis.rollups if rollup.call_group in groups]
+        return members + [vm for vm in changed if not vm.rollup.call_group]
 
     def _seal(self, vms: Iterable[EvmVM], interval: int = 0) -> None:
         time_ms = self._settings.compute_block_time(self._block.time_ms, interval)
@@ -168,16 +176,17 @@ class Controller:
                 self._set_clock(1_000 * timestamp, is_exact)
             case controls.SetTimestampInterval(seconds):
                 if not settings.clock.is_stopped:
-                    self._set_clock(self._read_clock() if seconds is None else self._read_head_time())
+                    clock_ms = self._read_clock()
+                    self._set_clock(clock_ms if seconds is None else min(clock_ms, self._read_head_time()))
                 self._settings = self._settings._replace(timestamp_interval=seconds)
             case controls.Mine(count, interval):
                 for _ in range(count):
                     self._seal(self._vms.values(), interval)
             case controls.MineItems(_, trigger):
                 self._seal_due_blocks(trigger)
-            case controls.SetMining(is_automatic, interval):
-                due_ms = self._block.time_ms + 1_000 * interval
-                self._settings = settings._replace(is_automatic=is_automatic, interval=interval, due_ms=due_ms)
+            case controls.SetMining(is_automatic, interval_ms):
+                due_ms = self._block.time_ms + interval_ms
+                self._settings = settings._replace(is_automatic=is_automatic, interval_ms=interval_ms, due_ms=due_ms)
 
     def _read_clock(self) -> int:
         return self._settings.read_clock(self._block.time_ms)

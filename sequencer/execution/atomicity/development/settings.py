@@ -27,8 +27,8 @@ class Settings(NamedTuple):
     clock: Clock = Clock()
     is_automatic: bool = True
     """Whether endpoints mine Ethereum transactions at once."""
-    interval: U64 = 0
-    """The seconds after which every rollup seals a block, or 0 for never."""
+    interval_ms: U64 = 0
+    """The time after which every rollup seals a block, or 0 for never."""
     due_ms: U64 = 0
     """The sequencer's time at which that happens next."""
     timestamp_interval: U64 | None = None

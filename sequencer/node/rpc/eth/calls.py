@@ -42,7 +42,6 @@ from sequencer.vm.interface import BlockContext
 CALL_STIPEND = 2_300
 ESTIMATE_TOLERANCE = 0.015
 """The search for a gas limit stops within this fraction of the lowest one, as in geth."""
-"""The error of a transaction that succeeds in the EVM, but cannot take effect alone (A35)."""
 _PRESENT = None, "latest", "safe", "finalized", "pending"
 
 
@@ -105,21 +104,33 @@ class CallState:
         self._missing: Chain | None = None
         """A chain that has been called, but whose state the node does not have."""
         self._is_in_sealed_block = environment.number == layout.read_head(state).number
+        self._group_timestamp = 0
+        """The earliest time of a call that enters another chain."""
+
+    def align_first_block(self) -> None:
+        """Keep a call in or just after a chain's first block from reading another chain's future.
+
+        No other block is older than the states that it sees. This one has the time of a fork's pin, or that of the
+        genesis even if the chain was registered later. A call that stays on its chain keeps that time.
+        """
+        heads = (layout.read_head(state) for state in self._peer_states.values() if state is not None)
+        self._group_timestamp = max((head.timestamp for head in heads), default=0)
 
     def _find_chain(self, chain_id: int) -> tuple[EvmVM, Environment] | None:
         """Return another chain in the same kind of block as this one, sealed or next, and at this one's time."""
-        if (peer := self._chain.peers.get(chain_id)) is None:
+        if chain_id not in self._peer_states:
             return None
+        peer = self._chain.peers[chain_id]
         if (state := self._peer_states[chain_id]) is None:
             self._missing = peer
             return None
         if (vm := self._peer_vms.get(chain_id)) is None:
             vm = self._peer_vms[chain_id] = peer.make_vm(state)
-        environment = vm.get_environment(BlockContext(0, 1_000 * self.environment.timestamp))
         if self._is_in_sealed_block:
-            sealed = Environment.from_header(chain_id, layout.read_head(state))
-            environment = sealed._replace(timestamp=environment.timestamp)
-        return vm, environment
+            environment = Environment.from_header(chain_id, layout.read_head(state))
+        else:
+            environment = vm.get_environment(BlockContext(0, 0))
+        return vm, environment._replace(timestamp=self.environment.timestamp)
 
     def _list_journals(self) -> list[Journal]:
         journals = [vm.journal for vm in (self.vm, *self._peer_vms.values())]
@@ -141,6 +152,8 @@ class CallState:
         self.vm = override_accounts(self._chain, self.vm, accounts, path)
         self.environment = override_block(self.environment, block)
         self.min_fee = min(self.min_fee, self.environment.base_fee)
+        if block is not None and block.time is not None:
+            self._group_timestamp = 0
 
     def read(self, call: api.CallObject, max_gas: int, path: str = "$.transaction") -> Transaction:
         """Convert and check a call object, and lower its gas limit to what the sender can pay for."""
@@ -164,6 +177,8 @@ class CallState:
 
     async def run(self, transaction: Transaction, tracer: Tracer | None = None) -> Execution:
         """Apply a checked transaction as if it were sent alone. If it exceeds the `quotas`, it only pays (A28)."""
+        if self.environment.timestamp < self._group_timestamp and await self._enters_peer(transaction):
+            self.environment = self.environment._replace(timestamp=self._group_timestamp)
         savepoint = self.savepoint()
         running = self.vm.execute_transaction(transaction, self.environment, {}, tracer, self._find_chain)
         execution = await run_sliced(running)
@@ -178,6 +193,12 @@ class CallState:
         self.revert(savepoint)
         self.vm.charge(transaction, execution.gas_spent)
         return execution._replace(error=error, output=b"", gas_used=execution.gas_spent, logs=(), remote_logs=())
+
+    async def _enters_peer(self, transaction: Transaction) -> bool:
+        savepoint = self.savepoint()
+        await run_sliced(self.vm.execute_transaction(transaction, self.environment, {}, None, self._find_chain))
+        self.revert(savepoint)
+        return bool(self._peer_vms)
 
     async def try_gas(self, transaction: Transaction, gas: int) -> Execution:
         """Run a checked transaction with this gas limit, and undo it."""
@@ -198,11 +219,11 @@ async def open_state(
         state = await open_next_block(chain, block, overrides, block_overrides)
         state.quotas = None  # Clients also read through calls that write, and a full chain must stay readable.
         return state
-    height = chain.backend.get_durable_height()
     head = layout.read_head(tree := await chain.get_state(block))
-    # The other chains can have advanced since this one's head was sealed, and a tag asks for their present state.
-    peers = await (chain.read_peer_states_at(height) if block in _PRESENT else chain.read_peer_states(head.number))
+    peers = await chain.read_peer_states(head.number)
     state = CallState(chain, tree, peers, Environment.from_header(chain.rollup.chain_id, head), head.base_fee_per_gas)
+    if head.number == chain.first_number:
+        state.align_first_block()
     state.override(overrides, block=block_overrides)
     return state
 
@@ -215,7 +236,8 @@ async def open_next_block(
 ) -> CallState:
     """Return the start of the block that would be sealed now, or that follows an older block by one second.
 
-    On a development network, the tag `pending` first runs the waiting transactions in that block.
+    The other chains have the states that the given block sees, or their present ones for the tag `pending`. On a
+    development network, that tag first runs the waiting transactions.
     """
     runner = await chain.open_pending() if block == "pending" and chain.open_pending else chain.backend.make_runner()
     if chain.rollup.supports.attestations:
@@ -226,13 +248,20 @@ async def open_next_block(
     peers: PeerStates = {key: runner.vms[peer.rollup.id].journal.base for key, peer in chain.peers.items()}
     quotas = None if chain.rollup.supports.attestations else SimulatedQuotas(runner)
     if block not in _PRESENT:
-        parent = layout.read_head(tree := await chain.get_state(block))
-        if parent.number + 1 != environment.number:
-            environment = chain.make_vm(tree).get_environment(BlockContext(0, 1_000 * (parent.timestamp + 1)))
-            peers, quotas = await chain.read_peer_states(parent.number), None
+        tree = await chain.get_state(block)
+    parent = layout.read_head(tree)
+    is_old = parent.number + 1 != environment.number
+    if is_old:
+        environment = chain.make_vm(tree).get_environment(BlockContext(0, 1_000 * (parent.timestamp + 1)))
+        quotas = None
+    # On a development network, the present states of the other chains are those that the head sees.
+    if is_old or (block != "pending" and not chain.has_controls):
+        peers = await chain.read_peer_states(parent.number)
     # Wallets derive their fees from the latest block. If the next one asks for more, their transactions only wait.
     state = CallState(chain, tree, peers, environment, MIN_BASE_FEE)
     state.quotas = quotas
+    if is_old and parent.number == chain.first_number:
+        state.align_first_block()
     state.override(overrides, block=block_overrides)
     return state
 

@@ -75,7 +75,8 @@ def make_missing_state_error(number: int, genesis: Genesis) -> RpcError:
 def make_missing_peer_error(peer: Chain) -> RpcError:
     """Return the error for a cross-chain call at a height for which the node lacks another chain's state."""
     problem = f"historical state of {peer.rollup.name} is not available at the height of this block"
-    return make_error(f"{problem}, and a cross-chain call needs it; {_name_remedy(peer.genesis)}")
+    remedy = f'use the tag "pending" for the present state, or {_name_remedy(peer.genesis)}'
+    return make_error(f"{problem}, and a cross-chain call needs it; {remedy}")
 
 
 def _name_remedy(genesis: Genesis) -> str:
@@ -288,14 +289,34 @@ class Chain:
         return state
 
     async def read_peer_states(self, number: int) -> PeerStates:
-        """Return the states of the `peers` after the height that produced a block's state."""
+        """Return the states of the `peers` that a call sees in a block. A chain that started later is left out."""
         if not self.peers:
             return {}
-        if (height := await self.backend.find_height(self.rollup.id, number)) is not None:
-            return await self.read_peer_states_at(height)
-        is_genesis = number == self.first_number
-        return {chain_id: peer._genesis_state if is_genesis else None for chain_id, peer in self.peers.items()}
+        if self.has_controls:
+            return await self._read_peers_by_depth(self.head.number - number)
+        height = await self.backend.find_height(self.rollup.id, number)
+        if height is not None:
+            peers = self._select_started_peers(height)
+            return {key: await self.backend.read_state_at(peer.rollup.id, height) for key, peer in peers.items()}
+        if number == self.first_number and self.genesis.get_first_height(self.rollup.id) <= 1:
+            return {chain_id: peer._genesis_state for chain_id, peer in self._select_started_peers(0).items()}
+        return dict.fromkeys(self.peers)
 
-    async def read_peer_states_at(self, height: Height) -> PeerStates:
-        """Return the states of the `peers` after one of the sequencer's heights."""
-        return {key: await self.backend.read_state_at(peer.rollup.id, height) for key, peer in self.peers.items()}
+    async def _read_peers_by_depth(self, depth: int) -> PeerStates:
+        """Return the state of each peer `depth` blocks below its head.
+
+        On a development network, a call group seals together (A43). A height would not identify its blocks, because
+        a control can seal many at once or edit one afterwards.
+        """
+        peers = self._select_started_peers(self.backend.get_durable_height())
+        numbers = {chain_id: peer.head.number - depth for chain_id, peer in peers.items()}
+        return {
+            chain_id: await peers[chain_id].read_state(number)
+            for chain_id, number in numbers.items()
+            if number >= peers[chain_id].first_number
+        }
+
+    def _select_started_peers(self, height: Height) -> dict[int, Chain]:
+        """Return the `peers` that have a state after one of the sequencer's heights."""
+        get_first_height = self.genesis.get_first_height
+        return {key: peer for key, peer in self.peers.items() if get_first_height(peer.rollup.id) <= height + 1}

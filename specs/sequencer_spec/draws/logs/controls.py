@@ -45,7 +45,7 @@ def _draw_control(log: Log) -> control.Control:
         control.IncreaseTime(rng.integer(0, 10**6)),
         control.SetTime(max(0, log.state.block.time_ms // 1_000 + rng.randint(-20, 100)), rng.chance(0.5)),
         control.Mine(rng.integer(1, 5), rng.integer(0, 100)),
-        control.SetMining(rng.chance(0.5), rng.integer(0, 5)),
+        control.SetMining(rng.chance(0.5), 750 * rng.integer(0, 5)),
         control.SetStep(rng.choice((None, rng.integer(0, 100)))),
         control.EditChain(
             rollup=rollup,

@@ -10,7 +10,7 @@ from eth_hash.auto import keccak
 from sequencer_spec.encoding import U64, DecodeError, decode, encode
 from sequencer_spec.execution.evm import snapshots
 from sequencer_spec.execution.evm.parts import remove_parts, store_part
-from sequencer_spec.execution.evm.rollup import Account, make_evm_rollup, seal_block
+from sequencer_spec.execution.evm.rollup import Account, EvmRollup, make_evm_rollup, seal_block
 from sequencer_spec.execution.evm.snapshots import Clock
 from sequencer_spec.execution.legs import find_writes
 from sequencer_spec.execution.meters import compute_gas_excess
@@ -31,7 +31,7 @@ class Settings(NamedTuple):
 
     clock: Clock = Clock()
     is_automatic: bool = True
-    interval: U64 = 0
+    interval_ms: U64 = 0
     due_ms: U64 = 0
     step: U64 | None = None
     snapshots: U64 = 0
@@ -124,16 +124,21 @@ def end_development_block(state: ChainState) -> None:
 
 
 def seal_due_blocks(state: ChainState, settings: Settings, trigger: Trigger = Trigger.AUTOMATIC) -> Settings:
-    """Seal a block on the rollups that have content, or on all of them if the interval or the trigger says so (A44)."""
-    interval_ms, now_ms, ended = 1_000 * settings.interval, state.block.time_ms, 0
+    """Seal a block in the call groups that have content, or everywhere if the interval or the trigger says so (A44)."""
+    interval_ms, now_ms, ended = settings.interval_ms, state.block.time_ms, 0
     if interval_ms > 0 and now_ms >= settings.due_ms:
         ended = (now_ms - settings.due_ms) // interval_ms + 1
     elif trigger is Trigger.INTERVAL and settings.due_ms - now_ms <= interval_ms:
         ended = 1
     settings = settings._replace(due_ms=settings.due_ms + ended * interval_ms)
     seals_all = ended > 0 or trigger is not Trigger.AUTOMATIC
-    rollups = [rollup for rollup, evm in state.evms.items() if seals_all or evm.included or evm.has_deposits]
+    rollups = [rollup for rollup, evm in state.evms.items() if seals_all or has_content_in_group(evm)]
     return mine(state, settings, rollups) if rollups else settings
+
+
+def has_content_in_group(evm: EvmRollup) -> bool:
+    """Return whether a rollup, or one that it can call, has a transaction or a deposit at this height (A43)."""
+    return any(member.included or member.has_deposits for member in (evm, *evm.call_group.values()))
 
 
 def mine(state: ChainState, settings: Settings, rollups: Sequence[RollupId], interval: int = 0) -> Settings:
@@ -141,9 +146,7 @@ def mine(state: ChainState, settings: Settings, rollups: Sequence[RollupId], int
     time_ms = get_block_time(state, settings, interval)
     for rollup in rollups:
         evm = state.evms[rollup]
-        state.sealed[rollup] = seal_block(
-            evm, max(evm.head.timestamp, time_ms // 1_000), compute_gas_excess(state, rollup)
-        )
+        state.sealed[rollup] = seal_block(evm, time_ms // 1_000, compute_gas_excess(state, rollup))
     if settings.clock.is_stopped or time_ms != read_clock(state, settings):
         return settings._replace(clock=Clock(time_ms, state.block.time_ms, False))
     return settings
@@ -171,12 +174,13 @@ def apply_control(state: ChainState, settings: Settings, control: Control) -> Se
             for _ in range(count):
                 settings = mine(state, settings, list(state.evms), interval)
             return settings
-        case controls.SetMining(is_automatic, interval):
-            return settings._replace(is_automatic=is_automatic, interval=interval, due_ms=now_ms + 1_000 * interval)
+        case controls.SetMining(is_automatic, interval_ms):
+            return settings._replace(is_automatic=is_automatic, interval_ms=interval_ms, due_ms=now_ms + interval_ms)
         case controls.MineItems(_, trigger):
             return seal_due_blocks(state, settings, trigger)
         case controls.SetStep(step):
-            clock = Clock(read_clock(state, settings) if step is None else get_head_time(state), now_ms)
+            clock_ms = read_clock(state, settings)
+            clock = Clock(clock_ms if step is None else min(clock_ms, get_head_time(state)), now_ms)
             return settings._replace(clock=settings.clock if settings.clock.is_stopped else clock, step=step)
         case controls.EditChain():
             edit_chain(state, control)

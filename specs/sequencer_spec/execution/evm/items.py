@@ -176,7 +176,8 @@ def apply_evm_deposit(state: ChainState, transfer: Transfer) -> None:
 
 def get_timestamp(state: ChainState, evm: EvmRollup) -> int:
     """Return the timestamp of the block that the rollup would seal at this height (A31, A43)."""
-    return max(evm.head.timestamp, get_block_time(state, get_settings(state)) // 1_000)
+    timestamp = get_block_time(state, get_settings(state)) // 1_000
+    return timestamp if state.genesis.is_development else max(evm.head.timestamp, timestamp)
 
 
 def is_empty_block_due(state: ChainState, rollup: RollupId, timestamp: int) -> bool:

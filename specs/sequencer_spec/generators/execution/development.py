@@ -14,8 +14,8 @@ from sequencer_spec.execution.evm.snapshots import get_log
 from sequencer_spec.execution.evm.transactions import CodeResult, compute_contract_address
 from sequencer_spec.execution.vm import State
 from sequencer_spec.generators.evm_programs import MARKER_CONTRACT
-from sequencer_spec.generators.execution.devnet import bind, make_devnet_genesis, mark, transact
-from sequencer_spec.generators.execution.network import ALICE, ALPHA, BOB
+from sequencer_spec.generators.execution.devnet import THREE, bind, make_devnet_genesis, mark, transact
+from sequencer_spec.generators.execution.network import ALICE, ALPHA, BOB, change_rollup
 from sequencer_spec.generators.execution.scenario import Scenario, Suite, leg, op, put
 from sequencer_spec.generators.execution.wrappers import ONE, TWO, pay, wrap
 from sequencer_spec.generators.inbox import deposit
@@ -89,17 +89,31 @@ def _impersonate(sender: bytes, **changes: Any) -> Transaction:
     return replace(pay(ONE, r=int.from_bytes(sender)), **changes)
 
 
-@DEVELOPMENT.case("an idle rollup seals blocks only at a mining interval", "A43.1")
+@DEVELOPMENT.case("an idle rollup seals blocks only with its call group or at a mining interval", "A43.1")
 def _(s: Scenario) -> None:
     s.advance(4)
-    _apply(s, SetMining(False, 3), IncreaseTime(0))
+    _apply(s, SetMining(False, 3_000), IncreaseTime(0))
     _expect_heads(s, (0, 0), (0, 0))
     transact(s, pay(ONE))
     s.advance(restart=True)
     s.advance(4)
     _apply(s, SetMining(True, 0))
     s.advance(4)
-    _expect_heads(s, (3, 11), (2, 11))
+    _expect_heads(s, (3, 11), (3, 11))
+
+
+def _make_group_and_outsider(**options: Any) -> Genesis:
+    return change_rollup(make_devnet_genesis(evms=3, **options), THREE, call_group=0)
+
+
+@DEVELOPMENT.case("a rollup outside a call group seals alone", "A43.1", make=_make_group_and_outsider)
+def _(s: Scenario) -> None:
+    transact(s, pay(ONE))
+    s.advance()
+    _expect_heads(s, (1, 1), (1, 1), (0, 0))
+    transact(s, pay(THREE))
+    s.advance()
+    _expect_heads(s, (1, 1), (1, 1), (1, 2))
 
 
 @DEVELOPMENT.case("blocks and conditions follow the clock, whereas valid_until does not", "A43.2")
@@ -110,10 +124,12 @@ def _(s: Scenario) -> None:
     bind(s, pay(ONE), until=2)
     s.advance()
     _apply(s, SetTime(100, False))
-    transact(s, pay(ONE, 2), _require_time(ONE, 5_002))
+    transact(s, pay(ONE, 2), _require_time(ONE, 5_002), expect="CONDITION_FAILED")
     transact(s, pay(TWO))
     s.advance()
-    _expect_heads(s, (2, 5_002), (1, 101))
+    _expect_heads(s, (2, 101), (2, 101))
+    _apply(s, SetTime(50, False), SetStep(5), Mine(1, 0))
+    _expect_heads(s, (3, 56), (3, 56))
 
 
 @DEVELOPMENT.case("an exact time holds until a block is sealed, and the clock ends at 2^40 s", "A43.2")
@@ -124,9 +140,9 @@ def _(s: Scenario) -> None:
     s.advance(2)
     transact(s, pay(TWO))
     s.advance()
-    _expect_heads(s, (1, 110), (1, 112))
+    _expect_heads(s, (2, 112), (2, 112))
     _apply(s, IncreaseTime(MAX_SECONDS), Mine(2, 1))
-    _expect_heads(s, (3, MAX_SECONDS), (3, MAX_SECONDS))
+    _expect_heads(s, (4, MAX_SECONDS), (4, MAX_SECONDS))
 
 
 def _send_without_chain_id(s: Scenario, expect: str) -> None:
@@ -191,7 +207,7 @@ def _(s: Scenario) -> None:
         Mine(1, MAX_SECONDS + 1),
         IncreaseTime(MAX_SECONDS + 1),
         SetTime(MAX_SECONDS + 1, False),
-        SetMining(True, MAX_SECONDS + 1),
+        SetMining(True, 1_000 * MAX_SECONDS + 1),
         _edit(ONE, ADDRESS[1:]),
         _edit(ONE, ADDRESS, bytes(32)),
         _edit(ONE, ADDRESS, storage=((fill(1), b"\1"),)),
@@ -281,7 +297,7 @@ def _(s: Scenario) -> None:
     transact(s, pay(ONE, 1))
     s.apply_mined("SEQUENCE_GAP", "COMMIT", "SEQUENCE_USED", "COMMIT")
     s.advance(restart=True)
-    _expect_heads(s, (1, 1), (0, 0))
+    _expect_heads(s, (1, 1), (1, 1))
 
 
 @DEVELOPMENT.case("a control that mines items ends the exclusion, unless it comes second", "A44.4 A44.8")
@@ -310,7 +326,7 @@ def _(s: Scenario) -> None:
 def _(s: Scenario) -> None:
     _apply(s, *(MineItems((), trigger) for trigger in Trigger))
     _expect_heads(s, (2, 3), (2, 3))
-    _apply(s, SetMining(False, 4), MineItems((), Trigger.INTERVAL), MineItems((), Trigger.INTERVAL))
+    _apply(s, SetMining(False, 4_000), MineItems((), Trigger.INTERVAL), MineItems((), Trigger.INTERVAL))
     s.advance(5)
     _expect_heads(s, (4, 6), (4, 6))
     _apply(s, _name())
@@ -325,9 +341,9 @@ def _(s: Scenario) -> None:
     transact(s, pay(ONE), _require_time(ONE, 11))
     s.advance()
     _apply(s, Mine(2, 0), Mine(1, 3))
-    _expect_heads(s, (5, 34), (4, 34))
+    _expect_heads(s, (5, 34), (5, 34))
     _apply(s, SetTime(100, True), SetStep(5), Mine(2, 0), SetStep(None), Mine(1, 0))
-    _expect_heads(s, (8, 106), (7, 106))
+    _expect_heads(s, (8, 106), (8, 106))
 
 
 @DEVELOPMENT.case("a reset returns to block 0, discards the snapshots and keeps the step", "A44.11")
@@ -450,7 +466,7 @@ DEVELOPMENT.case("other networks ignore chain settings", "A43.5", settings=_SETT
 
 @DEVELOPMENT.case("several mining intervals that end together seal one block", "A43.1")
 def _(s: Scenario) -> None:
-    _control(s, SetMining(False, 2))
+    _control(s, SetMining(False, 2_000))
     s.advance(interval_ms=6_000)
     s.advance(2)
     _expect_heads(s, (1, 7), (1, 7))
@@ -505,11 +521,11 @@ def _(s: Scenario) -> None:
     s.advance(2)
     transact(s, pay(ONE))
     s.advance()
-    _expect_heads(s, (1, 9_002), (501, 9_000))
+    _expect_heads(s, (1, 9_002), (502, 9_002))
     _apply(s, Reset())
     transact(s, pay(ONE))
     s.advance()
-    _expect_heads(s, (1, 9_001), (501, 9_000))
+    _expect_heads(s, (1, 9_001), (502, 9_001))
 
 
 @DEVELOPMENT.case("a transaction waits for an account of the upstream", "A56.6", make=_make_fork)

@@ -16,7 +16,7 @@ from sequencer.protocol.codec import MAX_ARRAY_LENGTH
 from sequencer.protocol.errors import DecodeError, LocalError
 from sequencer.protocol.ethereum.chain_settings import MAX_BASE_FEE, MAX_CODE_LIMIT, MIN_GAS_LIMIT
 from sequencer.protocol.ethereum.hashing import keccak
-from sequencer.protocol.ethereum.state import State, make_account_key, read_account
+from sequencer.protocol.ethereum.state import State, make_account_key, read_account, read_head
 from sequencer.protocol.ethereum.transaction import MAX_NONCE
 from sequencer.protocol.items import control as controls
 from sequencer.protocol.items.control import (
@@ -73,12 +73,12 @@ class Controls:
         return (clock.value_ms - clock.set_ms) // 1_000
 
     async def set_time(self, chain: Chain, params: api.TimeParams) -> int:
-        """Set the clock, and return the seconds by which it is ahead of the latest block."""
-        await self._set_clock(chain, params.seconds, is_exact=False)
-        return params.seconds - chain.head.timestamp
+        """Set the clock to any time, and return the seconds by which it is ahead of the latest block, or else 0."""
+        await self._apply(controls.SetTime(params.seconds, is_exact=False))
+        return max(0, params.seconds - chain.head.timestamp)
 
     async def set_next_timestamp(self, chain: Chain, params: api.TimeParams) -> None:
-        await self._set_clock(chain, params.seconds, is_exact=True)
+        await self._set_next_timestamp(chain, params.seconds)
 
     async def set_timestamp_interval(self, chain: Chain, params: api.TimeParams) -> None:
         await self._apply(controls.SetTimestampInterval(params.seconds))
@@ -88,11 +88,22 @@ class Controls:
         is_set = self._miner.settings.timestamp_interval is not None
         return is_set and await self._apply(controls.SetTimestampInterval(None))
 
-    async def _set_clock(self, chain: Chain, timestamp: int, is_exact: bool) -> None:
-        if timestamp < (latest := chain.head.timestamp):
+    async def _set_next_timestamp(self, chain: Chain, timestamp: int) -> None:
+        if timestamp < (latest := self._find_previous_timestamp(chain)):
             message = f"timestamp {timestamp} is lower than the previous block's timestamp {latest}"
-            raise RpcError(ErrorCode.INVALID_PARAMS, f"{message}; only evm_revert can go back in time")
-        await self._apply(controls.SetTime(timestamp, is_exact))
+            raise RpcError(ErrorCode.INVALID_PARAMS, f"{message}; use evm_setTime to go back in time")
+        await self._apply(controls.SetTime(timestamp, is_exact=True))
+
+    def _find_previous_timestamp(self, chain: Chain) -> int:
+        """Return the time of the newest block of any chain, because all chains share the clock.
+
+        If `evm_setTime` has set the clock to before a block, the time that it has set counts instead.
+        """
+        settings = self._miner.settings
+        now = settings.read_clock(chain.backend.make_runner().block.time_ms) // 1_000
+        rollups = chain.genesis.item_rules.evm_rollups.values()
+        heads = (read_head(chain.backend.get_latest_state(rollup)) for rollup in rollups)
+        return max(head.timestamp if head.timestamp <= now else settings.clock.value_ms // 1_000 for head in heads)
 
     async def mine(self, chain: Chain, params: api.MineParams) -> None:
         """Seal blocks on all rollups, each an interval after the previous one, and fill them from the waiting list."""
@@ -122,7 +133,7 @@ class Controls:
         timestamp, count = params.options or (None, 1)
         count = _read_count(count)
         if timestamp is not None:
-            await self._set_clock(chain, timestamp, is_exact=True)
+            await self._set_next_timestamp(chain, timestamp)
         await self._mine(chain, count, 0)
         return "0x0"
 
@@ -131,14 +142,16 @@ class Controls:
 
     async def set_automine(self, chain: Chain, params: api.SwitchParams) -> None:
         """Turn automatic mining on or off. Turning it on ends interval mining, as in anvil."""
-        await self._apply(controls.SetMining(params.enabled, 0 if params.enabled else self._miner.settings.interval))
+        await self._apply(controls.SetMining(params.enabled, 0 if params.enabled else self._miner.settings.interval_ms))
 
-    async def set_interval_mining(self, chain: Chain, params: api.TimeParams) -> None:
+    async def set_interval_mining(self, chain: Chain, params: api.IntervalParams) -> None:
         """Turn automatic mining off, and mine at this interval unless it is 0."""
-        await self._apply(controls.SetMining(False, params.seconds))
+        await self._apply(controls.SetMining(False, round(1_000 * params.seconds)))
 
     async def get_interval_mining(self, chain: Chain, params: NoParams) -> int | None:
-        return self._miner.settings.interval or None
+        """Return the mining interval in whole seconds, rounded down as in anvil, or None if there is none."""
+        interval_ms = self._miner.settings.interval_ms
+        return interval_ms // 1_000 if interval_ms else None
 
     async def drop_transaction(self, chain: Chain, params: HashParams) -> bytes | None:
         """Remove a waiting transaction with the rest of its bundle. Return its hash, or None if it was not waiting."""

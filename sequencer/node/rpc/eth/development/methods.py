@@ -38,7 +38,7 @@ def list_development_methods(controls: Controls, accounts: wallet.Wallet) -> lis
         ("setNextBlockTimestamp", api.TimeParams, controls.set_next_timestamp),
         ("setBlockGasLimit", api.ValueParams, controls.set_gas_limit),
         ("setAutomine", api.SwitchParams, controls.set_automine),
-        ("setIntervalMining", api.TimeParams, controls.set_interval_mining),
+        ("setIntervalMining", api.IntervalParams, controls.set_interval_mining),
     ]
     return [
         *[(prefix + name, params, run) for prefix in ("anvil_", "hardhat_") for name, params, run in also_hardhat],

@@ -188,4 +188,5 @@ class Miner:
 
     def _is_interval_ending(self) -> bool:
         settings = self.settings
-        return settings.interval > 0 and self._backend.make_runner().block.time_ms >= settings.due_ms - INTERVAL_LEAD_MS
+        lead_ms = min(INTERVAL_LEAD_MS, settings.interval_ms)
+        return lead_ms > 0 and self._backend.make_runner().block.time_ms >= settings.due_ms - lead_ms
