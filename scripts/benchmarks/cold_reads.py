@@ -55,7 +55,7 @@ def query_history(url: str, repetitions: int) -> None:
 
 def measure(name: str, action: Callable[[], None], proxy: Proxy, processes: Sequence[psutil.Process]) -> None:
     def read_cpu_seconds() -> float:
-        return sum(process.cpu_times().user + process.cpu_times().system for process in processes)
+        return sum(float(process.cpu_times().user + process.cpu_times().system) for process in processes)
 
     proxy.calls.clear()
     before = read_cpu_seconds()

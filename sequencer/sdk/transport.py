@@ -9,12 +9,13 @@ import re
 import ssl
 from abc import abstractmethod
 from base64 import b64encode
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import aclosing
-from functools import cache
+from functools import cache, lru_cache
 from typing import Any, TypeAlias, TypeVar
 
 import anyio
+import httpcore
 import httpx
 from anyio.abc import AsyncResource, ByteStream
 from msgspec import Struct
@@ -40,7 +41,8 @@ Params: TypeAlias = Mapping[str, object] | Struct | list[Any]
 _MessageT = TypeVar("_MessageT", BlockMessage, SubmitResponse)
 _ERROR_PREFIX = encode(ErrorMessage(b""))[:2]
 _NO_TLS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-"""httpx needs a context even for plain HTTP. This one loads no certificates and so trusts no server."""
+"""The context for plain HTTP. It loads no certificates and so trusts no server."""
+_HTTP_ERRORS = httpcore.NetworkError, httpcore.ProtocolError, httpcore.TimeoutException
 
 
 class Backoff:
@@ -78,7 +80,7 @@ def _load_tls_context(file: str | None, directory: str | None) -> ssl.SSLContext
 
 
 def _describe(error: BaseException) -> str:
-    """Describe a failure by its root cause, which httpx and anyio wrap in exceptions that often have no text."""
+    """Describe a failure by its root cause, which httpcore and anyio wrap in exceptions that often have no text."""
     text, cause = str(error) or type(error).__name__, error
     while True:
         if isinstance(cause, ssl.SSLCertVerificationError):
@@ -95,8 +97,8 @@ def _describe(error: BaseException) -> str:
         cause = inner
 
 
-class _Body(httpx.AsyncByteStream):
-    """A single-chunk request body. The async generator that httpx uses causes a warning when a request is cancelled."""
+class _Body:
+    """A single-chunk request body. The async generator of httpcore causes a warning when a request is cancelled."""
 
     def __init__(self, data: bytes) -> None:
         self._chunks = iter((data,))
@@ -111,11 +113,18 @@ class _Body(httpx.AsyncByteStream):
             raise StopAsyncIteration from None
 
 
-class _SecretUrl(httpx.URL):
-    """A URL that prints without its credentials, path and query, because httpx logs the URL of every request."""
+def _list_credentials(url: httpx.URL) -> list[tuple[bytes, bytes]]:
+    """Return the header for the user name and the password in a URL, if it has them."""
+    credentials = b64encode(f"{url.username}:{url.password}".encode())
+    return [(b"authorization", b"Basic " + credentials)] if url.userinfo else []
 
-    def __str__(self) -> str:
-        return f"{self.scheme}://{self.netloc.decode()}"
+
+@lru_cache(maxsize=256)
+def _parse_url(text: str) -> httpx.URL:
+    url = httpx.URL(text)
+    if url.scheme not in ("http", "https") or not url.host or not 0 <= (url.port or 0) < 1 << 16:
+        raise httpx.InvalidURL("expected a URL such as http://127.0.0.1:8600")
+    return url
 
 
 class RpcCaller(AsyncResource):
@@ -164,8 +173,7 @@ class Connection(AsyncResource):
             await anyio.aclose_forcefully(self._stream)
 
     async def handshake(self, url: httpx.URL) -> None:
-        credentials = b64encode(f"{url.username}:{url.password}".encode())
-        headers = [(b"authorization", b"Basic " + credentials)] if url.userinfo else []
+        headers = _list_credentials(url)
         await self._socket.send_event(events.Request(url.netloc.decode(), url.raw_path.decode(), extra_headers=headers))
         response = await self._socket.receive_event()
         if isinstance(response, events.RejectConnection):
@@ -200,12 +208,13 @@ class Endpoint(RpcCaller):
         *,
         name: str | None = None,
         timeout_seconds: float = RESPONSE_TIMEOUT_SECONDS,
-        auth: httpx.Auth | None = None,
+        make_token: Callable[[], bytes] | None = None,
     ) -> None:
         """Take a URL such as `http://[::1]:8600` or `https://example.org/prefix`. `ws` and `wss` are synonyms.
 
         With a `name`, the URL is another kind of server's. It is used exactly as given, and messages show the name.
         `SSL_CERT_FILE` and `SSL_CERT_DIR` select the trusted certificates. Proxy settings are ignored.
+        `make_token` returns the bearer token of each request.
         """
         base, separator, query = re.sub(r"(?i)^ws(?=s?:)", "http", url).partition("?")
         self._base, self._query = base if name else base.rstrip("/") + "/", separator + query
@@ -216,14 +225,11 @@ class Endpoint(RpcCaller):
         self._is_tls = base.lower().startswith("https:")
         trusted = os.environ.get("SSL_CERT_FILE"), os.environ.get("SSL_CERT_DIR")
         self._tls = _load_tls_context(*trusted) if self._is_tls else _NO_TLS
-        self._http = httpx.AsyncClient(
-            verify=self._tls,
-            timeout=httpx.Timeout(timeout_seconds, connect=CONNECT_TIMEOUT_SECONDS),
-            auth=auth,
-            limits=httpx.Limits(max_connections=MAX_CONNECTIONS, keepalive_expiry=5.0),
-            headers={"content-type": "application/json", "accept-encoding": "identity"},
-            trust_env=False,
-        )
+        self._make_token = make_token
+        self._timeouts = httpx.Timeout(timeout_seconds, connect=CONNECT_TIMEOUT_SECONDS).as_dict()
+        self._is_closed = False
+        # The client of httpx would add half to the CPU time of a call, and would log secret URLs.
+        self._pool = httpcore.AsyncConnectionPool(self._tls, max_connections=MAX_CONNECTIONS, keepalive_expiry=5.0)
 
     @property
     def is_local(self) -> bool:
@@ -232,8 +238,9 @@ class Endpoint(RpcCaller):
 
     async def aclose(self) -> None:
         """Close the connections, even if the caller is cancelled. This does not block."""
+        self._is_closed = True
         with anyio.CancelScope(shield=True):
-            await self._http.aclose()
+            await self._pool.aclose()
 
     async def call(self, method: str, parameters: Params, path: str = "") -> Any:
         self._next_id += 1
@@ -259,21 +266,18 @@ class Endpoint(RpcCaller):
         return [each["result"] for each in ordered]
 
     async def _exchange(self, request: object, path: str) -> tuple[int, bytearray]:
-        if self._http.is_closed:  # Another task may close the endpoint at any time, and httpx would raise RuntimeError.
+        if self._is_closed:  # Another task may close the endpoint at any time.
             raise UnreachableError(f"{self.url}: the endpoint has been closed", check="connect")
         try:
             return await self._post(encode_json(request).encode(), path)
-        except (httpx.ConnectError, httpx.ConnectTimeout, httpx.InvalidURL) as error:
+        except (httpcore.ConnectError, httpcore.ConnectTimeout, httpx.InvalidURL) as error:
             raise UnreachableError(f"{self.url}: {_describe(error)}", check="connect") from None
-        except (httpx.HTTPError, ValueError, RecursionError) as error:
+        except (*_HTTP_ERRORS, ValueError, RecursionError) as error:
             raise UnreachableError(f"{self.url}: {_describe(error)}") from None
 
     def _make_url(self, target: str = "") -> httpx.URL:
         query = self._query.replace("?", "&", 1) if "?" in target else self._query
-        url = httpx.URL(self._base + target.lstrip("/") + query)
-        if url.scheme not in ("http", "https") or not url.host or not 0 <= (url.port or 0) < 1 << 16:
-            raise httpx.InvalidURL("expected a URL such as http://127.0.0.1:8600")
-        return url
+        return _parse_url(self._base + target.lstrip("/") + query)
 
     async def connect(self, target: str, seconds: float = RESPONSE_TIMEOUT_SECONDS) -> Connection:
         """Open a WebSocket to a path with an optional query, within `seconds`. Raises like `call`."""
@@ -298,29 +302,41 @@ class Endpoint(RpcCaller):
             raise UnreachableError(f"{self.url}: {_describe(error)}", check="connect") from None
 
     async def _trace(self, event: str, details: Mapping[str, Any]) -> None:
-        """Close a connection that was still being opened during `aclose`, which httpx's pool forgets."""
-        if self._http.is_closed and event in ("connection.connect_tcp.complete", "connection.start_tls.complete"):
+        """Close a connection that was still being opened during `aclose`, which the pool forgets."""
+        if self._is_closed and event in ("connection.connect_tcp.complete", "connection.start_tls.complete"):
             with anyio.CancelScope(shield=True):
                 await details["return_value"].aclose()
-            raise httpx.ConnectError("the endpoint has been closed")
+            raise httpcore.ConnectError("the endpoint has been closed")
 
     async def _post(self, body: bytes, path: str) -> tuple[int, bytearray]:
         """Return the status and the body, which is never decompressed because that would bypass the size limit."""
-        request = self._http.build_request(
-            "POST", self._make_url(path), content=body, extensions={"trace": self._trace}
+        url = self._make_url(path)
+        headers = [
+            (b"host", url.netloc),
+            (b"user-agent", b"shared-sequencer-node"),
+            (b"accept-encoding", b"identity"),
+            (b"content-type", b"application/json"),
+            (b"content-length", b"%d" % len(body)),
+        ]
+        headers += [(b"authorization", b"Bearer " + self._make_token())] if self._make_token else _list_credentials(url)
+        request = httpcore.Request(
+            b"POST",
+            httpcore.URL(scheme=url.raw_scheme, host=url.raw_host, port=url.port, target=url.raw_path),
+            headers=headers,
+            content=_Body(body),
+            extensions={"timeout": self._timeouts, "trace": self._trace},
         )
-        request.url, request.stream = _SecretUrl(request.url), _Body(body)
         data = bytearray()
-        async with aclosing(await self._http.send(request, stream=True)) as response:
+        async with aclosing(await self._pool.handle_async_request(request)) as response:
             with anyio.CancelScope() as scope:
-                async for chunk in response.aiter_raw():
+                async for chunk in response.aiter_stream():
                     data += chunk
                     if len(data) > self._max_response_bytes:
-                        scope.cancel()  # Unlike `break`, this unwinds httpx's nested async generators.
+                        scope.cancel()  # Unlike `break`, this unwinds httpcore's nested async generators.
         if scope.cancel_called:
             message = f"{self.url}: the response exceeds max_response_bytes ({self._max_response_bytes})"
             raise UnreachableError(message, check="response.size")
-        return response.status_code, data
+        return response.status, data
 
 
 def _parse_response(body: bytes | bytearray) -> dict[str, Any]:

@@ -79,7 +79,7 @@ def drop_assertions(context: RollupContext, false: Assertion) -> Sliced[None]:
         for step in context.get_segment(number).steps:
             if system.get(key := make_effect_key(rollup, step)) is not None:
                 system.set(key, None)
-        yield
+        yield None
     progress = replace(progress, asserted=false.segment, asserted_root=false.start_root)
     context.set_progress(replace(progress, frauds=progress.frauds + 1))
 

@@ -164,7 +164,7 @@ class Supervisor:
             for _ in range(MAX_FINALIZED_PER_BLOCK):
                 if not assertions.finalize_next(context, self._uploads.queue_head):
                     break
-                yield
+                yield None
             may_close = segments.close_if_due(context)
             if rollup in self._logs:
                 self._logs[rollup].check_fraud_stands(context.system.get)
@@ -185,7 +185,7 @@ class Supervisor:
                 self._uploads.settle(account, (yield from validity.decide_proof(self.contexts, content, account)))
                 return
             self._uploads.settle(account, is_refunded=True)
-            yield
+            yield None
 
     def _verify_challenge(self, context: RollupContext, account: Address, challenge: Challenge) -> Sliced[None]:
         vm = self._vm_factories[context.rollup.id](StateTree())
@@ -210,7 +210,7 @@ class Supervisor:
             ):
                 self._uploads.cancel(position, account)
                 _count_challenges(context, -1)
-            yield
+            yield None
 
 
 def _count_challenges(context: RollupContext, change: int) -> None:

@@ -140,7 +140,7 @@ class Uploads:
             upload = read_upload(self._system.get, account)
             if upload is not None and upload.height == height and not upload.is_complete:
                 self.settle(account, is_refunded=False)
-                yield
+                yield None
 
     def _has_age(self, entry: bytes, heights: int, duration_ms: int) -> bool:
         start = BlockContext(*_DATED.unpack(entry)[1:])

@@ -108,7 +108,7 @@ def decide_proof(contexts: Mapping[RollupId, RollupContext], proof: ValidityProo
         first = before.genesis_digest if each.first_segment == 0 else proven
         records.append(after)
         transitions.append(Transition(first, after.proven.compute_digest(before.domain)))
-        yield
+        yield None
     try:
         verify_transitions(proof.proof, transitions)
     except VerificationError:
@@ -142,4 +142,4 @@ def _finalize(context: RollupContext, proven: ProvenSegments, record: ValidityRe
                 _set_effect(context, step, Void(read_payment(system.get, rollup, step).item_id))
             system.set(make_payment_key(rollup, step), None)
         finalize_segment(context, proven.root, [prover])
-        yield
+        yield None

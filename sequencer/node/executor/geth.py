@@ -5,10 +5,9 @@ from __future__ import annotations
 import hmac
 import time
 from base64 import urlsafe_b64encode
-from collections.abc import Generator, Iterable, Sequence
+from collections.abc import Iterable, Sequence
+from functools import partial
 from typing import Any
-
-import httpx
 
 from sequencer.api.encoding import to_hex
 from sequencer.protocol.ethereum.block import MAX_REVERT_DATA_BYTES, Log
@@ -37,17 +36,10 @@ def list_required_flags(gas_limit: int) -> list[str]:
     return f"{flags} --rpc.http-body-limit 128 --syncmode full --nodiscover --maxpeers 0".split()
 
 
-class _JwtAuth(httpx.Auth):
-    """Signs a new token for each request, because the Engine API accepts one only for a minute."""
-
-    def __init__(self, secret: bytes) -> None:
-        self._secret = secret
-
-    def auth_flow(self, request: httpx.Request) -> Generator[httpx.Request, httpx.Response, None]:
-        signed = _encode(b'{"alg":"HS256","typ":"JWT"}') + b"." + _encode(b'{"iat":%d}' % time.time())
-        token = signed + b"." + _encode(hmac.digest(self._secret, signed, "sha256"))
-        request.headers["authorization"] = f"Bearer {token.decode()}"
-        yield request
+def _sign_token(secret: bytes) -> bytes:
+    """Return a new JSON Web Token. The Engine API accepts one only for a minute."""
+    signed = _encode(b'{"alg":"HS256","typ":"JWT"}') + b"." + _encode(b'{"iat":%d}' % time.time())
+    return signed + b"." + _encode(hmac.digest(secret, signed, "sha256"))
 
 
 def _encode(data: bytes) -> bytes:
@@ -75,7 +67,9 @@ class Geth(RpcCaller):
         self._endpoints = (
             Endpoint(rpc_url, name="geth"),
             Endpoint(rpc_url, limit, name="geth", timeout_seconds=seconds),
-            Endpoint(engine_url, name="geth's Engine API", timeout_seconds=seconds, auth=_JwtAuth(secret)),
+            Endpoint(
+                engine_url, name="geth's Engine API", timeout_seconds=seconds, make_token=partial(_sign_token, secret)
+            ),
         )
 
     async def aclose(self) -> None:

@@ -54,7 +54,7 @@ class ExternalEvmVM(JournalVM):
             return failure
         for transaction, execution in zip(transactions, executions, strict=True):
             yield from vm.include(make_receipt(item_id, transaction, execution, True, execution.gas_used))
-        yield
+        yield None
         self._seal(vm, block, len(transactions))
         return None
 
@@ -72,7 +72,7 @@ class ExternalEvmVM(JournalVM):
             vm.charge(transaction, gas := executions[0].gas_spent)
             vm.inputs.aborted[transaction.hash] = True
         yield from vm.include(make_receipt(item_id, transaction, executions[0], failure is None, gas))
-        yield
+        yield None
         self._seal(vm, block, 1)
         return None
 

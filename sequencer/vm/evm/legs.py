@@ -35,7 +35,7 @@ def run_legs(
     mailbox = Mailbox()
     for index, (vm, transaction) in enumerate(legs):
         if index:
-            yield
+            yield None
         inbox = mailbox.open if index == len(legs) - 1 else {**mailbox.open, **PERMIT}
         problem = yield from _run_leg(vm, transaction, inbox, block, executions, find_chain)
         if problem := problem or mailbox.apply_logs(index, _list_logs(executions[-1])):
@@ -57,7 +57,7 @@ def run_wrapper(
     mailbox, destinations = Mailbox(), dict[bytes, RollupId]()
     for leg in wrapper.legs:
         if (vm := vms.get(leg.rollup)) is not None:
-            yield
+            yield None
             inbox = mailbox.open if leg is wrapper.legs[-1] else {**mailbox.open, **PERMIT}
             vm.pay_advance(leg.transaction)
             problem = check_sender(vm, leg.transaction)

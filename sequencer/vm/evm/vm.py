@@ -215,7 +215,7 @@ class EvmVM(JournalVM):
         bloom, logs = 0, list[bytes]()
         for start in range(0, len(included.logs), LOGS_PER_SLICE):
             if start:
-                yield
+                yield None
             part = included.logs[start : start + LOGS_PER_SLICE]
             bloom |= compute_bloom(part)
             logs += map(rlp.encode, part)

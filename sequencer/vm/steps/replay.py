@@ -33,7 +33,7 @@ def replay_step(vm: StepVM, root: Digest, witness: Sequence[bytes], step: Step) 
         tree = PartialTree.from_witness(root, witness)
     except InvalidWitnessError:
         return None
-    yield
+    yield None
     effects = yield from vm.function.run(tree, step)
     if isinstance(tree.nodes.failure, InvalidWitnessError):
         return None

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterator
 from contextlib import aclosing
+from typing import Any
 
 import pytest
 
@@ -95,7 +96,8 @@ async def test_revert_of_an_old_call_is_remembered_with_its_output(proxy: Proxy,
 
 async def test_null_from_a_lagging_server_is_not_remembered(proxy: Proxy, provider: Provider, pin: Pin) -> None:
     method = "eth_getTransactionByBlockNumberAndIndex"
+    kind: Any = dict | None
     proxy.intercept = lambda call: {"result": None} if call["method"] == method else None
-    assert await provider.forward(pin, object, method, "0x1", "0x0") is None
+    assert await provider.forward(pin, kind, method, "0x1", "0x0") is None
     proxy.intercept = lambda call: None
-    assert await provider.forward(pin, object, method, "0x1", "0x0") is not None
+    assert await provider.forward(pin, kind, method, "0x1", "0x0") is not None

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-import httpx
+import httpcore
 import pytest
 import trio
 from trio.testing import MockClock
@@ -107,15 +107,23 @@ async def test_errors_omit_the_secrets_that_a_server_quotes(monkeypatch: pytest.
 async def test_log_of_the_http_library_omits_the_secrets_that_the_server_receives(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    async def answer(_self: object, request: httpx.Request) -> httpx.Response:
-        assert (request.url.raw_path, "authorization" in request.headers) == (b"/v2/SECRET2?key=SECRET3", True)
-        return httpx.Response(200, stream=httpx.ByteStream(b'{"id": 1, "result": "0x1"}'))
+    body = b'{"id": 1, "result": "0x1"}'
+    sent = bytearray()
 
-    monkeypatch.setattr(httpx.AsyncHTTPTransport, "handle_async_request", answer)
-    with caplog.at_level(logging.INFO, "httpx"):
+    class RecordingStream(httpcore.AsyncMockStream):
+        async def write(self, buffer: bytes, timeout: float | None = None) -> None:
+            sent.extend(buffer)
+
+    async def connect(*_arguments: object, **_options: object) -> RecordingStream:
+        return RecordingStream([b"HTTP/1.1 200 OK\r\ncontent-length: %d\r\n\r\n" % len(body), body])
+
+    monkeypatch.setattr(httpcore.TrioBackend, "connect_tcp", connect)
+    with caplog.at_level(logging.DEBUG, "httpcore"):
         async with L1Client(URL, attempts=1) as l1:
             assert await l1.get_chain_id() == 1
-    assert ("http://a:1" in caplog.text, "SECRET" in caplog.text) == (True, False)
+    assert sent.startswith(b"POST /v2/SECRET2?key=SECRET3 ")
+    assert b"authorization: Basic " in sent
+    assert ("host='a'" in caplog.text, "SECRET" in caplog.text) == (True, False)
 
 
 @pytest.mark.parametrize("line", [f'url = "{URL}', 'url = "htp://a/SECRET"', 'url = "http://a:SECRET/"'])

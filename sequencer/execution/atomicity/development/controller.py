@@ -115,7 +115,7 @@ class Controller:
         if isinstance(control := self._control, controls.EditAccounts):
             for edit in control.edits:
                 layout.read_account(self._vms[control.rollup].state, edit.address)
-            yield
+            yield None
 
     def end_block(self) -> None:
         """Apply the control, or else seal the blocks that are due."""
