@@ -211,6 +211,11 @@ def without_cpu_waits() -> AbstractContextManager[None]:
     return _use_meter(meter and replace(meter, may_wait=False))
 
 
+def without_cpu_charges() -> AbstractContextManager[None]:
+    """Charge nobody for the steps of the current task that end within the enclosed work."""
+    return _use_meter(None)
+
+
 def as_subscription() -> AbstractContextManager[None]:
     """Charge the enclosed work, which pushes events to the client, separately from all calls."""
     meter = CURRENT_METER.get()

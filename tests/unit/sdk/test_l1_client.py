@@ -111,7 +111,7 @@ async def test_log_of_the_http_library_omits_the_secrets_that_the_server_receive
     sent = bytearray()
 
     class RecordingStream(httpcore.AsyncMockStream):
-        async def write(self, buffer: bytes, timeout: float | None = None) -> None:
+        async def write(self, buffer: bytes, timeout: float | None = None) -> None:  # noqa: ASYNC109
             sent.extend(buffer)
 
     async def connect(*_arguments: object, **_options: object) -> RecordingStream:

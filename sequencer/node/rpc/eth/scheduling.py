@@ -18,7 +18,7 @@ import trio
 
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.node.fork.loader import load_missing
-from sequencer.node.http.cpu_budget import charge_cpu, cpu_checkpoint, get_client
+from sequencer.node.http.cpu_budget import charge_cpu, cpu_checkpoint, get_client, without_cpu_charges
 from sequencer.protocol.errors import InvariantViolation
 from sequencer.vm.evm.engine import RESPONSIVE_WAIT_SECONDS
 from sequencer.vm.evm.execution import Sliced
@@ -58,8 +58,10 @@ async def run_sliced(computation: Sliced[_T]) -> _T:
         try:
             while True:
                 await cpu_checkpoint()
-                if (missing := await _advance(computation)) is not None:
-                    await load_missing(missing)
+                while (missing := await _advance(computation)) is not None:
+                    # Only a devnet has forks, and metering the many steps of a request would add a sixth to its cost.
+                    with without_cpu_charges():
+                        await load_missing(missing)
         except _FinishedError as finished:
             result: _T = finished.args[0]
             return result
