@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from msgspec import Struct
+
 from sequencer.api.encoding import StrictStruct, make_scalar
 from sequencer.api.ethereum import Address, Code, Data, Quantity, Quantity64, read_quantity
 from sequencer.protocol.errors import DecodeError
@@ -87,6 +89,13 @@ class ValueParams(StrictStruct, frozen=True):
     """A base fee in wei, or a gas limit."""
 
     value: Quantity
+
+
+class Forking(Struct, frozen=True, rename="camel"):
+    """The provider and the block that the options of a reset name."""
+
+    json_rpc_url: str | None = None
+    block_number: Quantity64 | None = None
 
 
 class ResetParams(StrictStruct, frozen=True):

@@ -32,7 +32,7 @@ _HEX = re.compile(r"(?:0x)?([0-9a-fA-F]*)")
 
 
 class _Fields(msgspec.Struct):
-    balance: int | str = 0
+    balance: int | str | msgspec.UnsetType = msgspec.UNSET
     nonce: int | str = 0
     code: str | None = None
     storage: dict[str, str] | None = None
@@ -44,6 +44,18 @@ class DumpedAccount(NamedTuple):
     account: Account
     code: bytes
     storage: Mapping[int, int]
+    has_balance: bool = True
+    """Whether the file states the balance. If not, that of `account` is zero."""
+    has_code: bool = True
+    """Whether the file states the code, which may be empty."""
+
+    def merge(self, old: Account) -> Account:
+        """Return an existing account with the fields that the file states. As on anvil, no nonce decreases."""
+        return Account(
+            nonce=max(self.account.nonce, old.nonce),
+            balance=self.account.balance if self.has_balance else old.balance,
+            code_hash=self.account.code_hash if self.has_code else old.code_hash,
+        )
 
 
 def parse_accounts(data: bytes) -> dict[bytes, DumpedAccount]:
@@ -100,13 +112,16 @@ def _decompress(data: bytes) -> bytes:
 
 def _parse_account(fields: _Fields) -> DumpedAccount:
     code = _parse_bytes("code", fields.code or "")
-    nonce, balance = _parse_quantity("nonce", fields.nonce), _parse_quantity("balance", fields.balance)
+    nonce = _parse_quantity("nonce", fields.nonce)
+    balance = 0 if fields.balance is msgspec.UNSET else _parse_quantity("balance", fields.balance)
     if nonce > MAX_NONCE + 1:
         raise ValueError(f"nonce: expected at most {MAX_NONCE + 1}")
     account = Account(nonce, balance, keccak(code))
     slots = (fields.storage or {}).items()
     storage = {_parse_word("storage", slot): _parse_word(f"storage.{slot}", value) for slot, value in slots}
-    return DumpedAccount(account, code, storage)
+    return DumpedAccount(
+        account, code, storage, has_balance=fields.balance is not msgspec.UNSET, has_code=fields.code is not None
+    )
 
 
 def _parse_quantity(field: str, value: int | str) -> int:

@@ -237,6 +237,7 @@ def devnet(
         from sequencer.protocol.native import LOAD_ERROR
         from sequencer.testing.devnet.accounts import FundedAccounts
         from sequencer.testing.devnet.directory import RunOptions, check_genesis_options, create, is_devnet, resume
+        from sequencer.testing.devnet.fork_state import list_edited_addresses
         from sequencer.testing.devnet.forks import parse_fork_options, pin_forks
         from sequencer.testing.devnet.l1.anvil import DEFAULT_PORT
         from sequencer.testing.devnet.l1.bridge import STATE_FILE, L1Access, open_l1, settle_devnet
@@ -312,16 +313,16 @@ def devnet(
             reject_options("cannot be used with --l1, whose deposits must back all ether", fork=fork or None)
         fork_options = parse_fork_options(fork or (), fork_block or (), config.rollups)
         options = replace(options, forks=fork_options, is_temporary=home is None)
-        funded = {*config.accounts.keys, *FundedAccounts().keys}
-        forks = trio.run(pin_forks, fork_options, funded) if any(fork_options) and not is_resumed else {}
+        forks = {}
+        if any(fork_options) and not is_resumed:
+            edited = list_edited_addresses(config.accounts, config.allocations)
+            forks = trio.run(pin_forks, fork_options, edited, config.state_files)
         commands = parse_commands(node or (), config.validators)
         key_source = "resumed" if is_resumed else "random keys" if seed is None else f"seed {seed}"
         lacks_evm = LOAD_ERROR is not None and rollups is None and not is_resumed
         warning = f"warning: this devnet has no EVM chains: {LOAD_ERROR}" if lacks_evm else None
-        if pruning := " and ".join(name for name, each in forks.items() if each.is_pruning):
-            warning = (
-                f"warning: the provider of {pruning} drops old states, so reads may soon fail; use an archive node"
-            )
+        if fork_warnings := [f"warning: {text}" for pinned in forks.values() for text in pinned.warnings]:
+            warning = "\n".join(fork_warnings)
         reporter = JsonReporter(warning) if as_json else TextReporter(key_source, warning)
 
         def start() -> None:

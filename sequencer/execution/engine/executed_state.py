@@ -458,7 +458,7 @@ class ExecutedState:
 
         `build_state_proof_file` adds the certificate that an offline verifier needs.
         """
-        is_covered = rollup in self.genesis.pins and Upstream(self.genesis.get_rollup(rollup)).covers(key)
+        is_covered = rollup in self.genesis.pins and Upstream.covers(key)
         if is_covered and self.read_state(height, rollup, key).value is None:
             raise LocalError("key: has its value on the forked chain, which no proof covers; use the Ethereum methods")
         return self._history.prove(height, rollup, key)

@@ -36,7 +36,7 @@ def create_cache(directory: Path, pin: Pin) -> None:
         with closing(sqlite3.connect(path, timeout=LOCK_SECONDS)) as db, db:
             db.execute("PRAGMA journal_mode = WAL")
             db.execute("CREATE TABLE IF NOT EXISTS entries (key TEXT PRIMARY KEY, value BLOB NOT NULL) WITHOUT ROWID")
-            db.execute(_INSERT, (PIN_KEY, encode(pin)))
+            db.execute(_INSERT, (PIN_KEY, encode(pin.identity)))
 
 
 @contextmanager
@@ -65,7 +65,7 @@ class UpstreamCache:
             )
             self._writer.execute(f"PRAGMA synchronous = {'FULL' if is_synced else 'NORMAL'}")
             self._writer.execute(f"PRAGMA max_page_count = {MAX_PAGES}")
-            if self.get(PIN_KEY) != encode(pin):
+            if self.get(PIN_KEY) != encode(pin.identity):
                 raise sqlite3.DataError("it belongs to another block")
             self._opened = opened.pop_all()
 

@@ -76,11 +76,16 @@ class Provider:
         self._client = L1Client(urls, attempts=ATTEMPTS)
         hosts = (re.escape(urlsplit(url).hostname or "") for url in resolve_urls(",".join(urls)))
         self._origin = re.compile(rf"{_ORIGIN}|(?<!\w)(?:{'|'.join(hosts)})(?!\w)")
+        self._urls = {url.rstrip("/") for url in resolve_urls(",".join(urls))}
         self._limiter = trio.Semaphore(MAX_CONCURRENT_CALLS)
         self._answers = AnswerCache()
         self._refused_hashes = 0
         if chain_id is not None:
             self._client.require_chain(chain_id)
+
+    def has_url(self, url: str) -> bool:
+        """Return whether a URL is that of one of the endpoints."""
+        return url.rstrip("/") in self._urls
 
     async def aclose(self) -> None:
         await self._client.aclose()

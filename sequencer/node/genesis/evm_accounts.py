@@ -50,11 +50,12 @@ def make_standard_contracts() -> dict[str, bytes]:
     return state
 
 
-def parse_genesis_accounts(data: bytes) -> dict[bytes, DumpedAccount]:
+def parse_genesis_accounts(data: bytes, is_forked: bool = False) -> dict[bytes, DumpedAccount]:
     """Like `parse_accounts`, but also refuse the accounts that no transaction could have produced."""
     accounts = parse_accounts(data)
     for address, source in accounts.items():
-        if problem := _find_problem(*source):
+        # On a fork, a file may give only the storage of an account that the upstream has.
+        if problem := _find_problem(source.account, source.code, {} if is_forked else source.storage):
             raise LocalError(f"account '0x{address.hex()}': {problem}")
     return accounts
 
@@ -68,7 +69,7 @@ def _find_problem(account: Account, code: bytes, storage: Mapping[int, int]) -> 
 
 
 def add_accounts(state: Mapping[str, StateValue], accounts: Mapping[bytes, DumpedAccount]) -> dict[str, StateValue]:
-    """Return a state without storage, such as a new one, with these accounts in place of any at their addresses.
+    """Return a state with these accounts in place of any at their addresses. The slots that they omit stay.
 
     Raises:
         LocalError: An account would change the code of a system contract, or the balances are too large.

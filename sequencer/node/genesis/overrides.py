@@ -60,7 +60,7 @@ def group_state_files(entries: Sequence[str], rollups: Collection[str]) -> dict[
 def override_state(state: Mapping[str, StateValue], paths: Sequence[Path], is_ethereum: bool) -> dict[str, StateValue]:
     """Apply files to a rollup's initial state, or raise `LocalError`. Later files take precedence."""
     if is_ethereum:
-        return add_accounts(state, {key: value for path in paths for key, value in _read_accounts(path).items()})
+        return add_accounts(state, {key: value for path in paths for key, value in read_accounts(path).items()})
     return {**state, **{key: value for path in paths for key, value in _read_entries(path).items()}}
 
 
@@ -72,10 +72,11 @@ def _read_file(path: Path, max_bytes: int) -> bytes:
     return data
 
 
-def _read_accounts(path: Path) -> dict[bytes, DumpedAccount]:
+def read_accounts(path: Path, is_forked: bool = False) -> dict[bytes, DumpedAccount]:
+    """Return the Ethereum accounts in a file of `--genesis-state`, or raise `LocalError`."""
     data = _read_file(path, MAX_JSON_BYTES)
     try:
-        return parse_genesis_accounts(data)
+        return parse_genesis_accounts(data, is_forked)
     except LocalError as error:
         raise LocalError(f"{path}: {error}") from None
 

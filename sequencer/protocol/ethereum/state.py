@@ -151,6 +151,11 @@ def read_head(state: State) -> Header:
     return Header.from_bytes(read_bytes(state, HEAD_KEY))
 
 
+def read_head_hash(state: State) -> bytes:
+    """Return the hash of the latest block. At the pin of a fork, it differs from that of the stored header (A56)."""
+    return read_bytes(state, make_block_hash_key(read_head(state).number))
+
+
 def list_head_entries(header: Header) -> list[tuple[str, bytes]]:
     """Return the entries that record a newly sealed block."""
     encoded = header.to_bytes()

@@ -7,21 +7,28 @@ from contextlib import AsyncExitStack, aclosing
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from sequencer.api.contracts import MULTICALL_ADDRESS
-from sequencer.api.ethereum import Data, Quantity64
+import trio
+
+from sequencer.api.ethereum import Address, Hash, Quantity, Quantity64
 from sequencer.api.l1_urls import make_absolute, resolve_urls
+from sequencer.api.state_dump import DumpedAccount
 from sequencer.node.fork.cache import UpstreamCache, create_cache, get_cache_path
 from sequencer.node.fork.provider import Provider, ProviderError, UpstreamBlock
+from sequencer.node.genesis.overrides import group_state_files, read_accounts
 from sequencer.node.genesis.rollups import parse_rollups
 from sequencer.node.home.config import FORK_CACHE_NAME
 from sequencer.node.prover.program import get_cache_directory
 from sequencer.protocol.chain.genesis import Genesis
-from sequencer.protocol.codec import encode
 from sequencer.protocol.errors import LocalError
-from sequencer.protocol.ethereum.pin import PIN_KEY, Pin
-from sequencer.protocol.ethereum.state import make_account_key, read_account
+from sequencer.protocol.ethereum.block import COINBASE
+from sequencer.protocol.ethereum.chain_settings import MAX_BASE_FEE, MIN_GAS_LIMIT
+from sequencer.protocol.ethereum.pin import Pin
+from sequencer.protocol.ethereum.state import is_delegated, make_account_key, read_account
 from sequencer.testing.devnet.errors import DevnetError
+from sequencer.testing.devnet.fork_state import Fork
 
+CONCURRENT_ACCOUNTS = 3
+"""The accounts that are loaded at once. Each takes three calls."""
 PRUNING_DEPTH = 256
 """Twice the number of recent states that geth keeps by default."""
 
@@ -33,23 +40,29 @@ class ForkOptions(NamedTuple):
     blocks: dict[str, int]
 
 
-class Fork(NamedTuple):
-    """What a new genesis needs to know about one upstream."""
+class _PinnedBlock(UpstreamBlock, rename="camel"):
+    """The further fields of a pin. Some chains lack those that have defaults."""
 
-    pin: Pin
-    nonces: Mapping[bytes, int]
-    """Those of the funded accounts, whose new contracts would otherwise collide with their earlier ones."""
-    has_multicall: bool
-    is_pruning: bool
-    """Whether the provider seems to drop old states, so that it will stop serving the pinned one."""
+    gas_limit: Quantity
+    gas_used: Quantity64
+    base_fee_per_gas: Quantity | None = None
+    miner: Address | None = None
+    mix_hash: Hash | None = None
+    l1_block_number: Quantity | None = None
+    """Only Arbitrum's chains have this field."""
 
-    def apply(self, entries: dict[str, bytes]) -> None:
-        """Turn a rollup's genesis state into that of a fork."""
-        entries[PIN_KEY] = encode(self.pin)
-        for address, nonce in self.nonces.items():
-            entries[make_account_key(address)] = read_account(entries, address)._replace(nonce=nonce).to_bytes()
-        if self.has_multicall:
-            del entries[make_account_key(MULTICALL_ADDRESS)]
+    def to_pin(self, chain_id: int) -> Pin:
+        return Pin(
+            chain_id=chain_id,
+            number=self.number,
+            hash=self.hash,
+            timestamp=self.timestamp,
+            gas_limit=min(max(self.gas_limit, MIN_GAS_LIMIT), 2**63 - 1),
+            gas_used=self.gas_used,
+            base_fee=min(self.base_fee_per_gas or 0, MAX_BASE_FEE),
+            coinbase=self.miner or COINBASE,
+            prev_randao=self.mix_hash or bytes(32),
+        )
 
 
 def parse_fork_options(urls: Sequence[str], blocks: Sequence[str], rollups: str) -> ForkOptions:
@@ -76,13 +89,18 @@ def _split_entries(option: str, value: str, entries: Sequence[str], names: Colle
     return values
 
 
-async def pin_forks(options: ForkOptions, funded: Collection[bytes]) -> dict[str, Fork]:
-    """Choose the block of each upstream and check that its state is served, or raise `DevnetError`.
+async def pin_forks(
+    options: ForkOptions, edited: Collection[bytes], state_files: Sequence[str] = ()
+) -> dict[str, Fork]:
+    """Choose the block of each upstream and load the accounts that the genesis edits, or raise `LocalError`.
 
+    These are the `edited` accounts and those in the `state_files`, which are the entries of `--genesis-state`.
     If any block is requested, each other chain gets its last block up to the latest requested one's time.
     """
     for name in options.blocks.keys() - options.urls.keys():
         raise DevnetError(f"--fork-block {name}: requires --fork {name}=URL", "usage")
+    files = group_state_files([entry for entry in state_files if entry.partition("=")[0] in options.urls], options.urls)
+    dumps = {name: [read_accounts(path, is_forked=True) for path in paths] for name, paths in files.items()}
     async with AsyncExitStack() as stack:
         providers = {
             name: await stack.enter_async_context(aclosing(Provider(name, [url]))) for name, url in options.urls.items()
@@ -93,7 +111,10 @@ async def pin_forks(options: ForkOptions, funded: Collection[bytes]) -> dict[str
             time = max(block.timestamp for block in (blocks or heads).values())
             for name in providers.keys() - blocks.keys():
                 blocks[name] = await _find_block_at(providers[name], heads[name], time)
-            return {name: await _inspect(each, heads[name], blocks[name], funded) for name, each in providers.items()}
+            return {
+                name: await _inspect(provider, heads[name], blocks[name], edited, dumps[name])
+                for name, provider in providers.items()
+            }
         except ProviderError as error:
             raise DevnetError(str(error), "fork_provider") from None
 
@@ -123,12 +144,53 @@ async def _find_block_at(provider: Provider, head: UpstreamBlock, time: int) -> 
     return found
 
 
-async def _inspect(provider: Provider, head: UpstreamBlock, block: UpstreamBlock, funded: Collection[bytes]) -> Fork:
-    pin = Pin(await provider.get_chain_id(), block.number, block.hash, block.timestamp)
-    multicall = await provider.query_state(pin, Data, "eth_getCode", MULTICALL_ADDRESS)
-    nonces = await provider.query_states(pin, [(Quantity64, "eth_getTransactionCount", address) for address in funded])
-    is_pruning = await provider.has_pruned(max(0, head.number - PRUNING_DEPTH))
-    return Fork(pin, dict(zip(funded, nonces, strict=True)), bool(multicall), is_pruning)
+async def _inspect(
+    provider: Provider,
+    head: UpstreamBlock,
+    block: UpstreamBlock,
+    edited: Collection[bytes],
+    dumps: Sequence[Mapping[bytes, DumpedAccount]],
+) -> Fork:
+    name = provider.rollup
+    pinned = await provider.query(_PinnedBlock, "eth_getBlockByNumber", hex(block.number), False)
+    pin = pinned.to_pin(await provider.get_chain_id())
+    entries = await _load_accounts(provider, pin, set(edited).union(*dumps))
+    warnings = []
+    if await provider.has_pruned(max(0, head.number - PRUNING_DEPTH)):
+        warnings.append(f"the provider of {name} drops old states, so reads may soon fail; use an archive node")
+    if pinned.l1_block_number is not None:
+        warnings.append(
+            f"{name} forks an Arbitrum chain, but has none of its precompiles, "
+            "and block.number is the chain's own number instead of the L1's"
+        )
+    if any(is_delegated(entries, read_account(entries, address)) for address in edited):
+        warnings.append(
+            f"funded accounts of {name} have EIP-7702 code on the upstream, which may pass on the ether that they "
+            "receive; use your own --mnemonic, or clear the code with anvil_setCode"
+        )
+    return Fork(pin, entries, dumps, warnings)
+
+
+async def _load_accounts(provider: Provider, pin: Pin, addresses: Iterable[bytes]) -> dict[str, bytes]:
+    """Return the upstream's state entries for these accounts and their code."""
+    remaining = iter(addresses)
+    entries: dict[str, bytes] = {}
+    errors: list[ProviderError] = []
+
+    async def load() -> None:
+        try:
+            for address in remaining:
+                entries.update(await provider.fetch(pin, make_account_key(address)))
+        except ProviderError as error:
+            errors.append(error)
+            nursery.cancel_scope.cancel()
+
+    async with trio.open_nursery() as nursery:
+        for _ in range(CONCURRENT_ACCOUNTS):
+            nursery.start_soon(load)
+    if errors:
+        raise errors[0]
+    return entries
 
 
 def adopt_chain_ids(rollups: str, forks: Mapping[str, Fork]) -> str:

@@ -43,7 +43,8 @@ from sequencer.testing.devnet.accounts import (
     FundedAccounts,
     make_development_contracts,
 )
-from sequencer.testing.devnet.forks import Fork, adopt_chain_ids
+from sequencer.testing.devnet.fork_state import Fork
+from sequencer.testing.devnet.forks import adopt_chain_ids
 from sequencer.testing.devnet.profile import DEVELOPMENT_PARAMETERS
 from sequencer.vm.discovery import load_vm
 
@@ -111,8 +112,10 @@ def generate_network(
     parameters = [*(f"{name}={value}" for name, value in _choose_parameters(config).items()), *config.parameters]
     payers = [*funded, CONTROLLER.public_key] if config.is_development else funded
     states = {rollup.name: _make_state(config, rollup, funded, forks.get(rollup.name)) for rollup in rollups}
+    # The state of a fork already includes its files.
+    state_files = [entry for entry in config.state_files if entry.partition("=")[0] not in forks]
     network = create_network(
-        NetworkConfig(config.name, rollups, config.allocations, config.state_files, parameters, payers, states),
+        NetworkConfig(config.name, rollups, config.allocations, state_files, parameters, payers, states),
         [f"val{index}" for index in range(config.validators)],
         seed=config.seed,
         services=[HOT_ACCOUNT, *(f"load{number}" for number in range(LOAD_ACCOUNTS))],
@@ -147,12 +150,14 @@ def _make_state(
     entries = {} if config.l1 and rollup.supports.deposits else config.accounts.make_entries()
     if config.is_development:
         entries |= make_development_contracts()
-    if rollup.supports.controls and (config.base_fee, config.code_size_limit) != (None, None):
-        base_fee = None if config.base_fee is None else (1, config.base_fee)
-        settings = ChainSettings(base_fee=base_fee, max_code_bytes=config.code_size_limit or MAX_CODE_BYTES)
-        entries[CHAIN_SETTINGS_KEY] = encode(settings)
+    base_fee = None if config.base_fee is None else (1, config.base_fee)
+    settings = ChainSettings(base_fee=base_fee, max_code_bytes=config.code_size_limit or MAX_CODE_BYTES)
     if fork is not None:
-        fork.apply(entries)
+        has_own_gas_limit = any(entry.startswith("evm_max_item_gas=") for entry in config.parameters)
+        entries[CHAIN_SETTINGS_KEY] = encode(fork.continue_settings(settings, has_own_gas_limit))
+        return fork.merge(entries)
+    if rollup.supports.controls and (config.base_fee, config.code_size_limit) != (None, None):
+        entries[CHAIN_SETTINGS_KEY] = encode(settings)
     return entries
 
 

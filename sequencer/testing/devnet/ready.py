@@ -72,7 +72,12 @@ def _describe_rollup(rollup: Rollup, homes: Sequence[Home], children: Sequence[N
     url = f"{rpc.rpartition(':')[0]}:{port}" if port else f"{rpc}/evm/{rollup.name}"
     ethereum = {"chain_id": rollup.chain_id, "eth_rpc": url} if rollup.chain_id else {}
     if (pin := homes[0].genesis.pins.get(rollup.id)) is not None:
-        ethereum["pin"] = pin._asdict() | {"hash": "0x" + pin.hash.hex()}
+        ethereum["pin"] = {
+            "chain_id": pin.chain_id,
+            "number": pin.number,
+            "hash": "0x" + pin.hash.hex(),
+            "timestamp": pin.timestamp,
+        }
     return {"name": rollup.name, "vm": rollup.vm, "kind": rollup.kind.value, **ethereum}
 
 

@@ -17,7 +17,11 @@ from sequencer.protocol.state.state_tree import StateTree
 
 _TOMBSTONES = {"a/": bytes(40) + EMPTY_CODE_HASH, "s/": b"\0"}
 """The stored forms of an empty account and of a zero slot, by the start of the key."""
-_ADDRESS = slice(2, 42)
+
+
+def encode_write(key: str, value: bytes) -> bytes:
+    """Return the form in which a fork stores a value. Empty accounts and zero slots must hide the upstream's."""
+    return value or _TOMBSTONES.get(key[:2], b"")
 
 
 class NotLoadedError(SequencerError):
@@ -38,11 +42,11 @@ class Upstream:
         """
         self.rollup = rollup
         self._look_up = look_up
-        self._hidden = {key[_ADDRESS] for key, _ in rollup.state if key.startswith("a/")}
 
-    def covers(self, key: str) -> bool:
+    @staticmethod
+    def covers(key: str) -> bool:
         """Return whether a key that is absent from the tree has the upstream's value."""
-        return key[_ADDRESS] not in self._hidden if key[:2] in _TOMBSTONES else key.startswith(("c/", "h/"))
+        return key.startswith(("a/", "s/", "c/", "h/"))
 
     def read(self, key: str) -> bytes | None:
         """Return a key's value, or None if it is absent or not covered. Raise `NotLoadedError` if that is unknown."""
@@ -69,4 +73,4 @@ class ForkedJournal(Journal):
 
     def set(self, key: str, value: StateValue | None) -> None:
         """Write a key. Empty bytes hide the upstream's value, while None restores it, as `evm_revert` must."""
-        super().set(key, _TOMBSTONES.get(key[:2]) if value == b"" and self._upstream.covers(key) else value)
+        super().set(key, encode_write(key, value) if isinstance(value, bytes) else value)

@@ -64,8 +64,8 @@ def seal_genesis(state: StateTree, rollup: Rollup, genesis: Genesis) -> StateTre
         if (time_ms := genesis.pinned_time_ms) is not None:
             header = header._replace(timestamp=time_ms // 1_000)
         if (pin := genesis.pins.get(rollup.id)) is not None:
-            # After block 0, the extra data holds the excess (A42).
-            header = header._replace(parent_hash=pin.hash, number=pin.number + 1, extra_data=b"")
+            header = pin.make_header(state.root, header.timestamp)
+            return state.update({layout.HEAD_KEY: header.to_bytes(), layout.make_block_hash_key(pin.number): pin.hash})
     return state.update(dict(layout.list_head_entries(header)))
 
 
@@ -246,7 +246,7 @@ class EvmVM(JournalVM):
         parent, timestamp = layout.read_head(self.state), self.get_environment(block).timestamp
         self.journal.flush()
         header = Header(
-            parent_hash=parent.hash,
+            parent_hash=layout.read_head_hash(self.state) if self._has_controls else parent.hash,
             coinbase=self.settings.coinbase,
             state_root=self.journal.base.root,
             transactions_root=compute_list_root(included.raw for included in self._transactions),

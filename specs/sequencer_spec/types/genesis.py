@@ -161,6 +161,11 @@ class Pin(NamedTuple):
     number: Annotated[int, Range(0, 2**53)]
     hash: Digest
     timestamp: Annotated[int, Range(0, 2**40)]
+    gas_limit: Annotated[int, Range(5_000, 2**63 - 1)]
+    gas_used: U64
+    base_fee: Annotated[int, Range(0, 2**63 - 1)]
+    coinbase: Annotated[bytes, Range(20, 20)]
+    prev_randao: Digest
 
 
 @dataclass(frozen=True)

@@ -203,7 +203,7 @@ def test_cleared_slot_is_zero_but_not_in_an_earlier_block_or_after_a_revert(a: C
     snapshot = ask(a.url, "evm_snapshot")
     assert ask(a.url, "eth_call", {"to": STORE}, "latest", {STORE: {"state": {}}}) == word(0)
     transact(a.url, STORE, b"")
-    assert [read_slot(a.url, STORE, 0, block) for block in ("latest", hex(a.pin + 1), hex(a.pin))] == [0, 7, 7]
+    assert [read_slot(a.url, STORE, 0, block) for block in ("latest", hex(a.pin), hex(a.pin - 1))] == [0, 7, 7]
     assert parse_accounts(ask(a.url, "anvil_dumpState").encode())[bytes.fromhex(STORE[2:])].code == CODES[STORE]
     assert ask(a.url, "evm_revert", snapshot)
     assert read_slot(a.url, STORE) == 7
@@ -212,32 +212,33 @@ def test_cleared_slot_is_zero_but_not_in_an_earlier_block_or_after_a_revert(a: C
 def test_history_joins_the_upstream_at_the_pin(network: Devnet, a: Chain) -> None:
     later = transact(upstream := a.proxy.target, HOLDER, b"")
     old, pinned = (ask(upstream, "eth_getBlockByNumber", hex(a.pin - age), False) for age in (2, 0))
-    first = ask(a.url, "eth_getBlockByNumber", "latest", False)
-    assert (first["number"], first["parentHash"]) == (hex(a.pin + 1), pinned["hash"])
+    assert ask(a.url, "eth_getBlockByNumber", "latest", False) == pinned
     assert network.call("val0", "seq_status")["rollups"][0]["pin"]["hash"] == pinned["hash"]
     for block in (old, pinned):
-        assert ask(a.url, "eth_call", {"to": HASHES, "data": word(int(block["number"], 16))}) == block["hash"]
+        assert (
+            ask(a.url, "eth_call", {"to": HASHES, "data": word(int(block["number"], 16))}, "pending") == block["hash"]
+        )
         assert ask(a.url, "eth_getBlockByHash", block["hash"], False) == block
         assert ask(a.url, "eth_getTransactionReceipt", block["transactions"][0])["blockHash"] == block["hash"]
     assert ask(a.url, "eth_getTransactionReceipt", later["transactionHash"]) is None
     assert ask(a.url, "eth_getBlockByHash", later["blockHash"], False) is None
     query = {"fromBlock": hex(a.pin - 1), "address": a.exchange.tokens[0]}
     watched, swap = ask(a.url, "eth_newFilter", query), a.exchange.swap(a.url)
-    assert [int(log["blockNumber"], 16) - a.pin for log in ask(a.url, "eth_getLogs", query)] == [-1, 0, 2]
+    assert [int(log["blockNumber"], 16) - a.pin for log in ask(a.url, "eth_getLogs", query)] == [-1, 0, 1]
     assert ask(a.url, "eth_getFilterChanges", watched) == swap["logs"][:1]
     trace = ask(a.url, "debug_traceTransaction", swap["transactionHash"], {"tracer": "callTracer"})
     assert (trace["gasUsed"], len(trace["calls"])) == (swap["gasUsed"], 3)
-    assert ask(a.url, "eth_feeHistory", "0x9", "latest", [])["oldestBlock"] == first["number"]
+    assert ask(a.url, "eth_feeHistory", "0x3", "latest", [])["oldestBlock"] == hex(a.pin - 1)
     failing = {"from": TRADER, "to": a.exchange.router, "data": to_hex(a.exchange.encode_swap(AMOUNT))}
     with pytest.raises(CallError, match=b"INSUFFICIENT_OUTPUT_AMOUNT".hex()):
-        ask(a.url, "eth_call", failing, hex(a.pin))
+        ask(a.url, "eth_call", failing, hex(a.pin - 1))
 
 
 @pytest.mark.parametrize(
     ("method", "fault"), [("eth_getBalance", "0x"), ("eth_getCode", "none"), ("eth_getBlockReceipts", None)]
 )
 def test_null_or_malformed_history_is_requested_again(a: Chain, method: str, fault: str | None) -> None:
-    parameters, answers = [hex(a.pin)] if "Block" in method else [STORE, hex(a.pin)], iter([{"result": fault}])
+    parameters, answers = [hex(a.pin)] if "Block" in method else [STORE, hex(a.pin - 1)], iter([{"result": fault}])
     a.proxy.intercept = lambda call: next(answers, None) if call["method"] == method else None
     assert ask(a.url, method, *parameters) == ask(a.proxy.target, method, *parameters)
     assert ask(a.url, "eth_getTransactionByBlockNumberAndIndex", hex(a.pin), "0x9") is None
@@ -259,9 +260,9 @@ def test_history_query_that_the_provider_refuses_keeps_its_code_and_does_not_bla
         ask(a.url, "eth_getLogs", {"fromBlock": "earliest", "topics": [word(778)]})
 
 
-def test_genesis_hides_the_predeploys_but_keeps_multicall_and_nonces(b: Chain) -> None:
+def test_genesis_replaces_the_code_of_predeploys_but_keeps_multicall_storage_and_nonces(b: Chain) -> None:
     assert [ask(b.url, "eth_getCode", each) == "0x00" for each in (MULTICALL, PREDEPLOY)] == [True, False]
-    assert [read_slot(b.url, each) for each in (MULTICALL, PREDEPLOY)] == [7, 0]
+    assert [read_slot(b.url, each) for each in (MULTICALL, PREDEPLOY)] == [7, 7]
     assert transact(b.url, None, b"")["contractAddress"] not in b.exchange.tokens
 
 

@@ -90,9 +90,10 @@ def test_A56_tombstone_hides_the_upstream_until_it_is_deleted(key: str) -> None:
     assert (journal.get(key), journal.compute_state().root) == (VALUES[key], StateTree().root)
 
 
-def test_A56_storage_falls_through_unless_its_account_is_in_the_genesis() -> None:
+def test_A56_storage_falls_through_even_if_its_account_is_in_the_genesis() -> None:
     journal = ForkedJournal(StateTree(), ForkHarness(delay=1).upstream)
-    assert layout.read_storage(journal, ALICE, 0) == 0
+    with pytest.raises(NotLoadedError):
+        layout.read_storage(journal, ALICE, 0)
     with pytest.raises(NotLoadedError):
         layout.read_storage(journal, COUNTER, 0)
     assert layout.read_storage(journal, COUNTER, 0) == 7
@@ -100,11 +101,13 @@ def test_A56_storage_falls_through_unless_its_account_is_in_the_genesis() -> Non
 
 def test_A56_blocks_and_clock_continue_from_the_pin() -> None:
     harness = ForkHarness()
-    first = layout.read_head(harness.engine.get_state(harness.rollup.id))
-    assert (first.parent_hash, first.number, first.timestamp, first.extra_data) == (PIN.hash, 1_001, 500, b"")
+    state = harness.engine.get_state(harness.rollup.id)
+    first = layout.read_head(state)
+    assert (layout.read_head_hash(state), first.number, first.timestamp) == (PIN.hash, 1_000, 500)
     harness.run(step_ms=10**6)
     block = harness.run(*(encode_plain(harness.make(each, to=ALICE)) for each in (CHAIN_A, CHAIN_B)), step_ms=3_000)
-    assert [(each.header.number, each.header.timestamp) for each in block.evm_blocks] == [(1, 503), (1_002, 503)]
+    assert [(each.header.number, each.header.timestamp) for each in block.evm_blocks] == [(1, 503), (1_001, 503)]
+    assert block.evm_blocks[1].header.parent_hash == PIN.hash
 
 
 def test_A56_covered_key_has_a_proof_only_once_it_is_written() -> None:

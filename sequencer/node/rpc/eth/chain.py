@@ -119,8 +119,10 @@ class Chain:
         self.parameters = rollup.apply_gas_rate(genesis.parameters)
         self.has_controls = genesis.has_controls(rollup)
         self.upstream = backend.upstreams.get(rollup.id)
-        self.first_number = 0 if self.upstream is None else self.upstream.pin.number + 1
-        """That of the block in the genesis. The earlier blocks of a fork are the upstream's."""
+        self.first_number = 0 if self.upstream is None else self.upstream.pin.number
+        """That of the block whose state is in the genesis. On a fork, this is the pin."""
+        self.first_local_number = 0 if self.upstream is None else self.first_number + 1
+        """That of the first block whose header and transactions do not come from the provider of a fork."""
         self.open_pending = open_pending
         """Runs the waiting transactions of a development network in the next blocks."""
 
@@ -147,6 +149,12 @@ class Chain:
     @property
     def head(self) -> Header:
         return self.backend.get_head(self.rollup.id)
+
+    @property
+    def head_hash(self) -> bytes:
+        """The hash by which clients know the head. That of a pin cannot be computed from `head`."""
+        head = self.head
+        return self.upstream.pin.hash if self.upstream is not None and self.is_pin(head.number) else head.hash
 
     @property
     def genesis(self) -> Genesis:
@@ -179,12 +187,22 @@ class Chain:
         """Like `get_state`, for reading accounts and their storage."""
         return self.add_upstream(await self.get_state(block))
 
-    async def is_upstream(self, block: BlockId | None) -> bool:
-        """Return whether a block precedes those of a fork. The provider is asked about an unknown hash."""
+    def is_pin(self, block: BlockId | None) -> bool:
+        """Return whether this chain is a fork, and a hash, number or tag resolves to its pin."""
         if self.upstream is None:
             return False
+        if isinstance(block, bytes):
+            return block == self.upstream.pin.hash
+        return self.resolve_number(block) == self.first_number
+
+    async def is_upstream(self, block: BlockId | None) -> bool:
+        """Return whether a block is a fork's pin or precedes it. The provider is asked about an unknown hash."""
+        if self.upstream is None or (block == "pending" and self.open_pending is not None):
+            return False
         if not isinstance(block, bytes):
-            return self.resolve_number(block) < self.first_number
+            return self.resolve_number(block) < self.first_local_number
+        if self.is_pin(block):
+            return True
         if await self.get_block(block) is not None:
             return False
         number = await self.upstream.provider.locate_block(self.upstream.pin, block)
@@ -241,8 +259,10 @@ class Chain:
         self, numbers: range, is_wanted: Callable[[int], bool] = _accept_all
     ) -> tuple[list[EvmBlock], int]:
         """Return the wanted blocks in a non-empty prefix of `numbers`, which must exist, and the end of that prefix."""
-        if numbers.start < self.first_number:
-            message = f"block {numbers.start} precedes the fork; start at {self.first_number}, or ask the provider"
+        if numbers.start < self.first_local_number:
+            message = (
+                f"block {numbers.start} precedes the fork; start at {self.first_local_number}, or ask the provider"
+            )
             raise RpcError(ErrorCode.PRUNED_HISTORY, message)
         derived, end = self._derive_block(numbers.start), numbers.start
         if derived is None or len(numbers) > 1:
@@ -258,6 +278,8 @@ class Chain:
 
     def _derive_block(self, number: int) -> EvmBlock | None:
         """Return an empty block from the header in its state. This also covers block 0 and a snapshot's head."""
+        if number < self.first_local_number:
+            return None
         if number == self.first_number:
             return self._make_empty_block(read_head(self._genesis_state))
         return self._make_empty_block(self.backend.get_recent_header(self.rollup.id, number))
@@ -276,6 +298,8 @@ class Chain:
         """Return the state after a block, or raise `RpcError` with geth's message."""
         if block == "pending" and self.open_pending is not None:
             return (await self.open_pending()).vms[self.rollup.id].journal.base
+        if self.is_pin(block):
+            block = self.first_number
         if isinstance(block, bytes):
             found = self.head if block == self.head.hash else (sealed := await self.get_block(block)) and sealed.header
             if not found:

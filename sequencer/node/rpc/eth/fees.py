@@ -5,10 +5,15 @@ from __future__ import annotations
 from bisect import bisect_left
 from functools import partial
 from itertools import accumulate
+from typing import Any
+
+from msgspec import Struct
 
 from sequencer.api import ethereum as api
+from sequencer.api.encoding import from_json
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.methods import NoParams
+from sequencer.node.fork.provider import ProviderError
 from sequencer.node.http.cpu_budget import cpu_checkpoint
 from sequencer.node.rpc.eth.chain import Chain, make_error
 from sequencer.node.rpc.eth.objects import BlockFormatter, Json, run_on_block
@@ -47,7 +52,8 @@ async def get_fee_history(chain: Chain, params: api.FeeHistoryParams) -> Json:
     if percentiles and list(percentiles) != sorted(percentiles):
         raise DecodeError("$.percentiles", "must be in ascending order")
     headers, rewards = list[Header](), list[list[str]]()
-    for number in range(newest, max(newest - min(params.count, MAX_FEE_HISTORY_BLOCKS), -1), -1):
+    oldest = max(0, newest + 1 - min(params.count, MAX_FEE_HISTORY_BLOCKS))
+    for number in reversed(range(max(oldest, chain.first_local_number), newest + 1)):
         await cpu_checkpoint()
         try:
             (block,), _ = await chain.read_blocks(range(number, number + 1))
@@ -61,15 +67,48 @@ async def get_fee_history(chain: Chain, params: api.FeeHistoryParams) -> Json:
         if percentiles:
             rewards.insert(0, await run_on_block(block, partial(_compute_rewards, percentiles)))
     fees = [header.base_fee_per_gas for header in headers]
-    if headers:
+    ratios = [header.gas_used / header.gas_limit for header in headers]
+    if oldest < chain.first_local_number == newest + 1 - len(headers):
+        try:
+            earlier = await _read_upstream_fees(chain, oldest, percentiles or ())
+        except ProviderError:
+            if not headers:  # Otherwise a shorter range is a valid answer, with which a wallet can still send.
+                raise
+        else:
+            fees[:0] = earlier.base_fee_per_gas[: len(earlier.gas_used_ratio)]
+            ratios[:0] = earlier.gas_used_ratio
+            rewards[:0] = [list(map(hex, tips)) for tips in earlier.reward or ()]
+    if ratios:
         following = await chain.get_block(newest + 1)
         fees.append(chain.next_base_fee if following is None else following.header.base_fee_per_gas)
     history: Json = {
-        "oldestBlock": hex(newest + 1 - len(headers)),
+        "oldestBlock": hex(newest + 1 - len(ratios)),
         "baseFeePerGas": list(map(hex, fees)),
-        "gasUsedRatio": [header.gas_used / header.gas_limit for header in headers],
+        "gasUsedRatio": ratios,
     }
     return raise_rewards(history | {"reward": rewards}, chain.pool.suggest_tip()) if percentiles else history
+
+
+class _UpstreamFees(Struct, rename="camel"):
+    base_fee_per_gas: tuple[api.Quantity, ...] = ()
+    gas_used_ratio: tuple[float, ...] = ()
+    reward: tuple[tuple[api.Quantity, ...], ...] | None = None
+
+
+async def _read_upstream_fees(chain: Chain, oldest: int, percentiles: tuple[float, ...]) -> _UpstreamFees:
+    """Return the fee history of a fork from a block up to the pin. The provider may omit the oldest blocks."""
+    assert chain.upstream is not None
+    pin = chain.upstream.pin
+    query = hex(pin.number + 1 - oldest), hex(pin.number), percentiles
+    answer = await chain.upstream.provider.forward(pin, dict[str, Any], "eth_feeHistory", *query)
+    try:
+        history = from_json(answer, _UpstreamFees)
+    except DecodeError as error:
+        raise ProviderError(chain.rollup.name, f"the fee history is malformed: {error}; check the provider") from None
+    count = len(history.gas_used_ratio)
+    if len(history.base_fee_per_gas) < count or (percentiles and len(history.reward or ()) != count):
+        raise ProviderError(chain.rollup.name, "the arrays of the fee history differ in length; check the provider")
+    return history
 
 
 def raise_rewards(history: Json, tip: int) -> Json:

@@ -119,7 +119,7 @@ async def get_logs(chain: Chain, params: api.LogParams) -> list[Json]:
         raise DecodeError("$.filter", "invalid block range params: fromBlock is after toBlock")
     if last > chain.head.number:
         raise DecodeError("$.filter.toBlock", f"block range extends beyond current head block {chain.head.number}")
-    numbers, count_blocks = range(max(first, chain.first_number), last + 1), chain.backend.count_blocks_with_logs
+    numbers, count_blocks = range(max(first, chain.first_local_number), last + 1), chain.backend.count_blocks_with_logs
     if (
         len(numbers) > MAX_BLOCK_RANGE
         and await count_blocks(chain.rollup.id, numbers, MAX_BLOCK_RANGE + 1) > MAX_BLOCK_RANGE
@@ -130,8 +130,8 @@ async def get_logs(chain: Chain, params: api.LogParams) -> list[Json]:
     if end <= last:
         message = f"query returned more than {len(found) - 1} results; try the block range [{first:#x}, {end - 1:#x}]"
         raise RpcError(ErrorCode.LIMIT_EXCEEDED, message, {"limit": "results"})
-    if first < chain.first_number:
-        last = min(last, chain.first_number - 1)
+    if first < chain.first_local_number:
+        last = min(last, chain.first_local_number - 1)
         return await _ask_upstream(chain, criteria, fromBlock=hex(first), toBlock=hex(last)) + found
     return found
 

@@ -1,5 +1,6 @@
 """Pass the queries about a forked rollup's blocks up to its pin to the provider (A56).
 
+The node has the state after the pin, which options and controls can edit, so it answers the queries about that itself.
 The upstream's later blocks and their transactions are not part of the rollup, so they stay unknown.
 """
 
@@ -12,7 +13,9 @@ from typing import Annotated, Any
 from msgspec import Meta, Struct
 
 from sequencer.api import ethereum as api
+from sequencer.api.ethereum_traces import DebugBlockParams, ReplayBlockParams, TraceBlockParams
 from sequencer.api.methods import Method
+from sequencer.api.otterscan import BlockPageParams
 from sequencer.node.fork.loader import RemoteUpstream
 from sequencer.node.rpc.dispatch import CallContext, Handler
 from sequencer.node.rpc.eth import queries
@@ -31,6 +34,15 @@ _RESULTS: dict[str, Any] = {
     "trace_get": dict | None,
 }
 """The result types other than `_NOT_NULL`. The block or transaction exists, so only an index can have no result."""
+_CONTENT_QUERIES = (
+    api.BlockParams,
+    api.IndexParams,
+    BlockPageParams,
+    DebugBlockParams,
+    ReplayBlockParams,
+    TraceBlockParams,
+)
+"""The parameters of the methods that need a block's header or transactions. The block is always the first."""
 
 
 class _Undecoded(Struct):
@@ -52,7 +64,12 @@ def forward_history(endpoint: Endpoint, chain: Chain, upstream: RemoteUpstream, 
         if not isinstance(raw.value, list):
             raise DecodeError("$", "must be an array in a query about the history of the forked chain")
         name = local.method.name
-        return await upstream.provider.forward(upstream.pin, _RESULTS.get(name, _NOT_NULL), name, *raw.value)
+        values = list(raw.value)
+        if isinstance(params, _CONTENT_QUERIES) and not isinstance(params.block, bytes):
+            values[0] = hex(chain.resolve_number(params.block))  # A tag would name the provider's own head.
+        if name.startswith("eth_getBlockBy"):
+            values[1:] = [bool(params.hydrated)]  # Other servers require this parameter.
+        return await upstream.provider.forward(upstream.pin, _RESULTS.get(name, _NOT_NULL), name, *values)
 
     for name in names:
         if not name.startswith("ots_search"):  # Their block is only a bound.
@@ -63,6 +80,8 @@ def forward_history(endpoint: Endpoint, chain: Chain, upstream: RemoteUpstream, 
 async def _is_upstream(chain: Chain, upstream: RemoteUpstream, params: Struct) -> bool:
     if (digest := getattr(params, "hash", None)) is None:
         block = params.newest if isinstance(params, api.FeeHistoryParams) else getattr(params, "block", None)
+        if chain.is_pin(block) and not isinstance(params, _CONTENT_QUERIES):
+            return False
         return await chain.is_upstream(block)
     if await queries.get_raw_transaction(chain, api.HashParams(digest)) is not None:
         return False

@@ -85,6 +85,11 @@ class EvmRollup:
         return decode_header(self.read("head"))
 
     @property
+    def head_hash(self) -> Digest:
+        """The hash of the latest block, which at a pin is not that of `head` (A56)."""
+        return self.read(f"h/{self.head.number % 256}")
+
+    @property
     def base_fee(self) -> int:
         """The base fee of the next block (A42, A43)."""
         if self.settings.base_fee is None:
@@ -135,8 +140,18 @@ def make_evm_rollup(rollup: Rollup, genesis: Genesis) -> EvmRollup:
     if evm.has_controls and genesis.pins:  # A56
         header = header._replace(timestamp=max(pin.timestamp for pin in genesis.pins.values()))
     if pin := genesis.pins.get(rollup.id):
-        header = header._replace(parent_hash=pin.hash, number=pin.number + 1, extra_data=b"")
-    evm.state |= list_head_entries(header)
+        header = header._replace(
+            number=pin.number,
+            gas_limit=pin.gas_limit,
+            gas_used=pin.gas_used,
+            base_fee=pin.base_fee,
+            coinbase=pin.coinbase,
+            prev_randao=pin.prev_randao,
+            extra_data=b"",
+        )
+        evm.state |= list_head_entries(header) | {f"h/{pin.number % 256}": pin.hash}
+    else:
+        evm.state |= list_head_entries(header)
     return evm
 
 
@@ -162,6 +177,8 @@ def seal_block(evm: EvmRollup, timestamp: int, excess: int = 0) -> SealedBlock:
     receipts, evm.included, evm.has_deposits = tuple(evm.included), [], False
     header = make_header(evm.head, receipts, timestamp, compute_state_root(evm.state), evm.parameters)
     header = header._replace(coinbase=evm.settings.coinbase, gas_limit=evm.gas_limit, base_fee=evm.base_fee)
+    if evm.has_controls:  # The parent can be a pin (A56).
+        header = header._replace(parent_hash=evm.head_hash, prev_randao=keccak(evm.head_hash))
     header = header._replace(extra_data=excess.to_bytes(32).lstrip(b"\0"))
     evm.state |= list_head_entries(header)
     return SealedBlock(header, receipts)

@@ -511,7 +511,11 @@ def _(s: Scenario) -> None:
 
 def _make_fork(**options: Any) -> Genesis:
     genesis = make_devnet_genesis(**options)
-    state = dict(genesis.get_rollup(TWO).state) | {"pin": encode(Pin(1, 500, fill(1), 9_000))}
+    pin = Pin(
+        1, 500, fill(1), 9_000, gas_limit=40_000, gas_used=30_000, base_fee=1_600, coinbase=ADDRESS, prev_randao=fill(2)
+    )
+    settings = ChainSettings(base_fee=(pin.number, pin.base_fee))
+    state = dict(genesis.get_rollup(TWO).state) | {"pin": encode(pin), "settings": encode(settings)}
     fork = replace(genesis.get_rollup(TWO), state=tuple(sorted(state.items())))
     return replace(genesis, rollups=tuple(fork if each.id == TWO else each for each in genesis.rollups))
 
@@ -521,11 +525,20 @@ def _(s: Scenario) -> None:
     s.advance(2)
     transact(s, pay(ONE))
     s.advance()
-    _expect_heads(s, (1, 9_002), (502, 9_002))
+    _expect_heads(s, (1, 9_002), (501, 9_002))
     _apply(s, Reset())
     transact(s, pay(ONE))
     s.advance()
-    _expect_heads(s, (1, 9_001), (502, 9_001))
+    _expect_heads(s, (1, 9_001), (501, 9_001))
+
+
+@DEVELOPMENT.case("the first block of a fork is a child of the pin, also after a reset", "A56.4", make=_make_fork)
+def _(s: Scenario) -> None:
+    for _ in range(2):
+        _apply(s, Mine(1, 0))
+        head = s.state.evms[TWO].head
+        assert (head.number, head.parent_hash, head.base_fee) == (501, fill(1), 1_700)
+        _apply(s, Reset())
 
 
 @DEVELOPMENT.case("a transaction waits for an account of the upstream", "A56.6", make=_make_fork)

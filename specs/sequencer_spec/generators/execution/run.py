@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import replace
-from functools import partial
 
 from sequencer_spec.encoding import InvalidError, decode
 from sequencer_spec.execution.block import admit_encrypted_bundles, apply_items, begin_block, end_block
@@ -90,7 +89,7 @@ class Chain:
     def __init__(self, genesis: Genesis, executes: RollupId | None = None, run_code: RunCode = refuse_code) -> None:
         self.state = make_genesis_state(genesis, Environment(run_code, plugins=PLUGIN_VMS))
         for rollup in genesis.pins:
-            self.state.evms[rollup].is_awaited = partial(is_covered, genesis.get_rollup(rollup))
+            self.state.evms[rollup].is_awaited = is_covered
         self.header = genesis.header
         self.commitment = compute_commitment(self.state, self.header, ZERO_DIGEST)
         self.executor = None if executes is None else Executor(self.state, executes)

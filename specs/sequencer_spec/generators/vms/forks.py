@@ -19,12 +19,12 @@ _LOCAL, _REMOTE, _SLOT = "11" * 20, "22" * 20, "00" * 32
 def _run(given: Json) -> Json:
     genesis = samples.read_genesis(given)
     evms = {each.id: make_evm_rollup(each, genesis) for each in genesis.rollups if each.chain_id}
-    heads, reads = [to_hex(evm.head.hash) for evm in evms.values()], []
+    heads, reads = [to_hex(evm.head_hash) for evm in evms.values()], []
     for number, key, *written in given["steps"]:
-        rollup, values = genesis.get_rollup(number), given["upstreams"][str(number)]
+        values = given["upstreams"][str(number)]
         if written:
-            write_key(rollup, evms[number], key, from_hex(written[0]))
-        value = read_key(rollup, evms[number], {name: text and from_hex(text) for name, text in values.items()}, key)
+            write_key(evms[number], key, from_hex(written[0]))
+        value = read_key(evms[number], {name: text and from_hex(text) for name, text in values.items()}, key)
         reads.append(None if value is None else to_hex(value))
     return {"heads": heads, "reads": reads, "roots": [to_hex(compute_state_root(evm.state)) for evm in evms.values()]}
 
@@ -40,7 +40,10 @@ def _fork(*pins: object, first: int = EVM) -> Genesis:
 
 
 def _list_cases() -> list[Case]:
-    pin, later = Pin(1, 500, fill(1), 1_000), Pin(10, 2**53, fill(2), 2**40)
+    pin = Pin(
+        1, 500, fill(1), 1_000, gas_limit=30_000, gas_used=21_000, base_fee=7, coinbase=b"\3" * 20, prev_randao=fill(4)
+    )
+    later = pin._replace(chain_id=10, number=2**53, hash=fill(2), timestamp=2**40)
     accounts = [key for each in (_LOCAL, _REMOTE) for key in (f"a/{each}", f"s/{each}/{_SLOT}")]
     keys, absent, slow = [*accounts, "h/3", f"c/{_SLOT}/0", "settings"], f"c/{_SLOT}/1", f"a/{'33' * 20}"
 
@@ -66,6 +69,9 @@ def _list_cases() -> list[Case]:
     invalid = [
         ("A pin of too high a block", "1", give(_fork(pin._replace(number=2**53 + 1)))),
         ("A pin of too late a time", "1", give(_fork(pin._replace(timestamp=2**40 + 1)))),
+        ("A pin with too low a gas limit", "1", give(_fork(pin._replace(gas_limit=4_999)))),
+        ("A pin with too high a base fee", "1", give(_fork(pin._replace(base_fee=2**63)))),
+        ("A pin that ends after its timestamp", "1", give(_fork(pin[:4]))),
         ("A pin with an L1", "1", give(add_l1(both))),
         ("A pin with a predecessor", "1", give(samples.make_continuation(both))),
     ]

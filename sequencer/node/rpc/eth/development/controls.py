@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from sequencer import __version__
 from sequencer.api import ethereum_controls as api
+from sequencer.api.encoding import from_json
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.ethereum import AddressParams, HashParams
 from sequencer.api.methods import NoParams
@@ -59,10 +60,10 @@ class Controls:
         return await self._apply(controls.RevertToSnapshot(params.id))
 
     async def reset(self, chain: Chain, params: api.ResetParams) -> None:
-        """Return all EVM rollups to their first blocks."""
+        """Return all EVM rollups to their first blocks. On a fork, the options may name the current pin."""
         forking = (params.options or {}).get("forking", params.options)
-        if any(forking.values()) if isinstance(forking, dict) else forking:
-            raise DecodeError("$.options.forking", "is not supported; omit it, or start a devnet with --fork")
+        if any(value not in (None, "") for value in forking.values()) if isinstance(forking, dict) else forking:
+            await _require_current_pin(chain, forking)
         if not await self._apply(controls.Reset()):
             raise make_error("a network that continues another one cannot return to block 0; use evm_snapshot")
 
@@ -238,9 +239,26 @@ class Controls:
             "chainId": chain.rollup.chain_id,
             "instanceId": keccak(chain.genesis.network_id + self._miner.settings.reset_count.to_bytes(8)),
             "latestBlockNumber": head.number,
-            "latestBlockHash": head.hash,
+            "latestBlockHash": chain.head_hash,
             **({"forkedNetwork": forked} if forked else {}),
         }
+
+
+async def _require_current_pin(chain: Chain, forking: object) -> None:
+    """Raise `DecodeError` unless the options of a reset name the block from which the chain is already forked."""
+    path = "$.options.forking"
+    upstream = chain.upstream
+    if upstream is None:
+        raise DecodeError(path, "is not supported; omit it, or start a devnet with --fork")
+    wanted = from_json(forking, api.Forking, path)
+    if wanted.json_rpc_url and not upstream.provider.has_url(wanted.json_rpc_url):
+        raise DecodeError(f"{path}.jsonRpcUrl", "must be the URL of --fork; omit it, or start another devnet")
+    number = wanted.block_number
+    if number is None:  # This asks for the upstream's latest block.
+        number = (await upstream.provider.get_block()).number
+    if number != upstream.pin.number:
+        remedy = f"start another devnet with --fork-block {chain.rollup.name}={number} to change it"
+        raise DecodeError(f"{path}.blockNumber", f"must be the pinned block {upstream.pin.number}; {remedy}")
 
 
 def _read_count(count: int | None) -> int:
@@ -262,13 +280,14 @@ def _encode_balance(wei: int) -> bytes:
 
 def _list_edits(accounts: dict[bytes, DumpedAccount], state: State) -> tuple[AccountEdit, ...]:
     edits = []
-    for address, (account, code, storage) in accounts.items():
-        if len(code) > MAX_CODE_LIMIT:
+    for address, dumped in accounts.items():
+        if len(dumped.code) > MAX_CODE_LIMIT:
             raise DecodeError("$.state", f"account 0x{address.hex()}: code: expected at most {MAX_CODE_LIMIT} bytes")
         old = read_account(state, address)
-        new_code = None if account.code_hash == old.code_hash else code
-        edits.append(AccountEdit(address, _encode_balance(account.balance), max(account.nonce, old.nonce), new_code))
-        slots = tuple((slot.to_bytes(32), value.to_bytes(32)) for slot, value in storage.items())
+        account = dumped.merge(old)
+        new_code = None if account.code_hash == old.code_hash else dumped.code
+        edits.append(AccountEdit(address, _encode_balance(account.balance), account.nonce, new_code))
+        slots = tuple((slot.to_bytes(32), value.to_bytes(32)) for slot, value in dumped.storage.items())
         for start in range(0, len(slots), MAX_ARRAY_LENGTH):
             edits.append(AccountEdit(address, storage=slots[start : start + MAX_ARRAY_LENGTH]))
     if len(edits) > MAX_ARRAY_LENGTH:

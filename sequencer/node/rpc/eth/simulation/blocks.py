@@ -140,7 +140,7 @@ class _Simulation:
         gas_used = sum(each.gas_used for each in included)
         excess = predict_excess(parent, gas_used, environment.timestamp, self._chain.parameters)
         header = Header(
-            parent_hash=parent.hash,
+            parent_hash=layout.read_head_hash(self._state.vm.state),
             coinbase=environment.coinbase,
             transactions_root=compute_list_root(each.raw for each in included),
             receipts_root=compute_list_root(EvmBlock(0, b"", tuple(included)).encode_receipts()),

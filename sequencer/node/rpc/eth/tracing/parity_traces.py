@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
+from typing import Any
 
 import msgspec
 from msgspec import Raw, Struct, field
@@ -100,7 +101,7 @@ async def list_block_calls(chain: Chain, params: api.TraceBlockParams) -> Raw | 
 
 async def filter_calls(chain: Chain, params: api.TraceFilterParams) -> Raw:
     """Return the matching calls in a range of blocks. The size limit applies to each block, and to the result."""
-    criteria, tracer = params.filter, _make_tracer(chain, _CALLS)
+    criteria = params.filter
     first, last = chain.resolve_number(criteria.from_block), chain.resolve_number(criteria.to_block)
     if first > last:
         raise DecodeError("$.filter.fromBlock", "must not be after toBlock")
@@ -113,12 +114,22 @@ async def filter_calls(chain: Chain, params: api.TraceFilterParams) -> Raw:
             await cpu_checkpoint()
             if len(found) == criteria.count:
                 break
-            if traces := await Recorder(chain).trace_block(await require_block(chain, number), tracer):
-                matches = await run_metered_thread(partial(_select_calls, traces, criteria))
+            if calls := await _read_calls(chain, number):
+                matches = await run_metered_thread(partial(_select_calls, calls, criteria))
                 page = matches[skip:][: None if criteria.count is None else criteria.count - len(found)]
                 result.count(sum(map(len, page)))
                 found, skip = found + page, max(0, skip - len(matches))
     return encode(found)
+
+
+async def _read_calls(chain: Chain, number: int) -> list[Raw]:
+    """Return all calls in a block. A fork filters its provider's calls itself, because servers differ in the rules."""
+    upstream = chain.upstream
+    if upstream is not None and number < chain.first_local_number:
+        calls = await upstream.provider.forward(upstream.pin, list[dict[str, Any]], "trace_block", hex(number))
+        return [encode(call) for call in calls]
+    traces = await Recorder(chain).trace_block(await require_block(chain, number), _make_tracer(chain, _CALLS))
+    return await run_metered_thread(partial(_list_calls, traces)) if traces else []
 
 
 async def replay_transaction(chain: Chain, params: api.ReplayTransactionParams) -> Raw:
@@ -216,13 +227,13 @@ def _list_calls(traces: list[TransactionTrace]) -> list[Raw]:
     return [call for each in traces if each.json for call in locate_calls(each, split_object(each.json)["trace"])]
 
 
-def _select_calls(traces: list[TransactionTrace], criteria: api.TraceCriteria) -> list[Raw]:
+def _select_calls(calls: list[Raw], criteria: api.TraceCriteria) -> list[Raw]:
     def is_match(call: _Call) -> bool:
         pairs = (call.sender, criteria.from_address), (call.recipient, criteria.to_address)
         results = [address in wanted for address, wanted in pairs if wanted]
         return any(results) if results and criteria.mode == "union" else all(results)
 
-    return [call for call in _list_calls(traces) if is_match(_decode_call(call))]
+    return [call for call in calls if is_match(_decode_call(call))]
 
 
 def _format_replay(trace: TransactionTrace, types: api.TraceTypes) -> Raw:

@@ -12,7 +12,7 @@ from sequencer.protocol.codec import decode
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum.block import Log
-from sequencer.protocol.ethereum.state import read_bytes, read_head
+from sequencer.protocol.ethereum.state import read_bytes, read_head_hash
 from sequencer.protocol.host.execution_api import GethAccount, GethReceipt
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.wrapper import read_wrapper
@@ -66,7 +66,7 @@ def _access_forks(given: Json) -> Json:
         for each in genesis.rollups
         if each.chain_id
     }
-    heads, reads = [to_hex(read_head(journal).hash) for journal in journals.values()], list[str | None]()
+    heads, reads = [to_hex(read_head_hash(journal)) for journal in journals.values()], list[str | None]()
     for rollup, key, *written in given["steps"]:
         if written:
             journals[rollup].set(key, from_hex(written[0]))
