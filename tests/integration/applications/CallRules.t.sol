@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-pragma solidity ^0.8.24;
+pragma solidity ^0.8.28;
 
 import {CHEATS} from "sequencer/Cheatcodes.sol";
 import {CrossChainTest} from "sequencer/CrossChainTest.sol";
@@ -11,11 +11,26 @@ interface Expectations {
 
 contract Cell {
     uint256 public value;
+    uint256 public transient mark;
 
     error Refused(uint256 chainId);
 
     function set(uint256 value_) external {
         value = value_;
+    }
+
+    function pay(address receiver) external {
+        payable(receiver).transfer(1);
+    }
+
+    function markAndReadOn(uint256 chainId) external returns (bytes memory) {
+        mark = 1;
+        return relay(chainId, abi.encodeCall(this.mark, ()));
+    }
+
+    function burnGas(uint256 amount) external view {
+        (bool success,) = address(9).staticcall{gas: amount}(""); // A precompile with bad input uses all its gas.
+        require(!success);
     }
 
     function describe() external view returns (uint256, address, address) {
@@ -56,7 +71,7 @@ contract Cell {
 }
 
 /// @dev Checks that the library of `sequencer new` runs cross-chain calls as a node does, or else fails the test.
-/// test_new_project.py requires that the library fails exactly the tests whose names start with `test_refused`.
+/// test_new_project.py requires that the library fails exactly the tests whose names contain `_refused_`.
 contract CallRulesTest is CrossChainTest {
     address constant ALICE = address(0xa11ce);
 
@@ -115,11 +130,101 @@ contract CallRulesTest is CrossChainTest {
         }
     }
 
+    receive() external payable {}
+
+    function test_etherOfTheTestAndItsCallerStaysOnItsChain() public {
+        address[2] memory accounts = [address(this), msg.sender];
+        for (uint256 i = 0; i < accounts.length; i++) {
+            selectChain(b);
+            uint256 initial = accounts[i].balance;
+            CHEATS.deal(address(cell), 10);
+            cell.pay(accounts[i]);
+            selectChain(a);
+            bytes memory payment = abi.encodeCall(cell.pay, (accounts[i]));
+            cell.relay(b, payment);
+            addLeg(a, ALICE, address(cell), abi.encodeCall(cell.relayAndRevert, (b, payment)));
+            sendBundle();
+            require(accounts[i].balance == initial, "balance on a");
+            selectChain(b);
+            require(accounts[i].balance == initial + 2, "balance on b");
+        }
+    }
+
+    function test_refused_callToTheTestContract() public {
+        try CALLS.call(b, address(this), "") {} catch {}
+    }
+
+    function test_refused_callWithATightGasLimit() public {
+        try cell.relay{gas: 120_000}(b, abi.encodeCall(cell.set, (7))) {} catch {}
+    }
+
+    function test_refused_legAboveTheGasLimit() public {
+        addLeg(a, ALICE, address(cell), abi.encodeCall(cell.burnGas, (block.gaslimit)));
+        sendBundle();
+    }
+
+    function test_refused_legWithoutItsValue() public {
+        addLeg(a, ALICE, address(0xb0b), 1, "");
+        sendBundle();
+    }
+
+    function test_refused_prankBeforeSelectingAChain() public {
+        CHEATS.prank(ALICE, ALICE);
+        selectChain(b);
+    }
+
+    function test_refused_expectedRevertOfAnUnknownChain() public {
+        Expectations(address(CHEATS)).expectRevert();
+        selectChain(900);
+    }
+
+    function test_refused_caughtRefusalInAFuzzTest(uint8 value) public {
+        cell.attempt(abi.encodeCall(cell.relayAndRevert, (b, abi.encodeCall(cell.set, (value)))));
+        cell.attempt(abi.encodeCall(cell.relay, (b, abi.encodeCall(cell.set, (value)))));
+    }
+
     function requireValues(uint256 onA, uint256 onB) private {
         selectChain(a);
         require(cell.value() == onA, "value on a");
         selectChain(b);
         require(cell.value() == onB, "value on b");
+    }
+}
+
+contract Handler {
+    uint256 public calls;
+
+    function step() external {
+        try CALLS.call(902, address(0), "") {
+            calls++;
+        } catch {}
+    }
+}
+
+/// @dev The invariants are false on a node, but hold on forks, where each call after the first is refused.
+contract InvariantTest is CrossChainTest {
+    Handler handler;
+
+    function setUp() public {
+        addChain("evm-b");
+        addChain("evm-a");
+        handler = new Handler();
+    }
+
+    function targetContracts() external view returns (address[] memory targets) {
+        targets = new address[](1);
+        targets[0] = address(handler);
+    }
+
+    function invariant_refused_withTheSettingsOfTheTemplate() public view {
+        require(handler.calls() < 3);
+    }
+
+    /// forge-config: default.invariant.fail-on-revert = false
+    /// forge-config: default.invariant.depth = 8
+    /// forge-config: default.invariant.runs = 1
+    function invariant_refused_whenRevertsAreIgnored() public view {
+        require(handler.calls() < 3);
     }
 }
 
@@ -210,6 +315,10 @@ abstract contract Scenarios is CrossChainTest {
 
     function test_unknownChainIsUnreachable() public {
         compare(attempt(relay(900, "")));
+    }
+
+    function test_eachChainHasItsOwnTransientStorage() public {
+        compare(abi.encodeCall(Cell.markAndReadOn, (902)));
     }
 
     function test_chainsHaveOneTime() public {

@@ -2,6 +2,7 @@
 pragma solidity ^0.8.24;
 
 import {CrossChainTest} from "sequencer/CrossChainTest.sol";
+import {CALLS} from "../src/ICalls.sol";
 import {MAILBOX} from "../src/IMailbox.sol";
 
 contract Peer {
@@ -83,6 +84,20 @@ contract MailboxRulesTest is CrossChainTest {
         addLeg(a, SENDER, address(peer), abi.encodeCall(peer.sendAndTake, ()));
         take(1);
         expectAbort("REVERT", 0);
+    }
+
+    function test_sendOnACalledChainReverts() public {
+        bytes memory data = abi.encodeCall(peer.send, (b, 1, 1));
+        addLeg(b, SENDER, address(CALLS), abi.encodeCall(CALLS.call, (a, address(peer), data)));
+        take(1);
+        expectAbort("REVERT", 0);
+    }
+
+    function test_takeOnACalledChainReverts() public {
+        send(1, 1);
+        bytes memory data = abi.encodeCall(peer.take, (a, 1));
+        addLeg(a, SENDER, address(CALLS), abi.encodeCall(CALLS.call, (b, address(peer), data)));
+        expectAbort("REVERT", 1);
     }
 
     function test_duplicateAborts() public {

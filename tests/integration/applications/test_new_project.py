@@ -38,6 +38,8 @@ def test_library_agrees_with_the_node_or_fails_and_the_script_leads_to_the_trace
     (project / "node_modules").symlink_to(NODE_MODULES)
     for name in ("CallRules.t.sol", "MailboxRules.t.sol"):
         shutil.copy(Path(__file__).with_name(name), project / "test")
+    false_invariant = (project / "test/Supply.t.sol").read_text().replace(" + getSupply(chains[1])", "")
+    (project / "test/FalseSupply.t.sol").write_text(false_invariant)
     environment = os.environ | {"PATH": TOOL_PATH, "HOME": str(tmp_path), "FOUNDRY_SOLC": str(SOLC)}
     environment |= {"SEQUENCER_RPC": devnet.ready["rpc"], "PRIVATE_KEY": "0x" + derive_key(3).hex()}
 
@@ -49,15 +51,24 @@ def test_library_agrees_with_the_node_or_fails_and_the_script_leads_to_the_trace
         return result.stdout
 
     suites = json.loads(run("forge", "test", "--json", "--threads", "1", status=1))
+    (disproved,) = suites.pop("test/FalseSupply.t.sol:SupplyTest")["test_results"].values()
+    assert disproved["reason"] == "the supply has changed"
     results = [each for suite in suites.values() for each in suite["test_results"].items()]
-    assert len(results) == 39
+    assert len(results) == 54
     for name, result in results:
         is_explained = any(line.startswith("CrossChainTest: ") for line in result["decoded_logs"])
-        expected = ("Failure", True) if name.startswith("test_refused") else ("Success", False)
+        expected = ("Failure", True) if "_refused_" in name else ("Success", False)
         assert (result["status"], is_explained) == expected, (name, result["reason"])
     (project / "script/Cross.sol").write_text(CROSSING_SCRIPT)
     script = "script/Cross.sol", "--rpc-url", f"{devnet.ready['rpc']}/evm/evm-a"
     assert "as in forge script" in run("forge", "script", *script, status=1)
+
+    for _ in range(2):
+        output = run("forge", "script", "script/Deploy.s.sol", "--broadcast", "--skip-simulation")
+        counter = output.partition("contract Counter ")[2].split()[0]
+        for rollup, total in (("evm-a", 0), ("evm-b", 5)):
+            url = f"{devnet.ready['rpc']}/evm/{rollup}"
+            assert int(run("cast", "call", counter, "total()", "--rpc-url", url), 16) == total
 
     assert "pass 1" in run("node", "--test", "test/devnet.test.mjs")
     output = run("node", "script/deploy.mjs")

@@ -9,7 +9,7 @@ test("a revert after a cross-chain call undoes the other chain", async () => {
   const addFive = (minimum) => ({ ...counter, account, functionName: "addOn", args: [chainB, 5n, minimum] });
   const readTotal = () => b.readContract({ ...counter, functionName: "total" });
 
-  await assert.rejects(a.simulateContract(addFive(6n)), /below the minimum/);
+  await assert.rejects(a.simulateContract(addFive(6n)), /BelowMinimum/);
   assert.equal(await send(addFive(6n)), "reverted");
   assert.equal(await readTotal(), 0n);
 

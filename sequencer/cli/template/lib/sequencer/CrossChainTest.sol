@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 pragma solidity ^0.8.24;
 
-import {CHEATS} from "./Cheatcodes.sol";
+import {CHEATS, Cheatcodes, CREATE2_DEPLOYER, failTest, getRpcUrl} from "./Cheatcodes.sol";
 import {TestMailbox} from "./TestMailbox.sol";
 import {TestSwitch} from "./TestSwitch.sol";
 
@@ -30,21 +30,28 @@ abstract contract CrossChainTest {
 
     TestSwitch private constant TEST_SWITCH = TestSwitch(address(0xb0d4));
     TestMailbox private constant TEST_MAILBOX = TestMailbox(address(0xb0d2));
-    address private constant DEPLOYER = 0x4e59b44847b379578588920cA78FbF26c0B4956C;
     uint256 private constant MAX_LEGS = 16;
 
     uint256[] private chainIds;
     Leg[] private queuedLegs;
 
+    /// @notice Fails every `invariant_` test. Forge calls this after each run of one.
+    /// @dev Between the calls of a run, forge drops the writes to all forks but one. It also forgets a handler's call that
+    /// reverted, so the library cannot tell whether a run has tried to reach another chain.
+    function afterInvariant() external {
+        failTest("forge's invariant tests lose the writes to other chains; use a fuzz test, as test/Supply.t.sol does");
+    }
+
     /// @notice Forks and selects a rollup, such as "evm-a", of the node at $SEQUENCER_RPC or of the default devnet.
     function addChain(string memory rollup) internal returns (uint256 chainId) {
-        string memory node = CHEATS.envOr("SEQUENCER_RPC", string("http://127.0.0.1:8600"));
-        string memory url = string.concat(node, "/evm/", rollup);
+        _refusePendingPrank();
+        if (chainIds.length != 0) TEST_SWITCH.saveBalances();
+        string memory url = getRpcUrl(rollup);
         uint256 timestamp = CHEATS.getBlockTimestamp();
         try CHEATS.createSelectFork(url) {}
         catch {
             string memory remedy = "; start `sequencer devnet --validators 1`, or check SEQUENCER_RPC and the rollup's name";
-            revert(string.concat("CrossChainTest: cannot fork ", url, remedy));
+            failTest(string.concat("cannot fork ", url, remedy));
         }
         if (timestamp > CHEATS.getBlockTimestamp()) CHEATS.warp(timestamp);
         chainId = CHEATS.getChainId();
@@ -55,11 +62,12 @@ abstract contract CrossChainTest {
         CHEATS.etch(address(TEST_SWITCH), type(TestSwitch).runtimeCode);
         CHEATS.allowCheatcodes(address(TEST_SWITCH));
         CHEATS.makePersistent(address(TEST_SWITCH));
-        TEST_SWITCH.connect();
+        TEST_SWITCH.connect([address(this), msg.sender]);
     }
 
     /// @notice Makes the test's own calls go to this chain.
     function selectChain(uint256 chainId) internal {
+        _refusePendingPrank();
         TEST_SWITCH.selectChecked(chainId);
     }
 
@@ -68,7 +76,7 @@ abstract contract CrossChainTest {
         uint256 selected = CHEATS.getChainId();
         for (uint256 i = 0; i < chainIds.length; i++) {
             selectChain(chainIds[i]);
-            (bool success, bytes memory output) = DEPLOYER.call(bytes.concat(salt, initcode));
+            (bool success, bytes memory output) = CREATE2_DEPLOYER.call(bytes.concat(salt, initcode));
             require(success, "CrossChainTest: the constructor reverted, or the salt is in use");
             created = address(bytes20(output));
         }
@@ -81,14 +89,14 @@ abstract contract CrossChainTest {
     }
 
     function addLeg(uint256 chainId, address from, address to, uint256 value, bytes memory data) internal {
-        require(queuedLegs.length < MAX_LEGS, "CrossChainTest: a bundle has at most 16 legs");
+        if (queuedLegs.length == MAX_LEGS) failTest("a bundle has at most 16 legs");
         queuedLegs.push(Leg(chainId, from, to, value, data));
     }
 
     /// @notice Runs the added legs in order. An abort undoes them on all chains. The selected chain stays selected.
     function sendBundle() internal returns (Outcome memory outcome) {
         Leg[] memory legs = queuedLegs;
-        require(legs.length != 0, "CrossChainTest: no legs; call addLeg");
+        if (legs.length == 0) failTest("no legs; call addLeg");
         delete queuedLegs;
         uint256 selected = CHEATS.getChainId();
         // A snapshot covers only the selected fork.
@@ -100,7 +108,7 @@ abstract contract CrossChainTest {
         outcome = _runLegs(legs);
         for (uint256 i = 0; !outcome.isCommitted && i < snapshots.length; i++) {
             TEST_SWITCH.select(chainIds[i]);
-            require(CHEATS.revertToState(snapshots[i]), "CrossChainTest: a snapshot was deleted");
+            if (!CHEATS.revertToState(snapshots[i])) failTest("a snapshot was deleted");
         }
         // Every leg uses a nonce, even if the bundle aborts.
         for (uint256 i = 0; i < legs.length; i++) {
@@ -115,9 +123,8 @@ abstract contract CrossChainTest {
         for (uint256 i = 0; i < legs.length && bytes(outcome.reason).length == 0; i++) {
             selectChain(legs[i].chainId);
             TEST_MAILBOX.startLeg(i, i == legs.length - 1);
-            CHEATS.prank(legs[i].from, legs[i].from);
             bool success;
-            (success, outcome.outputs[i]) = legs[i].to.call{value: legs[i].value}(legs[i].data);
+            (success, outcome.outputs[i]) = _runLeg(legs[i]);
             outcome.reason = success ? TEST_MAILBOX.failure() : "REVERT";
             if (bytes(outcome.reason).length != 0) outcome.failedLeg = i;
         }
@@ -126,5 +133,21 @@ abstract contract CrossChainTest {
             (outcome.reason, outcome.failedLeg) = ("UNTAKEN_MESSAGE", sender);
         }
         outcome.isCommitted = bytes(outcome.reason).length == 0;
+    }
+
+    function _runLeg(Leg memory leg) private returns (bool success, bytes memory output) {
+        if (leg.from.balance < leg.value) failTest("the sender of a leg cannot pay its value; give it ether with deal");
+        uint256 gasBefore = gasleft();
+        CHEATS.prank(leg.from, leg.from);
+        (success, output) = leg.to.call{value: leg.value}(leg.data);
+        if (success && gasBefore > gasleft() + block.gaslimit) {
+            failTest("a leg has used more gas than a block has; measure it on a devnet");
+        }
+    }
+
+    /// @dev The library's own next call would use up the prank, and the test's call would have the wrong sender.
+    function _refusePendingPrank() private {
+        (Cheatcodes.CallerMode mode,,) = CHEATS.readCallers();
+        if (mode == Cheatcodes.CallerMode.Prank) failTest("a prank would be lost; select the chain before the prank");
     }
 }

@@ -20,11 +20,13 @@ contract TestMailbox {
     string public failure;
     bool private hasLaterLeg;
     uint256 private leg;
+    /// @dev A leg can use the mailbox only on its own chain, and not on the chains that it calls.
+    uint256 private legChainId;
     bytes32[] private keys;
     mapping(bytes32 => Message) private messages;
 
     function send(uint256 chainId, address receiver, bytes32 topic, bytes calldata payload) external {
-        require(hasLaterLeg, "Mailbox: no later leg can take the message; send it in a bundle");
+        require(hasLaterLeg && block.chainid == legChainId, "Mailbox: no later leg can take the message; send it in a bundle");
         bytes32 key = keccak256(abi.encode(block.chainid, msg.sender, chainId, receiver, topic));
         keys.push(key);
         if (bytes(failure).length == 0) {
@@ -37,7 +39,7 @@ contract TestMailbox {
 
     function take(uint256 chainId, address sender, bytes32 topic) external returns (bytes memory payload) {
         bytes32 key = keccak256(abi.encode(chainId, sender, block.chainid, msg.sender, topic));
-        require(messages[key].isOpen && messages[key].leg < leg, "Mailbox: no such message");
+        require(messages[key].isOpen && messages[key].leg < leg && block.chainid == legChainId, "Mailbox: no such message");
         payload = messages[key].payload;
         delete messages[key];
         emit Taken(key);
@@ -45,6 +47,7 @@ contract TestMailbox {
 
     function startLeg(uint256 index, bool isLast) external {
         (hasLaterLeg, leg) = (!isLast, index);
+        legChainId = block.chainid;
     }
 
     /// @notice Forgets the bundle. Returns whether a message was left untaken, and the first leg that sent one.

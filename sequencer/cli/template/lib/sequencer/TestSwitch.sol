@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 pragma solidity ^0.8.24;
 
-import {CHEATS, failTest} from "./Cheatcodes.sol";
+import {CHEATS, CREATE2_DEPLOYER, failTest} from "./Cheatcodes.sol";
 
 /// @notice Replaces the part of a node that runs a call on another chain. The forks' own `Calls` contract calls it, so
 /// aliases and proxies are genuine.
@@ -10,6 +10,9 @@ import {CHEATS, failTest} from "./Cheatcodes.sol";
 /// other fork. `sendBundle` undoes all forks, so send a transaction that should fail as a leg.
 contract TestSwitch {
     address private constant CALLS = address(0xb0d3);
+    address private constant MAILBOX = address(0xb0d2);
+    /// @dev With less gas, this contract's own work could fail a call that succeeds on a node.
+    uint256 private constant MIN_GAS = 300_000;
     bytes32 private constant TOTAL_SLOT = keccak256("TestSwitch.total");
 
     uint256[] private chainIds;
@@ -20,8 +23,13 @@ contract TestSwitch {
     mapping(uint256 => mapping(uint256 => uint256)) private counts;
     /// @dev The sum of each chain's counts. Each fork has its own copy in `Calls`, which another fork's snapshot misses.
     mapping(uint256 => uint256) private totals;
+    /// @dev The test contract and its caller. Forge carries them from fork to fork, so each fork keeps their balances in
+    /// the storage of `Calls` while another one is selected.
+    address[2] private sharedAccounts;
+    uint256[2] private initialBalances;
 
     fallback(bytes calldata input) external returns (bytes memory) {
+        if (gasleft() < MIN_GAS) failTest("forge cannot run a cross-chain call with a tight gas limit; use a devnet");
         (uint256 source, uint256 chainId) = (CHEATS.getChainId(), uint256(bytes32(input)));
         if (forksPlusOne[chainId] == 0 && _isReachableOnNode(chainId)) {
             failTest("a contract calls a chain that the test has not forked; call addChain");
@@ -30,6 +38,7 @@ contract TestSwitch {
             msg.sender == CALLS && areLinked[source][chainId],
             "Calls: unreachable chain; a fork, as in forge script, reaches none, and a node only the others of its call group"
         );
+        _refuseSharedContract(address(bytes20(input[52:])));
         address origin = _findOrigin(source, chainId);
         selectChecked(chainId);
         (bool success, bytes memory output) = _call(origin, input[32:]);
@@ -45,23 +54,41 @@ contract TestSwitch {
         return output;
     }
 
-    /// @notice Registers the selected fork.
-    function connect() external {
+    /// @notice Registers the selected fork, on which `accounts` start with the same balances as on the first one.
+    function connect(address[2] calldata accounts) external {
         uint256 chainId = CHEATS.getChainId();
-        require(forksPlusOne[chainId] == 0, "CrossChainTest: chain added twice");
+        if (forksPlusOne[chainId] != 0) failTest("chain added twice");
         forksPlusOne[chainId] = CHEATS.activeFork() + 1;
         for (uint256 i = 0; i < chainIds.length; i++) {
             areLinked[chainId][chainIds[i]] = areLinked[chainIds[i]][chainId] = _isReachableOnNode(chainIds[i]);
         }
+        if (chainIds.length == 0) {
+            sharedAccounts = accounts;
+            initialBalances = [accounts[0].balance, accounts[1].balance];
+        }
+        for (uint256 i = 0; i < sharedAccounts.length; i++) {
+            CHEATS.deal(sharedAccounts[i], initialBalances[i]);
+        }
         chainIds.push(chainId);
+    }
+
+    /// @notice Records the balances of the shared accounts on the selected fork, before another one is selected.
+    function saveBalances() public {
+        for (uint256 i = 0; i < sharedAccounts.length; i++) {
+            CHEATS.store(CALLS, _getBalanceSlot(i), bytes32(sharedAccounts[i].balance));
+        }
     }
 
     /// @notice Selects a chain's fork and keeps the time, because the chains of a node share one clock.
     function select(uint256 chainId) public {
-        require(forksPlusOne[chainId] != 0, "CrossChainTest: unknown chain; call addChain");
+        if (forksPlusOne[chainId] == 0) failTest("unknown chain; call addChain");
         uint256 timestamp = CHEATS.getBlockTimestamp();
+        saveBalances();
         CHEATS.selectFork(forksPlusOne[chainId] - 1);
         CHEATS.warp(timestamp);
+        for (uint256 i = 0; i < sharedAccounts.length; i++) {
+            CHEATS.deal(sharedAccounts[i], uint256(CHEATS.load(CALLS, _getBalanceSlot(i))));
+        }
     }
 
     /// @notice Selects a chain's fork, and fails the test if that has a state which a node could not have.
@@ -69,7 +96,7 @@ contract TestSwitch {
         requireCompleteCalls();
         select(chainId);
         if (uint256(CHEATS.load(CALLS, TOTAL_SLOT)) != totals[chainId]) {
-            failTest("forge cannot undo a cross-chain call with a snapshot of one fork; use separate tests");
+            failTest("snapshots and invariant tests keep only one fork; use separate tests, or a fuzz test like test/Supply.t.sol");
         }
     }
 
@@ -86,6 +113,17 @@ contract TestSwitch {
                     failTest("forge cannot undo a cross-chain call that has returned; use addLeg and sendBundle, or a devnet");
                 }
             }
+        }
+    }
+
+    function _getBalanceSlot(uint256 index) private pure returns (bytes32) {
+        return keccak256(abi.encode("TestSwitch.balance", index));
+    }
+
+    /// @dev A persistent contract has one storage for all forks, so a call to the wrong chain would still reach it.
+    function _refuseSharedContract(address target) private {
+        if (target != CREATE2_DEPLOYER && target != MAILBOX && CHEATS.isPersistent(target) && target.code.length != 0) {
+            failTest("the test contract and persistent contracts belong to no chain; deploy another target for the call");
         }
     }
 
