@@ -110,3 +110,5 @@ class StatusResponse(Struct, frozen=True):
     durability: Annotated[str, documented_as(Literal["fsync", "os"])]
     """`fsync`, or `os` if flushing is left to the operating system."""
     gossip: GossipCounts
+    revert_count: int = 0
+    """How often `evm_revert` or a reset has discarded EVM blocks, which only a development network allows (A44)."""

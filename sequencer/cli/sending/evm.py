@@ -256,7 +256,7 @@ def _encode_call(signature: str, texts: Sequence[str]) -> bytes:
 def _make_initcode(contract: str, texts: Sequence[str]) -> bytes:
     """Return the bytecode of an artifact file or an included contract, followed by its constructor's arguments."""
     from sequencer.api.contracts import list_contracts, load_contract
-    from sequencer.cli.tracing.abi_decoder import MAX_ARTIFACT_BYTES
+    from sequencer.api.contracts.abis import MAX_ARTIFACT_BYTES
 
     if contract in list_contracts():
         abi, code, _ = load_contract(contract)
@@ -277,7 +277,7 @@ def _make_initcode(contract: str, texts: Sequence[str]) -> bytes:
 
 
 def _format_constructor(abi: Sequence[Mapping[str, Any]]) -> str:
-    from sequencer.cli.tracing.abi_decoder import format_tuple
+    from sequencer.api.contracts.abis import format_tuple
 
     return format_tuple(next((entry["inputs"] for entry in abi if entry["type"] == "constructor"), ()))
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -11,17 +11,12 @@ from eth_abi.abi import decode
 from eth_abi.exceptions import ABITypeError, DecodingError, ParseError
 from eth_abi.grammar import parse
 
-from sequencer.api.contracts import list_contracts, load_contract
-from sequencer.cli.common import CommandError, read_file
+from sequencer.api.contracts import abis
+from sequencer.cli.common import CommandError
 from sequencer.cli.keyring import is_ethereum_address
-from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.revert import decode_revert_reason
 
-DEFAULT_DIRECTORIES = (Path("out"), Path("artifacts"))
-"""Where forge and Hardhat write their artifacts."""
-MAX_ARTIFACT_BYTES = 16 << 20
 MAX_SHOWN_BYTES = 68
-_INVALID_ARTIFACT = (ValueError, LookupError, TypeError, AttributeError, RecursionError)
 
 
 class _Parameter(NamedTuple):
@@ -44,17 +39,13 @@ class AbiDecoder:
     def __init__(self) -> None:
         self._entries: dict[tuple[str, bytes], list[_Entry]] = {}
 
-    def add(self, abi: Iterable[Mapping[str, Any]]) -> None:
-        """Learn an ABI. Where several have the same selector, the first that fits the data is used."""
-        for each in abi:
-            if (kind := each["type"]) in ("function", "event", "error"):
-                digest = keccak(f"{each['name']}{format_tuple(each['inputs'])}".encode())
-                entry = _Entry(
-                    each["name"], _read_parameters(each["inputs"]), _read_parameters(each.get("outputs", ()))
-                )
-                entries = self._entries.setdefault((kind, digest if kind == "event" else digest[:4]), [])
-                if entry not in entries:
-                    entries.append(entry)
+    def add(self, signatures: Iterable[abis.Signature]) -> None:
+        """Learn signatures. Where several have the same selector, the first that fits the data is used."""
+        for signature in signatures:
+            entry = _Entry(signature.name, _read_parameters(signature.inputs), _read_parameters(signature.outputs))
+            entries = self._entries.setdefault((signature.kind, signature.selector), [])
+            if entry not in entries:
+                entries.append(entry)
 
     def describe_call(self, data: bytes) -> str | None:
         """Return a call such as `transfer(to: 0x…, value: 7)`, or None if its function is unknown."""
@@ -99,7 +90,7 @@ class AbiDecoder:
 
 
 def load_decoder(paths: Sequence[Path]) -> AbiDecoder:
-    """Return a decoder for the ABIs at these paths, or else in `DEFAULT_DIRECTORIES`, and for the included contracts.
+    """Return a decoder for the ABIs at these paths, or else in the current project, and for the included contracts.
 
     A file holds an ABI or an artifact with one. Other files in a directory are ignored.
 
@@ -107,19 +98,15 @@ def load_decoder(paths: Sequence[Path]) -> AbiDecoder:
         CommandError: A given path has no ABI.
     """
     decoder = AbiDecoder()
-    for path in paths or filter(Path.is_dir, DEFAULT_DIRECTORIES):
-        if not sum(_add_file(decoder, file) for file in _list_files(path)) and paths:
+    if not paths:
+        decoder.add(abis.list_project_signatures())
+    for path in paths:
+        if not (signatures := abis.read_signatures(path)):
             remedy = "name an ABI file, an artifact, or a directory of artifacts such as forge's out"
             raise CommandError(f"--abi: found no ABI in {path}; {remedy}", "invalid_file")
-    for name in list_contracts():
-        decoder.add(load_contract(name).abi)
+        decoder.add(signatures)
+    decoder.add(abis.list_included_signatures())
     return decoder
-
-
-def format_tuple(parameters: Sequence[Mapping[str, Any]]) -> str:
-    """Return the types of ABI parameters as in a signature, such as `(string,(uint8,bool)[])`."""
-    types = (each["type"].replace("tuple", format_tuple(each.get("components", ()))) for each in parameters)
-    return f"({','.join(types)})"
 
 
 def format_bytes(data: bytes) -> str:
@@ -127,24 +114,10 @@ def format_bytes(data: bytes) -> str:
     return f"0x{data.hex()}" if len(data) <= MAX_SHOWN_BYTES else f"0x{data[:36].hex()}… ({len(data)} bytes)"
 
 
-def _list_files(path: Path) -> Iterator[Path]:
-    if not path.is_dir():
-        return iter((path,))
-    return (file for file in sorted(path.rglob("*.json")) if file.parent.name != "build-info")
-
-
-def _add_file(decoder: AbiDecoder, file: Path) -> bool:
-    try:
-        content = json.loads(read_file(file, MAX_ARTIFACT_BYTES))
-        decoder.add(content if isinstance(content, list) else content["abi"])
-    except (OSError, CommandError, *_INVALID_ARTIFACT):
-        return False
-    return True
-
-
 def _read_parameters(parameters: Iterable[Mapping[str, Any]]) -> list[_Parameter]:
     return [
-        _Parameter(each.get("name", ""), format_tuple([each])[1:-1], bool(each.get("indexed"))) for each in parameters
+        _Parameter(each.get("name", ""), abis.format_tuple([each])[1:-1], bool(each.get("indexed")))
+        for each in parameters
     ]
 
 

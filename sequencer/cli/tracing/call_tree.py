@@ -83,7 +83,7 @@ class _Message(NamedTuple):
 
 
 class _TreeBuilder:
-    """Turns legs into nodes, in their order. A log appears only if its call did not revert."""
+    """Turns legs into nodes, in their order."""
 
     def __init__(self, decoder: AbiDecoder) -> None:
         self._decoder = decoder
@@ -102,6 +102,8 @@ class _TreeBuilder:
         root = _Node(f"Leg {index} on {leg.rollup} from {leg.sender} {endings[leg.status]}.")
         if leg.problem:
             root.children.append(_Node(f"The node cannot trace it: {leg.problem}."))
+        if leg.calls and leg.calls.get("undoneLogsOmitted"):
+            root.children.append(_Node("It ran too long for the node to recover the events of its inner calls."))
         # A contract can nest calls deeper than Python can recurse.
         stack = [(root, leg.calls)] if leg.calls else []
         while stack:
@@ -125,6 +127,7 @@ class _TreeBuilder:
     def _list_steps(self, frame: _Frame) -> list[_Frame]:
         """Return a frame's logs, calls and ending in order. A log's position is the number of calls before it."""
         steps = [(int(log["position"], 16), log) for log in frame.get("logs", ())]
+        steps += [(int(log["position"], 16), log | {"isUndone": True}) for log in frame.get("undoneLogs", ())]
         steps += enumerate(frame.get("calls", ()))
         ending = self._describe_ending(frame)
         return [step for _, step in sorted(steps, key=lambda pair: pair[0])] + ([{"ending": ending}] if ending else [])
@@ -153,6 +156,8 @@ class _TreeBuilder:
 
     def _add_log(self, log: _Frame) -> _Node:
         topics, data = [bytes.fromhex(topic[2:]) for topic in log["topics"]], _read_hex(log, "data")
+        if log.get("isUndone"):
+            return _Node(f"emits {self._decoder.describe_log(topics, data)}, which is undone")
         if _read_hex(log, "address") == MAILBOX_ADDRESS and len(topics) == 2:
             if topics[0] == SENT_TOPIC:
                 self._sent += 1

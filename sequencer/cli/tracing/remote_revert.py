@@ -1,11 +1,11 @@
-"""Find the chain on which a leg's revert began. An outcome names only the leg's own chain."""
+"""Explain a leg that was sent or simulated, and reverted because its call to another chain failed."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 
 from sequencer.api.encoding import to_hex
-from sequencer.cli.tracing.call_tree import TRACER
+from sequencer.api.remote_failures import ALL_CHAINS_TRACER, explain_remote_failure, find_failed_chain
 from sequencer.sdk.errors import ClientError
 from sequencer.sdk.evm import Call, EvmClient, Outcome
 
@@ -21,20 +21,20 @@ async def explain_remote_revert(client: EvmClient, calls: Sequence[Call], outcom
     try:
         if outcome.item is None:
             frame = await client.request(
-                rollup.name, "debug_traceCall", client.make_call_object(call), "pending", TRACER
+                rollup.name, "debug_traceCall", client.make_call_object(call), "pending", ALL_CHAINS_TRACER
             )
         else:
             frame = await client.request(
-                rollup.name, "debug_traceTransaction", to_hex(outcome.item.hashes[index]), TRACER
+                rollup.name, "debug_traceTransaction", to_hex(outcome.item.hashes[index]), ALL_CHAINS_TRACER
             )
     except ClientError:
         return None
-    while frame.get("error") == "execution reverted" and frame.get("calls"):
-        last = frame["calls"][-1]
-        if "error" not in last or last.get("output") != frame.get("output"):
-            break
-        frame = last
-    if "chainId" not in frame or (chain_id := int(frame["chainId"], 16)) == rollup.chain_id:
+    chain_id = find_failed_chain(frame)
+    if chain_id is None or chain_id == rollup.chain_id:
         return None
-    origin = f"{client.get_rollup(chain_id).name} (chain {chain_id})"
-    return f"A call failed on {origin}, so leg {index} reverted on {rollup.name}."
+    return explain_remote_failure(
+        failed_rollup=client.get_rollup(chain_id).name,
+        failed_chain_id=chain_id,
+        leg_index=index,
+        leg_rollup=rollup.name,
+    )

@@ -93,10 +93,11 @@ class Replay:
         if not leg.chain.inputs.aborted.get(leg.included.hash, True):
             return None
         savepoints = {chain.vm: chain.vm.journal.savepoint() for chain in self._chains.values()}
-        execution = yield from self._execute(leg, decode_transaction(leg.included.raw, leg.included.sender), tracer)
-        for vm, savepoint in savepoints.items():
-            vm.journal.revert(savepoint)
-        return execution
+        try:
+            return (yield from self._execute(leg, decode_transaction(leg.included.raw, leg.included.sender), tracer))
+        finally:
+            for vm, savepoint in savepoints.items():
+                vm.journal.revert(savepoint)
 
     def _execute(self, leg: Leg, transaction: Transaction, tracer: Tracer | None) -> Sliced[Execution]:
         vm, environment, _, inputs = leg.chain

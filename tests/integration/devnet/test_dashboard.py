@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import json
+import os
 import re
 import shutil
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 import trio
@@ -18,20 +22,24 @@ pytest.importorskip("playwright", reason="needs `uv sync --group browser`")
 
 from playwright.sync_api import Browser, Page, expect, sync_playwright
 
-from sequencer.api.contracts import CREATE2_DEPLOYER, load_contract
+from sequencer.api.contracts import CREATE2_DEPLOYER, compute_create2_address, load_contract
+from sequencer.api.encoding import to_hex
 from sequencer.api.mnemonic import derive_key
 from sequencer.cli.commands.bundle import EXAMPLE_DRAFT
+from sequencer.cli.main import main
 from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.evm import Call, EvmClient, SignedItem
-from tests.support.devnet import DevnetProcess, start_devnet
-from tests.support.tools import needs_chromium
+from tests.support.devnet import COMMAND_TIMEOUT_SECONDS, DevnetProcess, start_devnet
+from tests.support.tools import SOLC, TOOL_PATH, needs_chromium, needs_foundry, needs_node
 
 pytestmark = [needs_chromium, pytest.mark.slow]
 
 TIMEOUT_MS = 45_000
 PAYEE = b"\xbb" * 20
+ORDERS = {"name": "orders", "type": "tuple[]", "components": [{"type": "string"}, {"type": "int8[2]"}]}
+ORDERS_ABI = [{"type": "function", "name": "place", "inputs": [ORDERS, {"type": "bytes2"}, {"type": "bool"}]}]
 HOSTILE_TEXT = '<img id="injected" src=x onerror=alert(1)>'
 
 
@@ -236,6 +244,85 @@ def test_cross_chain_call_shows_both_chains_and_links_them(network: DevnetProces
     expect(details.locator("h2")).to_have_text("System transaction on evm-b")
     details.get_by_role("link", name=source[:10]).click()
     expect(details.locator("h2")).to_have_text("Transaction")
+
+
+@needs_node
+@needs_foundry
+def test_project_compiled_later_is_decoded_and_its_discarded_transactions_disappear(
+    page: Page, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    assert main(["new", str(tmp_path / "project")]) == 0
+    monkeypatch.chdir(tmp_path / "project")
+    details = page.locator("#details")
+    rows = page.locator("#transactions tbody tr", has_text="evm-")
+    with start_devnet(tmp_path, "--validators", "1", "--rollups", "evm-a:evm,evm-b:evm") as devnet:
+
+        def call(method: str, *params: object, rollup: str = "evm-a") -> Any:
+            request = {"jsonrpc": "2.0", "id": 1, "method": method, "params": params}
+            return page.request.post(f"{devnet.ready['rpc']}/evm/{rollup}", data=request).json()["result"]
+
+        def send(to: bytes, data: bytes, rollup: str = "evm-a") -> Any:
+            fields = {"from": call("eth_accounts")[0], "to": to_hex(to), "data": to_hex(data), "gas": hex(1_000_000)}
+            return call("eth_sendTransaction", fields, rollup=rollup)
+
+        def add_remotely(amount: int, minimum: int) -> Any:
+            return send(counter, encode_call("addOn(uint256,uint256,uint256)", 902, amount, minimum))
+
+        page.goto(devnet.ready["dashboard"])
+        environment = os.environ | {"PATH": TOOL_PATH, "HOME": str(tmp_path), "FOUNDRY_SOLC": str(SOLC)}
+        subprocess.run(
+            ["forge", "build", "src/Counter.sol"], env=environment, check=True, timeout=COMMAND_TIMEOUT_SECONDS
+        )
+        artifact = json.loads(Path("out/Counter.sol/Counter.json").read_text())
+        initcode = bytes.fromhex(artifact["bytecode"]["object"][2:])
+        counter = compute_create2_address(bytes(32), initcode)
+        for rollup in ("evm-a", "evm-b"):
+            send(CREATE2_DEPLOYER, bytes(32) + initcode, rollup)
+        assert "addOn" not in page.request.get(f"{devnet.ready['rpc']}/dashboard/signatures.json").text()
+
+        # The second round sends the same transactions again.
+        for _ in range(2):
+            snapshot = call("evm_snapshot")
+            search(page, add_remotely(5, 5))
+            expect(details.locator(".calls li").first).to_contain_text("addOn(chainId: 902, amount: 5, minimum: 5)")
+            expect(details.locator(".calls li").last).to_contain_text("Output 5")
+            expect(details.locator(".logs")).to_contain_text("Added(amount: 5, total: 5)")
+            page.screenshot(path=tmp_path / "committed.png", full_page=True)
+
+            search(page, aborted := add_remotely(1, 9))
+            expect(details.locator("p.failure")).to_contain_text("BelowMinimum(total: 6, minimum: 9)")
+            expect(details.locator(".calls li").last).to_contain_text("Added(amount: 1, total: 6) · undone")
+            page.screenshot(path=tmp_path / "source-reverts.png", full_page=True)
+            assert "emits Added(amount: 1, total: 6), which is undone" in devnet.run("bundle", "trace", aborted).stdout
+
+            search(page, add_remotely(0, 0))
+            expect(details.locator(".calls li").last).to_contain_text("NothingToAdd()")
+            for place in (details, rows.first, page.locator("#aborts")):
+                expect(place).to_contain_text("A call failed on evm-b")
+            page.screenshot(path=tmp_path / "target-reverts.png", full_page=True)
+
+            call("evm_revert", snapshot)
+            for _ in range(2):
+                expect(details.locator("h2")).to_have_text("Discarded")
+                expect(page.locator("#blocks .bundle")).to_have_count(2)
+                expect(rows.filter(has_text="aborted")).to_have_count(0)
+                expect(page.locator("#aborts")).to_be_hidden()
+                page.screenshot(path=tmp_path / "discarded.png", full_page=True)
+                page.reload()
+        call("anvil_reset")
+        expect(page.locator("#blocks .bundle")).to_have_count(0)
+
+        Path("out/Orders.json").write_text(json.dumps(ORDERS_ABI))
+        data = encode_call(
+            "place((string,int8[2])[],bytes2,bool)", [(HOSTILE_TEXT, [-1, 2]), ("é", [3, 4])], b"ab", True
+        )
+        search(page, send(PAYEE, data))
+        expect(details).to_contain_text(
+            f'place(orders: [({json.dumps(HOSTILE_TEXT)}, [-1, 2]), ("é", [3, 4])], 0x6162, true)'
+        )
+        search(page, send(PAYEE, data[:100]))
+        expect(details).to_contain_text(to_hex(data[:100]))
+        page.goto("about:blank")
 
 
 def test_partition_stalls_the_chain_until_it_is_healed(network: DevnetProcess, page: Page) -> None:

@@ -11,6 +11,7 @@ import trio
 from typer import Exit
 
 from sequencer.api.contracts import CREATE2_DEPLOYER, compute_create2_address, load_contract
+from sequencer.api.contracts.abis import parse_abi
 from sequencer.api.encoding import to_hex
 from sequencer.cli.commands import bundle
 from sequencer.cli.common import CommandError
@@ -88,7 +89,7 @@ async def test_simulation_at_the_url_in_the_environment_decodes_a_known_custom_e
 def test_errors_and_logs_are_decoded_or_left_in_hex() -> None:
     decoder = load_decoder([])
     inputs = [{"name": "key", "type": "string", "indexed": True}, {"name": "", "type": "bool[]"}]
-    decoder.add([TOO_LATE, {"type": "event", "name": "Set", "inputs": inputs}])
+    decoder.add(parse_abi([TOO_LATE, {"type": "event", "name": "Set", "inputs": inputs}]))
     assert decoder.describe_error(NO_WAY) == '"no way"'
     assert "overflow" in decoder.describe_error(encode_call("Panic(uint256)", 0x11))
     truncated = encode_call("TooLate(uint256)", 5)[:9]
@@ -101,7 +102,7 @@ def test_errors_and_logs_are_decoded_or_left_in_hex() -> None:
 def test_array_inside_a_struct_is_shown_in_brackets() -> None:
     decoder = load_decoder([])
     order = {"name": "order", "type": "tuple", "components": [{"type": "bool"}, {"type": "uint8[]"}]}
-    decoder.add([{"type": "error", "name": "Bad", "inputs": [order]}])
+    decoder.add(parse_abi([{"type": "error", "name": "Bad", "inputs": [order]}]))
     assert decoder.describe_error(encode_call("Bad((bool,uint8[]))", (True, [1, 2]))) == "Bad(order: (true, [1, 2]))"
 
 

@@ -17,10 +17,12 @@ from sequencer.api.mnemonic import derive_key
 from sequencer.cli.commands import bundle, proof
 from sequencer.cli.common import CommandError
 from sequencer.cli.main import main
+from sequencer.cli.tracing.call_tree import TRACER
 from sequencer.node.home.home import change_setting
 from sequencer.node.rpc.eth.tracing.crossings import UNDONE_REMOTELY
 from sequencer.node.rpc.eth.tracing.parity_traces import NO_VM_TRACE
 from sequencer.node.rpc.eth.tracing.recorder import UNDONE
+from sequencer.node.rpc.eth.tracing.undone_logs import OPCODE_TRACER
 from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS, SWITCH_ADDRESS, compute_alias
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS
@@ -38,6 +40,8 @@ DELEGATOR = bytes.fromhex("365f5f375f5f365f61b0d35af400")
 """Runs the code of `Calls` on its input."""
 WORKER = bytes.fromhex("5f546001015f555f5fa05f5f5f5f60015f54611000015af1506460016001555f526005601b5ff05000")
 """Counts in slot 0, logs, pays 1 wei to the address 0x1000 + count, and creates a contract that writes a slot."""
+FAILING_RELAY = bytes.fromhex("365f5f375f5f365f5f61b0d35af1600760206103e8a15f5ffd")
+"""Passes its input on to `Calls`, logs a word of untouched memory with the topic 7, and reverts."""
 WHOLE_TREE = {"tracer": "callTracer", "tracerConfig": {"allChains": True}}
 
 
@@ -116,6 +120,39 @@ async def test_old_block_sees_the_other_chain_at_its_height_or_fails_without_tha
     else:
         for query in ("eth_call", remote(counter), blocks[1]), ("trace_transaction", first["transactionHash"]):
             assert (await node.fail(*query))[1].startswith("historical state of evm-b")
+
+
+async def test_receipts_of_all_legs_name_the_chain_on_which_a_revert_began(node: EthNode) -> None:
+    reverter = await node.deploy(REVERTER, CHAIN_B)
+    legs = node.wallet.bind(node.wallet.make(CHAIN_B), node.wallet.make(**remote(reverter, NO_WAY)))
+    report = await decide(node, legs)
+    for leg, path in zip(report["legs"], (B, "/evm/evm-a"), strict=True):
+        receipt = await node.call("eth_getTransactionReceipt", leg["hash"], path=path)
+        assert receipt["failedChainId"] == hex(CHAIN_B)
+        assert all(fact in receipt["abortReason"] for fact in ("failed on evm-b", "leg 1", "no way"))
+
+
+async def test_trace_of_a_reverted_call_has_the_logs_of_both_chains_or_says_that_it_omits_them(
+    node: EthNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    counter = await node.deploy(COUNTER, CHAIN_B)
+    relay = await node.deploy(FAILING_RELAY)
+    receipt = await node.transact(node.wallet.make(to=relay, data=remote(counter)["data"], gas=200_000))
+    assert "failedChainId" not in receipt
+    trace = partial(node.call, "debug_traceTransaction", receipt["transactionHash"])
+    assert [frame.get("undoneLogs") for frame in walk(await trace(TRACER))] == [
+        [{"address": to_hex(relay), "topics": [word(7)], "data": word(0), "position": "0x1"}],
+        None,
+        [{"address": to_hex(counter), "topics": [], "data": word(1), "position": "0x0"}],
+    ]
+    assert "undoneLogs" not in await trace({"tracer": "callTracer", "tracerConfig": {"withLog": True}})
+
+    monkeypatch.setattr(
+        "sequencer.node.rpc.eth.tracing.recorder.OPCODE_TRACER", OPCODE_TRACER._replace(max_bytes=5_000)
+    )
+    tree = await trace(TRACER)
+    assert tree["undoneLogsOmitted"]
+    assert len(list(walk(tree))) == 3
 
 
 async def test_system_transaction_is_in_every_read_and_links_to_its_source(node: EthNode) -> None:

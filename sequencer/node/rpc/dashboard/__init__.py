@@ -1,21 +1,24 @@
 """The start page and the dashboard, which are the files in `static/` served as they are.
 
 The dashboard's JavaScript modules read the chain through `POST /`, `POST /evm/<name>` and `GET /metrics` of the server
-that sent them. They create elements only through `dom.js`, which inserts every value as text. Only `vocabulary.js` is
-generated.
+that sent them. They create elements only through `dom.js`, which inserts every value as text. Only `vocabulary.js` and
+`signatures.json` are generated.
 """
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from importlib.resources import files
 from pathlib import PurePath
 from typing import NamedTuple
 
 from starlette.responses import Response
 
-from sequencer.node.rpc.dashboard.vocabulary import make_vocabulary_module
+from sequencer.api.contracts.abis import Signature, list_included_signatures
+from sequencer.node.rpc.dashboard.vocabulary import encode_signatures, make_vocabulary_module
 
 DASHBOARD_PATH = "/dashboard"
+SIGNATURES_PATH = f"{DASHBOARD_PATH}/signatures.json"
 CONTENT_SECURITY_POLICY = (
     "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; "
     "form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
@@ -41,9 +44,15 @@ class StaticFile(NamedTuple):
         return Response(self.content, headers=_HEADERS, media_type=self.media_type)
 
 
+def make_signatures_file(project: Sequence[Signature] = ()) -> StaticFile:
+    """Return the signatures that the page decodes. Only a devnet's control server adds those of a local project."""
+    return StaticFile(encode_signatures([*project, *list_included_signatures()]), "application/json")
+
+
 def load_static_files(has_controls: bool = False) -> dict[str, StaticFile]:
     """Return the files by URL path. With `has_controls`, the dashboard shows the buttons of a devnet."""
     loaded = {f"{DASHBOARD_PATH}/vocabulary.js": StaticFile(make_vocabulary_module(), _MEDIA_TYPES[".js"])}
+    loaded[SIGNATURES_PATH] = make_signatures_file()
     for file in (files(__name__) / "static").iterdir():
         if media_type := _MEDIA_TYPES.get(PurePath(file.name).suffix):
             content = file.read_bytes()

@@ -1,32 +1,33 @@
-"""The module `vocabulary.js`, which gives the dashboard the command line's wording and some common ABIs."""
+"""The generated files, which give the dashboard the command line's wording and ABIs."""
 
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from functools import cache
 
-from sequencer.api.contracts import load_contract
+from sequencer.api.contracts.abis import Signature
+from sequencer.api.encoding import to_hex
 from sequencer.api.errors import ABORT_SENTENCES, FAILURE_PHRASES
-from sequencer.protocol.ethereum.hashing import keccak
-
-_CONTRACTS = ("BridgedToken", "Mailbox", "Calls")
-"""The first also supplies the functions and events of ERC-20."""
-_ID_BYTES = {"function": 4, "event": 32}
 
 
 @cache
 def make_vocabulary_module() -> bytes:
-    """Return the JavaScript source. Its `SIGNATURES` are ABI entries by their selector or first topic."""
-    signatures = {}
-    for entry in (entry for name in _CONTRACTS for entry in load_contract(name).abi if entry["type"] in _ID_BYTES):
-        text = f"{entry['name']}({','.join(each['type'] for each in entry['inputs'])})"
-        digest = keccak(text.encode())[: _ID_BYTES[entry["type"]]]
-        signatures[f"0x{digest.hex()}"] = {"name": entry["name"], "inputs": entry["inputs"]}
+    """Return the source of `vocabulary.js`."""
     tables: dict[str, Mapping[str, object]] = {
         "ABORT_SENTENCES": ABORT_SENTENCES,
         "FAILURE_PHRASES": FAILURE_PHRASES,
-        "SIGNATURES": signatures,
     }
     lines = [f"export const {name} = new Map({json.dumps([*table.items()])});\n" for name, table in tables.items()]
     return "".join(lines).encode()
+
+
+def encode_signatures(signatures: Iterable[Signature]) -> bytes:
+    """Return the content of `signatures.json`, which lists the distinct signatures of each selector in their order."""
+    table: dict[str, list[object]] = {}
+    for signature in signatures:
+        entry = signature._asdict()
+        entries = table.setdefault(to_hex(entry.pop("selector")), [])
+        if entry not in entries:
+            entries.append(entry)
+    return json.dumps(table).encode()

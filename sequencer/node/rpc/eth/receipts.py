@@ -2,21 +2,33 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import partial
 
 import trio
 
 from sequencer.api import ethereum as api
+from sequencer.api.encoding import encode_json
 from sequencer.api.errors import BytesDataError, ErrorCode, explain_abort
+from sequencer.api.remote_failures import ALL_CHAINS_TRACER, explain_remote_failure, find_failed_chain
+from sequencer.node.http.cpu_budget import run_metered_thread
 from sequencer.node.http.limits import RpcLimits
 from sequencer.node.rpc.backend import RpcBackend
 from sequencer.node.rpc.eth import queries
 from sequencer.node.rpc.eth.chain import Chain
 from sequencer.node.rpc.eth.objects import Json
+from sequencer.node.rpc.eth.tracing.recorder import Recorder
+from sequencer.protocol.errors import SequencerError
 from sequencer.protocol.primitives import Digest
+from sequencer.vm.evm.execution import Tracer
 
 WAIT_SHARE = 0.8
 """The part of `max_request_seconds` for which a call may wait, so that its own error precedes that of the request."""
+MAX_REPLAY_GAS = 3_000_000
+"""Outside development networks, a receipt replays no larger block, since each of its failures would repeat the work."""
+MAX_REPLAY_SECONDS = 2.0
 
 
 async def get_receipt(node: RpcBackend, chain: Chain, params: api.HashParams) -> Json | None:
@@ -29,10 +41,43 @@ async def get_receipt(node: RpcBackend, chain: Chain, params: api.HashParams) ->
     if trace.result is None or not trace.result.reason:
         return receipt
     reason = explain_abort(trace.result.reason)
-    for failure in trace.failures[:1]:
-        if failure.code == "REVERT":
-            reason = f"{reason.removesuffix('.')} ({failure.actual})."
-    return receipt | {"abortReason": reason}
+    if not trace.failures or trace.failures[0].code != "REVERT":
+        return receipt | {"abortReason": reason}
+    failure = trace.failures[0]
+    if (bundle := trace.evm_bundle) is not None:
+        index = int(failure.path.removeprefix("legs[").removesuffix("]"))
+        rollup = chain.genesis.get_rollup(bundle.rollups[index])
+        source = Chain(chain.backend, lambda: chain.genesis, rollup, chain.limits)
+        if (peer := await _find_failed_peer(source, bundle.transactions[index].hash)) is not None:
+            reason = explain_remote_failure(
+                failed_rollup=peer.rollup.name,
+                failed_chain_id=peer.rollup.chain_id,
+                leg_index=index,
+                leg_rollup=rollup.name,
+            )
+            receipt = receipt | {"failedChainId": hex(peer.rollup.chain_id)}
+    return receipt | {"abortReason": f"{reason.removesuffix('.')} ({failure.actual})."}
+
+
+async def _find_failed_peer(chain: Chain, digest: Digest) -> Chain | None:
+    """Return the other chain on which a transaction's revert began, if a cheap replay shows one.
+
+    The receipt does not depend on this, so a missing state or an oversized trace gives None.
+    """
+    with trio.move_on_after(MAX_REPLAY_SECONDS), suppress(SequencerError, RecursionError):
+        block = await chain.find_block(digest) if chain.peers else None
+        if block is None or (block.header.gas_used > MAX_REPLAY_GAS and not chain.genesis.is_development):
+            return None
+        inputs = await chain.backend.read_inputs(chain.rollup.id, block.header.number)
+        if inputs is None or inputs.linkage is None:
+            return None
+        tracer = Tracer(False, encode_json(ALL_CHAINS_TRACER), chain.limits.max_trace_bytes)
+        async with chain.backend.slots.hold():
+            trace = await Recorder(chain).trace_transaction(digest, tracer)
+        if trace is not None and trace.json is not None:
+            chain_id = find_failed_chain(await run_metered_thread(partial(json.loads, trace.json)))
+            return None if chain_id is None else chain.peers.get(chain_id)
+    return None
 
 
 async def send_and_wait(

@@ -14,13 +14,20 @@ from starlette.responses import PlainTextResponse, RedirectResponse, Response
 from starlette.routing import BaseRoute, Route
 
 from sequencer.api import methods
+from sequencer.api.contracts.abis import list_project_signatures
 from sequencer.api.encoding import StrictStruct, from_json
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.results.traces import GossipObservation
 from sequencer.node.home.home import Home
 from sequencer.node.http.guard import EVM_PATH_PREFIX
 from sequencer.node.http.jsonrpc import Invoke, Params
-from sequencer.node.rpc.dashboard import DASHBOARD_PATH, StaticFile, load_static_files
+from sequencer.node.rpc.dashboard import (
+    DASHBOARD_PATH,
+    SIGNATURES_PATH,
+    StaticFile,
+    load_static_files,
+    make_signatures_file,
+)
 from sequencer.protocol.errors import DecodeError, SequencerError
 from sequencer.sdk.errors import ResponseError, UnreachableError
 from sequencer.sdk.transport import RESPONSE_TIMEOUT_SECONDS, Endpoint
@@ -89,7 +96,12 @@ class Dashboard:
         return [
             Route("/", RedirectResponse(DASHBOARD_PATH), methods=["GET"]),
             Route("/metrics", self._forward_metrics),
-            *(Route(path, partial(_serve_file, file)) for path, file in files.items() if path != "/"),
+            Route(SIGNATURES_PATH, _serve_signatures),
+            *(
+                Route(path, partial(_serve_file, file))
+                for path, file in files.items()
+                if path not in ("/", SIGNATURES_PATH)
+            ),
         ]
 
     def make_endpoints(self) -> dict[str, Invoke]:
@@ -199,6 +211,12 @@ async def _is_connected(child: NodeProcess) -> bool:
         async with Endpoint(child.rpc) as endpoint:
             return (await endpoint.request(methods.STATUS, methods.NoParams())).peers > 0
     return False
+
+
+async def _serve_signatures(request: Request) -> Response:
+    """Read the project's artifacts for each request, because the user compiles while the devnet runs."""
+    file = await trio.to_thread.run_sync(lambda: make_signatures_file(list_project_signatures()))
+    return file.to_response()
 
 
 async def _serve_file(file: StaticFile, request: Request) -> Response:

@@ -1,5 +1,7 @@
 // Follows the certified blocks of one node and keeps a bounded summary of them. Nothing here is verified.
 
+import { listChains } from "./evm.js";
+import { findFailedChain, isDiscarded, ranOnChains } from "./outcomes.js";
 import { explainAbortKind } from "./reasons.js";
 import { call, readHistogram } from "./rpc.js";
 
@@ -9,6 +11,9 @@ const MAX_VIEWS = 128;
 const MAX_ACTIVE_BLOCKS = 40;
 const MAX_TRANSACTIONS_PER_BLOCK = 8;
 const MAX_REASONS = 50;
+const MAX_REVERTIBLE_BLOCKS = 10_000;
+/** The node replays a transaction to find the chain that failed, so one update asks about only this many. */
+const MAX_EXPLAINED_ABORTS = 8;
 const HISTORY_SECONDS = 60;
 const LATENCY_SAMPLES = 30;
 const OUTCOMES = { COMMIT: "committed", ABORT: "aborted" };
@@ -40,6 +45,12 @@ function pushBounded(list, entry, limit) {
   if (list.length > limit) list.shift();
 }
 
+function addCount(counts, key, change) {
+  const count = (counts.get(key) ?? 0) + change;
+  if (count > 0) counts.set(key, count);
+  else counts.delete(key);
+}
+
 export class Chain {
   /** The results of seq_status and seq_validators. */
   status;
@@ -67,6 +78,8 @@ export class Chain {
   /** The mean block latency between readings of the metrics, in milliseconds. */
   latencies = [];
   #histogram;
+  /** The blocks with Ethereum transactions, as {height, count, id, aborts}, with the first one's id and their part of `abortReasons`. */
+  #revertible = [];
 
   /** Reads the status and the next page of blocks. */
   async update() {
@@ -75,6 +88,7 @@ export class Chain {
     // The epoch can end between these calls, and views and indices mean something only within one.
     if (this.committee?.epoch !== status.epoch) this.committee = await call("seq_validators", { epoch: status.epoch });
     this.views = (await call("seq_votes")).filter(({ epoch }) => epoch === status.epoch);
+    if (status.revert_count !== this.status?.revert_count) await this.#forgetDiscarded(status);
     this.status = status;
     const last = Math.min(status.height, status.certified_height);
     const from = Math.max(this.height + 1, status.oldest_height, last - MAX_BACKLOG_BLOCKS);
@@ -82,7 +96,46 @@ export class Chain {
     const { blocks } = await call("seq_getBlocks", { from, until: last + 1 });
     // Blocks that were not read must not appear as idle seconds, and may have decided a pending bundle.
     if (from > this.height + 1) [this.throughput, this.activeBlocks] = [[], []];
-    for (const block of blocks) this.#add(block);
+    for (const block of blocks) await this.#add(block);
+    await this.#nameFailedChains(from);
+  }
+
+  /** A revert discards the newest blocks, so the search ends at the first block that has survived. */
+  async #forgetDiscarded(status) {
+    while (this.#revertible.length && (await isDiscarded(status, this.#revertible.at(-1)))) this.#forgetNewest();
+  }
+
+  /** Removes the Ethereum transactions of the newest block that has any. A revert does not affect other rollups. */
+  #forgetNewest() {
+    const { height, count, aborts } = this.#revertible.pop();
+    for (const [key, aborted] of aborts) addCount(this.abortReasons, key, -aborted);
+    const block = this.activeBlocks.find((active) => active.height === height);
+    if (!block) return;
+    block.count -= count;
+    block.transactions = block.transactions.filter((transaction) => !ranOnChains(this.status, transaction));
+    for (const { name } of listChains(this.status)) block.legCounts.delete(name);
+    if (!block.count) this.activeBlocks.splice(this.activeBlocks.indexOf(block), 1);
+  }
+
+  async #nameFailedChains(fromHeight) {
+    const transactions = this.activeBlocks.filter(({ height }) => height >= fromHeight).flatMap((block) => block.transactions);
+    const aborted = transactions.filter((transaction) => transaction.status === "aborted" && ranOnChains(this.status, transaction));
+    for (const transaction of aborted.slice(-MAX_EXPLAINED_ABORTS)) {
+      transaction.failedChain = await findFailedChain(listChains(this.status), transaction);
+      if (!transaction.failedChain) continue;
+      const { aborts } = this.#revertible.findLast(({ height }) => height === transaction.height);
+      const oldKey = this.#findAbortKey(transaction.reason);
+      const newKey = this.#findAbortKey(transaction.reason, transaction.failedChain);
+      for (const counts of [aborts, this.abortReasons]) {
+        addCount(counts, oldKey, -1);
+        addCount(counts, newKey, 1);
+      }
+    }
+  }
+
+  #findAbortKey(reason, failedChain) {
+    const kind = explainAbortKind(reason, failedChain);
+    return this.abortReasons.has(kind) || this.abortReasons.size < MAX_REASONS ? kind : "Other reasons";
   }
 
   async updateLatency() {
@@ -94,7 +147,10 @@ export class Chain {
     }
   }
 
-  #add(block) {
+  async #add(block) {
+    const { transactions, legCounts } = readTransactions(block);
+    const onChains = transactions.filter((transaction) => ranOnChains(this.status, transaction));
+    const isReverted = onChains.length > 0 && (await isDiscarded(this.status, onChains[0]));
     const { height, epoch, view } = block;
     this.height = height;
     this.advancedAt = performance.now();
@@ -105,12 +161,18 @@ export class Chain {
     const admitted = block.results.slice(0, block.plaintext_count).filter(({ status }) => status !== "inadmissible");
     this.#countThroughput(Math.floor(block.time_ms / 1000), block.outcomes.length - admitted.length);
     this.#applyOutcomes(block.outcomes);
-    const { transactions, legCounts } = readTransactions(block);
     if (!transactions.length) return;
     // Of a large block, keep the aborts and the bundles that span rollups.
     const rank = ({ status, rollups }) => 2 * (status === "aborted") + (rollups.length > 1);
     const kept = transactions.sort((a, b) => rank(b) - rank(a)).slice(0, MAX_TRANSACTIONS_PER_BLOCK);
     pushBounded(this.activeBlocks, { height, count: transactions.length, legCounts, transactions: kept }, MAX_ACTIVE_BLOCKS);
+    if (!onChains.length) return;
+    const aborts = new Map();
+    for (const { status, reason } of onChains) {
+      if (status === "aborted") addCount(aborts, this.#findAbortKey(reason), 1);
+    }
+    pushBounded(this.#revertible, { height, count: onChains.length, id: onChains[0].id, aborts }, MAX_REVERTIBLE_BLOCKS);
+    if (isReverted) this.#forgetNewest();
   }
 
   #countThroughput(second, count) {
@@ -125,10 +187,7 @@ export class Chain {
     for (const { id, outcome, reason } of outcomes) {
       const transaction = pending.find((each) => each.id === id);
       if (transaction) Object.assign(transaction, { status: OUTCOMES[outcome], reason });
-      if (outcome !== "ABORT") continue;
-      const kind = explainAbortKind(reason);
-      const key = this.abortReasons.has(kind) || this.abortReasons.size < MAX_REASONS ? kind : "Other reasons";
-      this.abortReasons.set(key, (this.abortReasons.get(key) ?? 0) + 1);
+      if (outcome === "ABORT") addCount(this.abortReasons, this.#findAbortKey(reason), 1);
     }
   }
 }

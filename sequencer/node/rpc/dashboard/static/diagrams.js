@@ -65,11 +65,11 @@ function drawBlock({ height, count, legCounts, transactions }, x, rows) {
   return svg("g", {}, svg("a", { href: searchUrl(height) }, svg("text", { x, y: 11 }, height), boxes), bundles);
 }
 
-function drawBundle({ id, status, reason }, x, ys) {
+function drawBundle({ id, status, reason, failedChain }, x, ys) {
   return svg(
     "a",
     { class: `bundle ${status}`, href: searchUrl(id) },
-    svg("title", {}, `${id.slice(0, 10)} ${status}. ${reason && explainReason(status, reason)}`),
+    svg("title", {}, `${id.slice(0, 10)} ${status}. ${reason && explainReason(status, reason, failedChain)}`),
     svg("line", { x1: x, x2: x, y1: Math.min(...ys), y2: Math.max(...ys) }),
     ys.map((y) => svg("circle", { cx: x, cy: y, r: 4.5 })),
   );

@@ -1,6 +1,7 @@
 // Describes the accounts, blocks and transactions of the embedded EVM rollups, which are called chains here.
 
-import { showBytes, showInput, showLog } from "./abi.js";
+import { isKnownCall, showBytes, showCustomError, showInput, showLog, showOutput } from "./abi.js";
+import { hasControls } from "./controls.js";
 import { addressLink, code, formatNumber, hashLink, html, listFields, note, searchUrl, statusLabel, table } from "./dom.js";
 import { call } from "./rpc.js";
 
@@ -99,7 +100,8 @@ export async function describeEvmTransaction(chains, name, hash) {
       : `at most ${formatQuantity(transaction.gas)}`,
   });
   if (!receipt) return fields;
-  const calls = await callChain(name, "debug_traceTransaction", hash, { tracer: "callTracer", tracerConfig: { allChains: true } }).then(
+  const tracerConfig = { allChains: true, withLog: !Number(receipt.status) }; // Only the trace has the logs of an abort.
+  const calls = await callChain(name, "debug_traceTransaction", hash, { tracer: "callTracer", tracerConfig }).then(
     (root) => drawCallTree(root, nameOf),
     (error) => note(`There is no trace: ${error.message}.`),
   );
@@ -120,16 +122,31 @@ function listLogs({ logs, status }) {
   return [html("ol", { class: "logs" }, rows), noteOmitted(rows.length, logs.length, "logs")];
 }
 
-function drawCallTree(root, nameOf) {
-  const flatten = (frame, depth, parent) => [{ frame, depth, parent }, ...(frame.calls ?? []).flatMap((child) => flatten(child, depth + 1, frame))];
-  const calls = flatten(root, 0);
-  const rows = calls.slice(0, MAX_CALLS).map(({ frame, depth, parent }) => {
-    const chain = frame.chainId !== parent?.chainId && [html("strong", {}, `On ${nameOf(frame.chainId)}:`), " "];
-    const indent = Array.from({ length: Math.min(depth, MAX_INDENT) }, () => html("span", { class: "indent" }));
-    return html("li", { "aria-level": depth + 1 }, indent, html("div", {}, chain, describeCall(frame, depth)));
-  });
-  return [html("ol", { class: "calls" }, rows), noteOmitted(rows.length, calls.length, "calls")];
+/** Returns a row for a call, followed by the rows of its logs and inner calls in their order. */
+function flatten(frame, depth, parent) {
+  // A log's position is the number of calls before it.
+  const logs = (frame.logs ?? frame.undoneLogs ?? []).map((log) => ({ position: Number(log.position), rows: [{ log, depth: depth + 1 }] }));
+  const calls = (frame.calls ?? []).map((child, position) => ({ position, rows: flatten(child, depth + 1, frame) }));
+  return [{ frame, depth, parent }, ...[...logs, ...calls].sort((a, b) => a.position - b.position).flatMap(({ rows }) => rows)];
 }
+
+function drawCallTree(root, nameOf) {
+  const steps = flatten(root, 0);
+  const rows = steps.slice(0, MAX_CALLS).map(({ frame, log, depth, parent }) => {
+    const chain = frame?.chainId !== parent?.chainId && [html("strong", {}, `On ${nameOf(frame.chainId)}:`), " "];
+    const indent = Array.from({ length: Math.min(depth, MAX_INDENT) }, () => html("span", { class: "indent" }));
+    return html("li", { "aria-level": depth + 1 }, indent, html("div", {}, chain, log ? describeUndoneLog(log) : describeCall(frame, depth)));
+  });
+  const isUnknown = root.type === "CALL" && root.input.length >= 10 && !isKnownCall(root.input);
+  return [
+    html("ol", { class: "calls" }, rows),
+    noteOmitted(rows.length, steps.length, "calls and logs"),
+    root.undoneLogsOmitted && note("The transaction ran too long for the node to recover the logs of its inner calls."),
+    hasControls && isUnknown && note("Calls are decoded with the ABIs in out/ or artifacts/ of the directory in which the devnet was started."),
+  ];
+}
+
+const describeUndoneLog = (log) => [html("span", { class: "opcode" }, "LOG"), " ", showLog(log), html("span", { class: "muted" }, " · undone")];
 
 function describeCall({ type, to, value, gasUsed, input, output, error, revertReason }, depth) {
   const isCreation = type.startsWith("CREATE");
@@ -138,13 +155,15 @@ function describeCall({ type, to, value, gasUsed, input, output, error, revertRe
     `${formatQuantity(gasUsed)} gas`,
     depth > MAX_INDENT && `depth ${depth}`,
   ];
-  const hasOutput = output?.length > 2 && !revertReason && (error || !isCreation);
+  const isReverted = error === "execution reverted";
+  const reason = (isReverted && showCustomError(output)) || revertReason;
+  const hasOutput = output?.length > 2 && !reason && (error || !isCreation);
   return [
     html("span", { class: "opcode" }, type),
     to && [" ", addressLink(to, true)],
     input?.length > 2 && !isCreation && [" ", showInput(input)],
     html("span", { class: "muted" }, ` · ${facts.filter(Boolean).join(" · ")}`),
-    error && html("div", { class: "failure" }, revertReason ? `${error}: ${revertReason}` : error),
-    hasOutput && html("div", {}, html("span", { class: "muted" }, "Output "), showBytes(output)),
+    error && html("div", { class: "failure" }, error, reason && [": ", reason]),
+    hasOutput && html("div", {}, html("span", { class: "muted" }, "Output "), isReverted ? showBytes(output) : showOutput(input, output)),
   ];
 }

@@ -21,7 +21,9 @@ const chain = new Chain();
 let failure;
 
 async function refresh() {
+  const previous = chain.status;
   failure = await chain.update().catch((error) => error);
+  if (previous && previous.revert_count !== chain.status.revert_count) showSearchResult(chain, { shouldScroll: false });
   renderOverview(chain, failure);
 }
 

@@ -39,11 +39,11 @@ function renderEndpoints({ status, nodeUrl }) {
 export function listTransactions(transactions) {
   return table(
     ["Id", "Height", "Rollups", "Outcome"],
-    transactions.map(({ id, height, rollups, isDecrypted, status, reason }) => [
+    transactions.map(({ id, height, rollups, isDecrypted, status, reason, failedChain }) => [
       hashLink(id),
       heightLink(height),
       [...(rollups.length ? rollups : ["system"]).flatMap((name, index) => [index ? ", " : "", html("span", { class: "name" }, name)]), isDecrypted && " (decrypted)"],
-      [statusLabel(status), reason && reasonLabel(status, reason)],
+      [statusLabel(status), reason && reasonLabel(status, reason, failedChain)],
     ]),
   );
 }

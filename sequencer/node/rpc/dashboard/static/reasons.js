@@ -24,20 +24,21 @@ export function describeFailure(failure) {
   return `${describePath(path)}: ${describeCode(code)}`;
 }
 
-/** Returns why a transaction with this status did not commit. */
-export function explainReason(status, reason) {
+/** Returns why a transaction with this status did not commit. `failedChain` is a result of `findFailedChain`. */
+export function explainReason(status, reason, failedChain) {
   const [code, detail] = partition(reason, ":");
   if (status !== "aborted") return `The transaction was not admitted: ${describeCode(code)}.`;
   if (code === "NO") {
     const [rollup, failure] = partition(detail, ":");
+    if (failedChain) return `A call failed on ${failedChain}, so ${describePath(failure)} reverted on ${rollup}.`;
     return `${rollup} refused ${describeFailure(failure)}.`;
   }
   return ABORT_SENTENCES.get(code)?.replace("{}", () => detail) ?? `The bundle failed: ${describeCode(reason)}.`;
 }
 
 /** Explains an abort without the position or the dependency, so that aborts of one kind can be counted together. */
-export const explainAbortKind = (reason) =>
-  reason.startsWith("DEP:") ? "A dependency did not commit." : explainReason("aborted", reason.split("@")[0]);
+export const explainAbortKind = (reason, failedChain) =>
+  reason.startsWith("DEP:") ? "A dependency did not commit." : explainReason("aborted", reason.split("@")[0], failedChain);
 
 /** The sentence, with the code as its tooltip. */
-export const reasonLabel = (status, reason) => html("span", { class: "reason", title: reason }, explainReason(status, reason));
+export const reasonLabel = (status, reason, failedChain) => html("span", { class: "reason", title: reason }, explainReason(status, reason, failedChain));

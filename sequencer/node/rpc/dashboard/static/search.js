@@ -1,8 +1,10 @@
 // Shows the address, block or transaction that the URL's fragment names, so that every result has a link.
 
+import { loadSignatures, showCustomError } from "./abi.js";
 import { readTransactions } from "./chain.js";
 import { code, formatNumber, hashLink, html, listFields, note, render, statusLabel, table } from "./dom.js";
 import { blockLink, describeAccount, describeEvmBlock, describeEvmTransaction, listChains } from "./evm.js";
+import { findFailedChain, isDiscarded, ranOnChains } from "./outcomes.js";
 import { listTransactions } from "./overview.js";
 import { describeFailure, explainReason } from "./reasons.js";
 import { call } from "./rpc.js";
@@ -11,8 +13,9 @@ import { describeTrace } from "./trace.js";
 /** A search that takes longer than this says that it is running. */
 const PATIENCE_MS = 400;
 const MAX_LISTED_TRANSACTIONS = 50;
+const ETHEREUM_ADDRESS_LENGTH = 42;
 
-export async function showSearchResult(chain) {
+export async function showSearchResult(chain, { shouldScroll = true } = {}) {
   const fragment = location.hash;
   const panel = document.getElementById("details");
   if (fragment.length < 2) {
@@ -23,7 +26,7 @@ export async function showSearchResult(chain) {
     if (fragment !== location.hash) return;
     render("details", html("div", { class: "title" }, html("h2", {}, title), html("a", { href: "#" }, "Close")), content);
     panel.hidden = false;
-    panel.scrollIntoView({ block: "nearest" });
+    if (shouldScroll) panel.scrollIntoView({ block: "nearest" });
   };
   const timer = setTimeout(show, PATIENCE_MS, "Searching…");
   const result = await find(chain, fragment).catch((error) => ["Not found", error.message]);
@@ -67,12 +70,17 @@ async function findAddress(names, address) {
 async function findHash(chain, chains, hash) {
   const height = chain.heightsByDigest.get(hash);
   if (height) return describeBlock(height);
+  await loadSignatures();
   // This method also finds a bundle by the hash of a leg or of a system transaction.
   const report = (chain.status ?? { rollups: chains }).rollups.some((each) => each.evm_chain_id) ? await call("seq_getRawBundle", [hash]) : null;
   // A wrapper is shown like any other bundle, with the verdict on each leg.
   if (report?.wrapperId) return describeTransaction(chains, await call("seq_getBundleReceipt", { id: report.wrapperId }), null);
   const isSystem = report?.legs.length > 0 && report.bundleHash !== hash && report.legs.every((leg) => leg.hash !== hash);
   const receipt = await call("seq_getBundleReceipt", { id: report?.bundleHash ?? hash });
+  // The sequencer's log keeps the outcome of a transaction whose EVM block is gone.
+  if (!report && chain.status?.revert_count && receipt.decided_at && receipt.legs?.[0]?.signer.length === ETHEREUM_ADDRESS_LENGTH) {
+    return ["Discarded", `evm_revert or a reset has discarded the transaction ${hash}, so it has no effect.`];
+  }
   if (receipt.status !== "unknown" && !isSystem) return describeTransaction(chains, receipt, report);
   for (const { name } of chains) {
     const block = await describeEvmBlock(name, hash);
@@ -91,6 +99,13 @@ async function describeBlock(height) {
     const { status, reason } = await call("seq_getBundleReceipt", { id: pending.id }); // A later block may have decided it.
     Object.assign(pending, { status, reason });
   }
+  const nodeStatus = await call("seq_status");
+  const onChains = transactions.slice(0, MAX_LISTED_TRANSACTIONS).filter((transaction) => ranOnChains(nodeStatus, transaction));
+  const isReverted = onChains.length > 0 && (await isDiscarded(nodeStatus, onChains[0]));
+  for (const transaction of onChains) {
+    if (isReverted) Object.assign(transaction, { status: "discarded", reason: "" });
+    else transaction.failedChain = await findFailedChain(listChains(nodeStatus), transaction);
+  }
   const fields = listFields({
     Hash: code(block.digest),
     Time: new Date(block.time_ms).toISOString(),
@@ -103,11 +118,12 @@ async function describeBlock(height) {
 }
 
 async function describeTransaction(chains, receipt, report) {
+  const failedChain = await findFailedChain(chains, receipt);
   const fields = listFields({
     Id: code(receipt.id),
     Status: [statusLabel(receipt.status), receipt.is_final && !Object.values(receipt.steps).includes("provisional") && " and final"],
     Steps: Object.entries(receipt.steps).map(([name, status]) => `${status ?? "no longer known"} on ${name}`).join(", "),
-    Reason: receipt.reason && html("span", { title: receipt.reason }, explainReason(receipt.status, receipt.reason)),
+    Reason: receipt.reason && html("span", { title: receipt.reason }, explainReason(receipt.status, receipt.reason, failedChain)),
     Deadline: receipt.deadline,
     Fee: !report && receipt.fee, // Ethereum transactions pay for gas instead.
     Plaintext: receipt.plaintext_id && hashLink(receipt.plaintext_id),
@@ -125,7 +141,7 @@ async function describeTransaction(chains, receipt, report) {
   return [title, fields, trace, legs && table(["Leg", "Rollup", "Hash", "Result"], legs)];
 }
 
-async function describeEvmLeg(chains, receipt, { hash, status, error }, index) {
+async function describeEvmLeg(chains, receipt, { hash, status, error, revertData }, index) {
   const { rollup } = receipt.legs[index];
   const result = {
     succeeded: receipt.status === "committed" ? statusLabel("committed", "succeeded") : statusLabel("undone", "succeeded, then undone"),
@@ -135,6 +151,7 @@ async function describeEvmLeg(chains, receipt, { hash, status, error }, index) {
   const heading = html("h3", {}, receipt.legs.length > 1 ? `Leg ${index} on ${rollup}` : `On ${rollup}`, result);
   const details = (await describeEvmTransaction(chains, rollup, hash)) ?? listFields({ Hash: code(hash) });
   const isOpen = receipt.status !== "aborted" || status === "failed";
-  const failure = error && html("p", { class: "failure" }, error);
+  const customError = showCustomError(revertData);
+  const failure = error && html("p", { class: "failure" }, customError ? ["execution reverted: ", customError] : error);
   return html("article", {}, html("details", { open: isOpen && "" }, html("summary", {}, heading), failure, details));
 }

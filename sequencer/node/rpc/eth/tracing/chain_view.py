@@ -20,7 +20,7 @@ from sequencer.vm.evm.execution import PRECOMPILES, Execution, Tracer
 
 ALL_CHAINS = "allChains"
 """The setting of the `callTracer` that asks for the calls on all chains."""
-_OPENING_OPCODES = frozenset(["CALL", "CALLCODE", "DELEGATECALL", "STATICCALL", "CREATE", "CREATE2"])
+OPENING_OPCODES = frozenset(["CALL", "CALLCODE", "DELEGATECALL", "STATICCALL", "CREATE", "CREATE2"])
 
 
 def list_further_tracers(tracer: Tracer) -> list[Tracer]:
@@ -158,7 +158,7 @@ def _select_steps(steps: Sequence[Raw], frames: Sequence[Frame], view: ChainView
     for index, step in enumerate(map(msgspec.json.decode, steps)):
         del stack[step["depth"] :]
         current, has_halted = stack[-1], bool(step.get("error"))
-        if step["op"] in _OPENING_OPCODES and not has_halted:
+        if step["op"] in OPENING_OPCODES and not has_halted:
             stack.append(open_frame(current))
         if not current.is_local:
             continue

@@ -22,6 +22,7 @@ from sequencer.node.rpc.eth.chain import Chain, make_error, make_missing_peer_er
 from sequencer.node.rpc.eth.objects import decode_included
 from sequencer.node.rpc.eth.scheduling import run_sliced
 from sequencer.node.rpc.eth.tracing.chain_view import ChainView, list_further_tracers
+from sequencer.node.rpc.eth.tracing.undone_logs import OPCODE_TRACER, add_undone_logs, wants_undone_logs
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.block import EvmBlock, IncludedTransaction
 from sequencer.protocol.ethereum.block_inputs import BlockInputs, Linkage
@@ -98,6 +99,9 @@ class Recorder:
                 continue
             with _report_size():
                 further = await self._trace_further(replay, tracer) if len(parts) > 1 else []
+                opcodes = None
+                if not leg.included.is_success and wants_undone_logs(tracer):
+                    opcodes = await self._trace_opcodes(replay)
                 execution = await run_sliced(replay.run_next(self._limit(tracer)))
             if execution is None:
                 traces.append(TransactionTrace(block, index, None))
@@ -106,6 +110,8 @@ class Recorder:
                 system = None if leg.chain is parts[0] else decode_included(block.transactions[index])
                 view = self._make_view(parts[0].vm.state, chain_id, system)
                 json = await self._finish(view, tracer, execution, further)
+                if execution.error is not None and wants_undone_logs(tracer):
+                    json = await self._add_undone_logs(json, opcodes)
                 traces.append(TransactionTrace(block, index, json, is_undone, bool(execution.called_chains)))
         return traces
 
@@ -118,6 +124,21 @@ class Recorder:
                 break
             traces.append(execution.trace)
         return traces
+
+    async def _trace_opcodes(self, replay: Replay) -> bytes | None:
+        """Return the next transaction's result of `OPCODE_TRACER`, or None if it did not run or that is too large."""
+        try:
+            execution = await run_sliced(replay.preview_next(self._limit(OPCODE_TRACER)))
+        except LocalError as error:
+            if error.check != "trace.size":
+                raise
+            return None
+        return None if execution is None else execution.trace
+
+    async def _add_undone_logs(self, tree: bytes, opcodes: bytes | None) -> bytes:
+        extended = await run_metered_thread(lambda: add_undone_logs(tree, opcodes, self._chain.rollup.chain_id))
+        self.count(len(extended) - len(tree))
+        return extended
 
     def _find_source(self, included: IncludedTransaction) -> tuple[int, bytes]:
         """Return the chain id and the hash of the transaction that ran for this one."""

@@ -1,0 +1,68 @@
+"""Find the ABIs with which `sequencer bundle trace` and the dashboard decode calls, events and errors."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from functools import cache
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from sequencer.api.contracts import list_contracts, load_contract
+from sequencer.protocol.ethereum.hashing import keccak
+
+PROJECT_DIRECTORIES = (Path("out"), Path("artifacts"))
+"""Where forge and Hardhat write their artifacts, relative to the working directory."""
+MAX_ARTIFACT_BYTES = 16 << 20
+_SELECTOR_BYTES = {"function": 4, "error": 4, "event": 32}
+
+
+class Signature(NamedTuple):
+    """A function, event or error, with its parameters in the JSON format of an ABI."""
+
+    kind: str
+    selector: bytes
+    """The first four bytes of a call or of revert data, or the first topic of a log."""
+    name: str
+    inputs: Sequence[Mapping[str, Any]]
+    outputs: Sequence[Mapping[str, Any]]
+
+
+def list_project_signatures() -> list[Signature]:
+    """Return the signatures that the project in the working directory has compiled so far."""
+    return [signature for path in PROJECT_DIRECTORIES for signature in read_signatures(path)]
+
+
+@cache
+def list_included_signatures() -> Sequence[Signature]:
+    """Return the signatures of the contracts that come with this package."""
+    return [signature for name in list_contracts() for signature in parse_abi(load_contract(name).abi)]
+
+
+def read_signatures(path: Path) -> list[Signature]:
+    """Return the signatures in an ABI file, an artifact, or a directory of those. Other files are ignored."""
+    if path.is_dir():
+        files = (file for file in sorted(path.rglob("*.json")) if file.is_file() and file.parent.name != "build-info")
+        return [signature for file in files for signature in read_signatures(file)]
+    try:
+        with path.open("rb") as stream:
+            content = json.loads(stream.read(MAX_ARTIFACT_BYTES))
+        return list(parse_abi(content if isinstance(content, list) else content["abi"]))
+    except (OSError, ValueError, LookupError, TypeError, AttributeError, RecursionError):
+        return []
+
+
+def parse_abi(abi: Iterable[Mapping[str, Any]]) -> Iterator[Signature]:
+    """Yield the functions, events and errors of an ABI."""
+    for entry in abi:
+        if (kind := entry["type"]) in _SELECTOR_BYTES:
+            digest = keccak(f"{entry['name']}{format_tuple(entry['inputs'])}".encode())
+            outputs = entry.get("outputs", [])
+            format_tuple(outputs)  # Malformed outputs must fail here, where the caller can skip their file.
+            yield Signature(kind, digest[: _SELECTOR_BYTES[kind]], entry["name"], entry["inputs"], outputs)
+
+
+def format_tuple(parameters: Sequence[Mapping[str, Any]]) -> str:
+    """Return the types of ABI parameters as in a signature, such as `(string,(uint8,bool)[])`."""
+    types = (field["type"].replace("tuple", format_tuple(field.get("components", ()))) for field in parameters)
+    return f"({','.join(types)})"

@@ -1,0 +1,30 @@
+// Asks a node what the sequencer's blocks do not say about the outcome of an Ethereum transaction.
+
+import { callChain, listChains } from "./evm.js";
+import { call } from "./rpc.js";
+
+/** Returns whether a transaction of a block ran only on embedded EVM rollups. `status` is a result of seq_status. */
+export function ranOnChains(status, transaction) {
+  const names = listChains(status).map(({ name }) => name);
+  return transaction.status !== "inadmissible" && transaction.rollups.length > 0 && transaction.rollups.every((name) => names.includes(name));
+}
+
+/** Returns whether evm_revert or a reset has discarded such a transaction. It may since have run again at another height. */
+export async function isDiscarded(status, { id, height }) {
+  if (!status.revert_count) return false;
+  const report = await call("seq_getRawBundle", [id]);
+  return Number(report?.height) !== height;
+}
+
+/** Returns the name of the other chain on which a leg's revert began, if there is one and the node can tell. */
+export async function findFailedChain(chains, { id, reason }) {
+  const [, name, index] = reason?.match(/^NO:([^:]+):REVERT@legs\[(\d+)\]$/) ?? [];
+  if (!chains.some((chain) => chain.name === name)) return undefined;
+  try {
+    const { legs } = await call("seq_getRawBundle", [id]);
+    const { failedChainId } = await callChain(name, "eth_getTransactionReceipt", legs[index].hash);
+    return chains.find((chain) => Number(chain.evm_chain_id) === Number(failedChainId))?.name;
+  } catch {
+    return undefined; // The outcome's own reason is still true.
+  }
+}
