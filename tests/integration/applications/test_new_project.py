@@ -50,6 +50,8 @@ def test_library_agrees_with_the_node_or_fails_and_the_script_leads_to_the_trace
         assert result.returncode == status, result.stdout + result.stderr
         return result.stdout
 
+    (project / "script/Cross.sol").write_text(CROSSING_SCRIPT)
+    run("forge", "build")
     suites = json.loads(run("forge", "test", "--json", "--threads", "1", status=1))
     (disproved,) = suites.pop("test/FalseSupply.t.sol:SupplyTest")["test_results"].values()
     assert disproved["reason"] == "the supply has changed"
@@ -59,7 +61,6 @@ def test_library_agrees_with_the_node_or_fails_and_the_script_leads_to_the_trace
         is_explained = any(line.startswith("CrossChainTest: ") for line in result["decoded_logs"])
         expected = ("Failure", True) if "_refused_" in name else ("Success", False)
         assert (result["status"], is_explained) == expected, (name, result["reason"])
-    (project / "script/Cross.sol").write_text(CROSSING_SCRIPT)
     script = "script/Cross.sol", "--rpc-url", f"{devnet.ready['rpc']}/evm/evm-a"
     assert "as in forge script" in run("forge", "script", *script, status=1)
 

@@ -155,6 +155,16 @@ async def test_trace_of_a_reverted_call_has_the_logs_of_both_chains_or_says_that
     assert len(list(walk(tree))) == 3
 
 
+async def test_log_or_call_that_halts_leaves_no_undone_log(node: EthNode) -> None:
+    huge_log = "67ffffffffffffffff5fa0"
+    for code in (huge_log, "a4", "f1"):  # LOG4 and CALL lack their operands.
+        target = await node.deploy(bytes.fromhex(code), CHAIN_B)
+        receipt = await node.transact(node.wallet.make(**remote(target)))
+        assert receipt["failedChainId"] == hex(CHAIN_B)
+        tree = await node.call("debug_traceTransaction", receipt["transactionHash"], TRACER)
+        assert [frame.get("undoneLogs") for frame in walk(tree)] == [None, None]
+
+
 async def test_system_transaction_is_in_every_read_and_links_to_its_source(node: EthNode) -> None:
     logger, on_b = await node.deploy(LOGGER, CHAIN_B), partial(node.call, path=B)
     log_filter = await on_b("eth_newFilter", {"address": logger})
