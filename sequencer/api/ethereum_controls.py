@@ -14,10 +14,16 @@ from sequencer.protocol.items.control import MAX_SECONDS
 MIN_INTERVAL_SECONDS = 0.001
 
 
-def _read_seconds(value: object, path: str) -> int:
+def _read_seconds(value: object, path: str, highest: int = MAX_SECONDS) -> int:
     """Parse a quantity or, as Hardhat does, a decimal string."""
     is_decimal = type(value) is str and value.isascii() and value.isdigit() and len(value) < 20
-    return read_quantity(int(str(value)) if is_decimal else value, path, MAX_SECONDS)
+    return read_quantity(int(str(value)) if is_decimal else value, path, highest)
+
+
+def _read_date(value: object, path: str) -> int:
+    """Parse a timestamp into seconds. As in anvil, a value above 10^12 is in milliseconds."""
+    number = _read_seconds(value, path, 1_000 * MAX_SECONDS)
+    return number // 1_000 if number > 10**12 else number
 
 
 def _read_interval(value: object, path: str) -> float:
@@ -40,10 +46,12 @@ def _read_mine_options(value: object, path: str) -> tuple[int | None, int]:
 
 if TYPE_CHECKING:
     Seconds = int
+    Date = int
     Interval = float
     MineOptions = tuple[int | None, int]
 else:
     Seconds = make_scalar("Seconds", _read_seconds)
+    Date = make_scalar("Date", _read_date)
     Interval = make_scalar("Interval", _read_interval)
     MineOptions = make_scalar("MineOptions", _read_mine_options)
 
@@ -58,6 +66,12 @@ class TimeParams(StrictStruct, frozen=True):
     """A timestamp or a duration."""
 
     seconds: Seconds
+
+
+class DateParams(StrictStruct, frozen=True):
+    """The new time of the clock."""
+
+    seconds: Date
 
 
 class IntervalParams(StrictStruct, frozen=True):
@@ -121,6 +135,14 @@ class NumberParams(StrictStruct, frozen=True):
 
     address: Address
     value: Quantity
+
+
+class TokenBalanceParams(StrictStruct, frozen=True):
+    """An account, an ERC-20 token, and the account's new balance in the token's smallest unit."""
+
+    address: Address
+    token: Address
+    balance: Quantity
 
 
 class CodeParams(StrictStruct, frozen=True):

@@ -75,7 +75,8 @@ def devnet(
         int | None, Option(metavar="ETHER", min=0, max=MAX_ETHER, help="Balance of each of them (default 10000).")
     ] = None,
     block_time: Annotated[
-        int | None, Option(metavar="SECONDS", min=1, max=MAX_INTERVAL, help="Mine at this interval instead of at once.")
+        float | None,
+        Option(metavar="SECONDS", min=0.001, max=MAX_INTERVAL, help="Mine at this interval instead of at once."),
     ] = None,
     no_mining: Annotated[bool, Option("--no-mining", help="Mine only when evm_mine is called.")] = False,
     timestamp_interval: Annotated[

@@ -19,7 +19,7 @@ def compute_next_base_fee(parent: Header, parameters: Parameters) -> int:
 def predict_excess(parent: Header, gas_used: int, timestamp: int, parameters: Parameters) -> int:
     """Return the excess of a simulated block after `parent` on an embedded rollup, from its gas alone."""
     rule = make_price_rule(Resource.GAS, parameters)
-    return rule.limit_excess(read_excess(parent) + gas_used - rule.target * (timestamp - parent.timestamp))
+    return rule.limit_excess(read_excess(parent) + gas_used - rule.target * max(0, timestamp - parent.timestamp))
 
 
 def encode_excess(excess: int) -> bytes:

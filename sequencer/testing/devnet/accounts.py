@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from sequencer.api.contracts import (
     MULTICALL_ADDRESS,
     SUPERCHAIN_PREDEPLOYS,
+    WETH_ADDRESS,
     load_contract,
 )
 from sequencer.api.mnemonic import ACCOUNT_COUNT, MNEMONIC, derive_accounts
@@ -65,7 +66,11 @@ class FundedAccounts:
 def make_development_contracts() -> dict[str, bytes]:
     """Return the entries of the further contracts that a development genesis has."""
     entries: dict[str, bytes] = {}
-    for address, name in {MULTICALL_ADDRESS: "Multicall", **SUPERCHAIN_PREDEPLOYS}.items():
+    for address, name in {
+        MULTICALL_ADDRESS: "Multicall",
+        WETH_ADDRESS: "WrappedEther",
+        **SUPERCHAIN_PREDEPLOYS,
+    }.items():
         entries.update(list_account_entries(address, code=load_contract(name).deployed_bytecode))
     return entries
 

@@ -13,9 +13,11 @@ from eth_account import Account
 from eth_account.messages import encode_defunct, encode_typed_data
 from msgspec.structs import replace
 
+from sequencer.api.contracts import WETH_ADDRESS
 from sequencer.node.home.home import change_setting
 from sequencer.node.rpc.eth import objects
 from sequencer.protocol.ethereum.transaction import LEGACY
+from sequencer.sdk.abi import encode_call
 from tests.integration.eth.conftest import LOGGER, REVERTER, ROLLUPS, EthNode
 from tests.support.core.evm import ALICE, BOB, sign
 from tests.support.node_cluster import NAMES, NodeCluster
@@ -252,3 +254,53 @@ async def test_four_validators_agree_on_concurrent_controls_and_on_a_revert_afte
     await cluster.wait_for_height(height := await cluster.get_height(nodes[2].name) + 1)
     assert [await get_head(node) for node in nodes] == [head] * 4
     assert len({tuple(await cluster.get_commitments(name, height - 1)) for name in NAMES}) == 1
+
+
+async def test_unlocked_account_with_code_can_send_only_while_it_is_impersonated(devnet: EthNode) -> None:
+    await devnet.call("anvil_setCode", ALICE, LOGGER)
+    await devnet.call("anvil_impersonateAccount", ALICE)
+    assert (await send(devnet))["status"] == "0x1"
+    await devnet.call("anvil_stopImpersonatingAccount", ALICE)
+    assert "sender not an eoa" in (await devnet.fail("eth_sendTransaction", {"from": ALICE, "to": BOB}))[1]
+    await devnet.call("anvil_autoImpersonateAccount", True)
+    assert (await send(devnet))["status"] == "0x1"
+
+
+async def get_weth(node: EthNode, owner: bytes) -> int:
+    return int(await node.call("eth_call", {"to": WETH_ADDRESS, "data": encode_call("balanceOf(address)", owner)}), 16)
+
+
+async def test_weth_wraps_moves_and_returns_ether(devnet: EthNode) -> None:
+    await send(devnet, to=WETH_ADDRESS, value="0x7", data=encode_call("deposit()"))
+    await send(devnet, to=WETH_ADDRESS, value="0x3")
+    await send(devnet, to=WETH_ADDRESS, data=encode_call("approve(address,uint256)", BOB, 3))
+    take = {
+        "from": BOB,
+        "to": WETH_ADDRESS,
+        "data": encode_call("transferFrom(address,address,uint256)", ALICE, BOB, 2),
+    }
+    await send(devnet, **take)
+    assert "insufficient allowance" in (await devnet.fail("eth_sendTransaction", take))[1]
+    withdrawal = {"from": ALICE, "to": WETH_ADDRESS, "data": encode_call("withdraw(uint256)", 5)}
+    await send(devnet, **withdrawal)
+    assert "insufficient balance" in (await devnet.fail("eth_sendTransaction", withdrawal))[1]
+    assert [await get_weth(devnet, owner) for owner in (ALICE, BOB)] == [3, 2]
+    assert await devnet.call("eth_getBalance", WETH_ADDRESS) == "0x5"
+
+
+async def test_dealing_tokens_sets_the_balance_but_never_a_shared_factor(devnet: EthNode) -> None:
+    for balance in (5, 5, 2**256 - 1, 0):
+        await devnet.call("anvil_dealERC20", ALICE, WETH_ADDRESS, hex(balance))
+        assert await get_weth(devnet, ALICE) == balance
+    assert await devnet.call("eth_blockNumber") == "0x0"
+    await devnet.call("anvil_setCode", OUTSIDER, "0x5f546002025f5260205ff3")  # It returns twice the value of slot 0.
+    for token in (OUTSIDER, BOB):
+        assert "no slot found" in (await devnet.fail("anvil_dealERC20", ALICE, token, "0x0"))[1]
+
+
+async def test_interval_may_be_a_fraction_of_a_second(devnet: EthNode) -> None:
+    assert "0.001" in (await devnet.fail("evm_setIntervalMining", 0.0001))[1]
+    await devnet.call("evm_setIntervalMining", 0.25)
+    assert await devnet.call("anvil_getIntervalMining") == 0
+    number = int((await send(devnet))["blockNumber"], 16)
+    await devnet.poll("eth_getBlockByNumber", hex(number + 2), False)

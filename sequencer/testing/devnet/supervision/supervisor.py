@@ -110,7 +110,7 @@ class Supervisor:
     restart_command: Sequence[str]
     """Runs a node when its home is appended."""
     l1: L1Access | None = None
-    controls: Mapping[str, int] = field(default_factory=dict)
+    controls: Mapping[str, float] = field(default_factory=dict)
     """The test controls to call before the devnet is ready, with the argument of each."""
     _control_url: str = ""
     _anvil_url: str | None = None

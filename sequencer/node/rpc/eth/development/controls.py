@@ -12,6 +12,8 @@ from sequencer.api.state_dump import DumpedAccount, dump_accounts, parse_account
 from sequencer.node.http.cpu_budget import run_metered_thread
 from sequencer.node.rpc.eth.chain import Chain, make_error
 from sequencer.node.rpc.eth.development.miner import Miner
+from sequencer.node.rpc.eth.development.token_balances import find_balance_edit
+from sequencer.node.rpc.eth.fees import get_gas_price
 from sequencer.node.rpc.eth.objects import Json
 from sequencer.protocol.codec import MAX_ARRAY_LENGTH
 from sequencer.protocol.errors import DecodeError, LocalError
@@ -73,7 +75,7 @@ class Controls:
         clock = self._miner.settings.clock
         return (clock.value_ms - clock.set_ms) // 1_000
 
-    async def set_time(self, chain: Chain, params: api.TimeParams) -> int:
+    async def set_time(self, chain: Chain, params: api.DateParams) -> int:
         """Set the clock to any time, and return the seconds by which it is ahead of the latest block, or else 0."""
         await self._apply(controls.SetTime(params.seconds, is_exact=False))
         return max(0, params.seconds - chain.head.timestamp)
@@ -199,6 +201,12 @@ class Controls:
             edit = AccountEdit(params.address, _encode_balance(balance))
             await self._miner.apply(controls.EditAccounts(chain.rollup.id, (edit,)))
 
+    async def set_token_balance(self, chain: Chain, params: api.TokenBalanceParams) -> None:
+        """Set an account's balance of an ERC-20 token. The token's total supply stays."""
+        await self._miner.catch_up()
+        edit = await find_balance_edit(chain, token=params.token, owner=params.address, balance=params.balance)
+        await self._edit(chain, edit)
+
     async def set_nonce(self, chain: Chain, params: api.NumberParams) -> None:
         await self._edit(chain, AccountEdit(params.address, nonce=_check_limit(params.value, MAX_NONCE)))
 
@@ -229,6 +237,25 @@ class Controls:
             state = chain.add_upstream(chain.backend.get_latest_state(chain.rollup.id))
             edits = await run_metered_thread(lambda: _list_edits(accounts, state))
             return await self._miner.apply(controls.EditAccounts(chain.rollup.id, edits))
+
+    async def get_node_info(self, chain: Chain, params: NoParams) -> Json:
+        """Describe the chain in anvil's format. A fork's URL is left out, because it usually contains a secret."""
+        head = chain.head
+        pin = chain.genesis.pins.get(chain.rollup.id)
+        return {
+            "currentBlockNumber": hex(head.number),
+            "currentBlockTimestamp": head.timestamp,
+            "currentBlockHash": pin.hash if pin and pin.number == head.number else head.hash,
+            "hardFork": "Osaka",
+            "transactionOrder": "fees",
+            "environment": {
+                "baseFee": hex(chain.next_base_fee),
+                "chainId": chain.rollup.chain_id,
+                "gasLimit": hex(chain.max_gas),
+                "gasPrice": await get_gas_price(chain, params),
+            },
+            "forkConfig": {"forkUrl": None, "forkBlockNumber": pin and pin.number, "forkRetryBackoff": None},
+        }
 
     async def get_metadata(self, chain: Chain, params: NoParams) -> Json:
         """Describe the chain. Ignition discards its record of a deployment when the instance id changes."""

@@ -34,6 +34,8 @@ MAX_SEND_SECONDS = 10
 INTERVAL_LEAD_MS = 250
 """A node mines this long before a block is due, so that its control arrives before the validators seal an empty one."""
 POLL_SECONDS = 0.05
+IDLE_POLL_SECONDS = 1
+"""How often a node without waiting transactions looks for a new mining interval."""
 RETRY_SECONDS = 5
 _LOG = logging.getLogger(__name__)
 
@@ -170,9 +172,10 @@ class Miner:
     async def run(self) -> None:
         """Mine at the interval, and the items that another node's transactions or controls have made ready."""
         while True:
-            if not self._waiting.bundles:
+            while not self._waiting.bundles and not self._has_short_interval():
                 self._has_arrivals = trio.Event()
-                await self._has_arrivals.wait()
+                with trio.move_on_after(IDLE_POLL_SECONDS):
+                    await self._has_arrivals.wait()
             await trio.sleep(POLL_SECONDS)
             try:
                 await self._mine_if_due()
@@ -185,8 +188,19 @@ class Miner:
             async with self.take_turn():
                 if self._is_interval_ending():
                     await self.mine(Trigger.INTERVAL)
+        elif self._has_short_interval() and self._is_block_due():
+            async with self.take_turn():
+                if self._is_block_due():
+                    # This only causes a height, so there is no additional block if other nodes do the same.
+                    await self.apply(MineItems((), Trigger.AUTOMATIC))
+
+    def _has_short_interval(self) -> bool:
+        """Return whether the heights of an idle network are too far apart for the mining interval."""
+        return 0 < self.settings.interval_ms < 2 * self._node.genesis.parameters.idle_ms
 
     def _is_interval_ending(self) -> bool:
+        return self._is_block_due(lead_ms=min(INTERVAL_LEAD_MS, self.settings.interval_ms))
+
+    def _is_block_due(self, lead_ms: int = 0) -> bool:
         settings = self.settings
-        lead_ms = min(INTERVAL_LEAD_MS, settings.interval_ms)
-        return lead_ms > 0 and self._backend.make_runner().block.time_ms >= settings.due_ms - lead_ms
+        return settings.interval_ms > 0 and self._backend.make_runner().block.time_ms >= settings.due_ms - lead_ms

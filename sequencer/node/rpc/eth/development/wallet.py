@@ -20,6 +20,7 @@ from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum import transaction as transactions
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.signatures import sign_digest
+from sequencer.protocol.ethereum.state import is_contract, read_account
 from sequencer.protocol.items.control import L1_REFUSAL
 
 MAX_IMPERSONATED = 65_536
@@ -67,7 +68,11 @@ class Wallet:
     async def sign_transaction(self, chain: Chain, params: eth.TransactionParams) -> bytes:
         """Complete and sign a transaction, and return its bytes. The sender defaults to the first account."""
         sender = params.transaction.sender or next(iter(self._keys))
-        is_impersonated = sender not in self._keys and (self._impersonates_all or sender in self._impersonated)
+        is_impersonated = self._impersonates_all or sender in self._impersonated
+        if is_impersonated and sender in self._keys:
+            # A real signature is more useful to the client, but it is invalid for an account with code (EIP-3607).
+            accounts = await chain.get_accounts(None)
+            is_impersonated = is_contract(accounts, read_account(accounts, sender))
         key = None if is_impersonated else self._get_key(sender, "call anvil_impersonateAccount first, or sign locally")
         transaction = await complete_call(chain, structs.replace(params.transaction, sender=sender))
         return (transactions.sign_transaction(transaction, key) if key else transactions.impersonate(transaction)).raw

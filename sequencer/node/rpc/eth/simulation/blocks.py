@@ -80,7 +80,7 @@ class _Simulation:
         state, parent = self._state, layout.read_head(self._state.vm.state)
         default = self._next if self._request.validation else self._next._replace(base_fee=0)
         environment = state.environment = override_block(default, block.block_overrides)
-        if environment.timestamp < parent.timestamp:
+        if environment.timestamp < min(parent.timestamp, default.timestamp):  # A control can set the clock back.
             problem = f"block timestamps must be in order: {environment.timestamp} < {parent.timestamp}"
             raise RpcError(SimulationCode.TIMESTAMP, f"{problem} (at {path})")
         state.min_fee = environment.base_fee
