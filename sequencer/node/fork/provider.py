@@ -34,7 +34,7 @@ _ORIGIN = r"(?i)https?://\S*[^\s:;]|(?<=connecting to )\(.*?\)"
 _QUERY_CODES = ErrorCode.METHOD_NOT_FOUND, ErrorCode.INVALID_PARAMS, ErrorCode.LIMIT_EXCEEDED
 """The provider's codes that a client gets too, because tools react to them with another query."""
 _PRUNED = re.compile(
-    r"(?i)prun|trie node|archive|historical|state.*available|(header|block|resource).*not found|OutOfRange"
+    r"(?i)prun|trie node|archive|historical|state.*available|\b(header|block|resource).*not found|OutOfRange"
 )
 
 

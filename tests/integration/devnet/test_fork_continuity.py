@@ -84,6 +84,7 @@ def check_head_is_pin(fork: str, upstream: str) -> None:
     assert ask(fork, "eth_getBlockByNumber", hex(PIN + 1), False) is None
     assert ask(fork, "eth_getBlockByNumber", "pending", False)["parentHash"] == pinned["hash"]
     assert ask(fork, "eth_simulateV1", {"blockStateCalls": [{}]})[0]["parentHash"] == pinned["hash"]
+    assert ask(fork, "ots_getBlockTransactions", PIN, 0, 1)["fullblock"]["hash"] == pinned["hash"]
     logs = ask(upstream, "eth_getLogs", {"blockHash": pinned["hash"]})
     assert ask(fork, "eth_getLogs", {}) == ask(fork, "eth_getLogs", {"blockHash": pinned["hash"]}) == logs
     for tag in ("latest", "safe", "finalized", hex(PIN)):

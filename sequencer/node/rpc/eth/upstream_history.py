@@ -66,7 +66,8 @@ def forward_history(endpoint: Endpoint, chain: Chain, upstream: RemoteUpstream, 
         name = local.method.name
         values = list(raw.value)
         if isinstance(params, _CONTENT_QUERIES) and not isinstance(params.block, bytes):
-            values[0] = hex(chain.resolve_number(params.block))  # A tag would name the provider's own head.
+            number = chain.resolve_number(params.block)  # A tag would name the provider's own head.
+            values[0] = number if isinstance(params, BlockPageParams) else hex(number)
         if name.startswith("eth_getBlockBy"):
             values[1:] = [bool(params.hydrated)]  # Other servers require this parameter.
         return await upstream.provider.forward(upstream.pin, _RESULTS.get(name, _NOT_NULL), name, *values)
