@@ -30,6 +30,7 @@ from sequencer.testing.devnet.api import Devnet, wait_until
 from sequencer.testing.devnet.l1.anvil import run_anvil
 from sequencer.testing.rpc import call_batch
 from tests.support.devnet import COMMAND_TIMEOUT_SECONDS as SECONDS
+from tests.support.remote_reads import ORACLE, READER, make_read, parse_reading
 from tests.support.tools import TOOL_PATH, needs_foundry
 
 SEQUENCES = int(os.environ.get("SEQUENCER_TEST_SEQUENCES", "0"))
@@ -57,6 +58,9 @@ PROGRAMS = {
     FORWARDER: to_hex(COUNT + FORWARD + LOG + op("RETURN", 0, 64)),
     REVERTER: to_hex(COUNT + FORWARD + op("REVERT", 0, 64)),
 }
+
+PROBE = b"\xa6" * 20
+"""Only the devnet has code at this address: `READER` on the compared chain, and `ORACLE` on the other one."""
 
 IGNORED_FIELDS = {"blockHash", "blobGasPrice", "abortReason", "revertData"}
 BLOCK_FIELDS = ("number", "timestamp", "miner", "gasLimit", "gasUsed", "baseFeePerGas", "logsBloom", "transactions")
@@ -132,6 +136,10 @@ class Comparison(RuleBasedStateMachine):
         anvil = self.resources.enter_context(run_anvil(["--hardfork", "osaka", "--chain-id", "901", "--base-fee", "0"]))
         self.devnet, self.anvil = self.chains = Chain(url), Chain(anvil.url)
         self.transactions: list[str] = []
+        self.remote = Chain(url.replace("evm-a", "evm-b"))
+        self.remote_read = make_read(PROBE, int(self.remote.ask("eth_chainId"), 16), PROBE)
+        self.readings: dict[int, str] = {}
+        """The last output of `remote_read` while each block was the head."""
         self.snapshots: list[str] = []
         self.is_automatic = True
         self.next_timestamp = 0
@@ -189,6 +197,8 @@ class Comparison(RuleBasedStateMachine):
         self.control("evm_setNextBlockTimestamp", START_TIME)
         self.configure(1, COINBASE, 30_000_000)
         self.set_automine(is_automatic)
+        assert self.devnet.ask("anvil_setCode", to_hex(PROBE), to_hex(READER)) != REFUSED
+        assert self.remote.ask("anvil_setCode", to_hex(PROBE), to_hex(ORACLE)) != REFUSED
 
     # Transactions
 
@@ -246,6 +256,14 @@ class Comparison(RuleBasedStateMachine):
     def set_next_timestamp(self, seconds: int) -> None:
         self.next_timestamp = self.get_head("timestamp") + seconds
         self.control("evm_setNextBlockTimestamp", self.next_timestamp)
+
+    @rule(seconds=st.integers(1, 10**6))
+    def go_back_in_time(self, seconds: int) -> None:
+        self.edit_remotely(0)  # The stored time would lie in the future.
+        self.latest_equals_the_number_of_the_head()
+        self.next_timestamp = 0
+        self.control("evm_setTime", self.get_head("timestamp") - seconds)
+        self.control("evm_mine")
 
     @rule(fee=st.integers(1, 10**9))
     def mine_with_base_fee(self, fee: int) -> None:
@@ -306,6 +324,34 @@ class Comparison(RuleBasedStateMachine):
             self.query_state(transfer[1] or transfer[0], 1)
             self.query_block(2 if self.is_automatic else 1)
             self.query_transaction(index)
+
+    # The other chain
+
+    @precondition(lambda self: self.is_automatic)
+    @rule()
+    def send_remotely(self) -> None:
+        assert self.remote.ask("eth_sendTransaction", {"to": to_hex(PROBE), "data": "0x01"}) != REFUSED
+        self.anvil.ask("evm_mine")  # The devnet's chains seal together.
+
+    @rule(value=amounts)
+    def edit_remotely(self, value: int) -> None:
+        assert self.remote.ask("anvil_setStorageAt", to_hex(PROBE), "0x0", f"0x{value:064x}") != REFUSED
+
+    @invariant()
+    def all_frames_see_one_time(self) -> None:
+        for tag in ("latest", "pending"):
+            reading = parse_reading(self.devnet.ask("eth_call", self.remote_read, tag))
+            assert reading.updated_at <= reading.time == reading.remote_time
+
+    @invariant()
+    def latest_equals_the_number_of_the_head(self) -> None:
+        head = int(self.devnet.ask("eth_blockNumber"), 16)
+        latest = self.devnet.ask("eth_call", self.remote_read, "latest")
+        stored = self.remote.ask("eth_getStorageAt", to_hex(PROBE), "0x0", "latest")
+        assert parse_reading(latest).updated_at == int(stored, 16)
+        self.readings = {number: output for number, output in self.readings.items() if number < head} | {head: latest}
+        for number in sorted(self.readings)[-2:]:
+            assert self.devnet.ask("eth_call", self.remote_read, hex(number)) == self.readings[number]
 
     # Queries
 

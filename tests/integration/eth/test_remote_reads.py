@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
+from functools import partial
 from pathlib import Path
 
 import httpx
 import pytest
 import trio
 
+from sequencer.api.encoding import to_hex
 from sequencer.node.home.home import change_setting
+from sequencer.protocol.chain.directory import RollupRequest
+from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS
 from tests.integration.eth.conftest import ROLLUPS, EthNode
+from tests.integration.node.test_registration import wait_for_rollup
 from tests.support.core.evm import CHAIN_B
 from tests.support.node_cluster import NodeCluster
 from tests.support.remote_reads import ORACLE, READER, Reading, make_read, parse_reading
@@ -102,3 +107,37 @@ async def test_only_set_time_can_go_below_the_head_of_another_chain(devnet: EthN
     assert "evm_setTime" in (await devnet.fail("evm_setNextBlockTimestamp", 999))[1]
     await devnet.call("evm_mine", 1_001)
     assert (await read(devnet, "latest")).time == 1_001
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_development", [False, True])
+async def test_registered_chain_is_absent_from_earlier_blocks_and_never_reads_the_future(
+    nursery: trio.Nursery, tmp_path: Path, http: httpx.AsyncClient, is_development: bool
+) -> None:
+    cluster = NodeCluster(tmp_path, nursery, ("val0",), rollups=ROLLUPS, epoch_ms=1_000, is_development=is_development)
+    await cluster.start()
+    node = EthNode(cluster, http)
+    if is_development:
+        await node.call("evm_increaseTime", 1_000)
+    else:
+        await node.wait_for_next_block()
+    oracle = await node.deploy(ORACLE, CHAIN_B)
+    await node.transact(node.wallet.make(CHAIN_B, to=oracle, data=b"\1"))
+    request = RollupRequest("late", "evm", state_quota=1 << 28, call_group=1)
+    async with cluster.nodes["val0"].client as client:
+        await client.register_rollup(cluster.accounts["alice"], request)
+        with trio.fail_after(60):
+            await wait_for_rollup(client, "late")
+    on_late = partial(node.call, path="/evm/late")
+
+    for block in ("earliest", "latest", "pending"):
+        output = await on_late(
+            "eth_call", make_read(ADDRESS, CHAIN_B, oracle), block, {to_hex(ADDRESS): {"code": READER}}
+        )
+        reading = parse_reading(output)
+        assert 0 < reading.updated_at <= reading.time == reading.remote_time
+
+    await node.transact(node.wallet.make())
+    call = make_read(CALLS_ADDRESS, int(await on_late("eth_chainId"), 16), ADDRESS)
+    assert await node.call("eth_call", call, "latest")
+    assert (await node.fail("eth_call", call, "0x1"))[1].startswith("execution reverted")
