@@ -28,7 +28,7 @@ WAIT_SHARE = 0.8
 """The part of `max_request_seconds` for which a call may wait, so that its own error precedes that of the request."""
 MAX_REPLAY_GAS = 3_000_000
 """Outside development networks, a receipt replays no larger block, since each of its failures would repeat the work."""
-MAX_REPLAY_SECONDS = 2.0
+MAX_REPLAY_SECONDS = 5.0
 
 
 async def get_receipt(node: RpcBackend, chain: Chain, params: api.HashParams) -> Json | None:
