@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
 from typing import Any, TypeAlias
 
 import pytest
@@ -24,6 +24,7 @@ from hypothesis.stateful import (
 )
 
 from scripts.benchmarks.hostile_programs import op
+from scripts.benchmarks.upstream import ask, transact
 from sequencer.api.encoding import to_hex
 from sequencer.api.mnemonic import derive_accounts
 from sequencer.testing.devnet.api import Devnet, wait_until
@@ -60,7 +61,7 @@ PROGRAMS = {
 }
 
 PROBE = b"\xa6" * 20
-"""Only the devnet has code at this address: `READER` on the compared chain, and `ORACLE` on the other one."""
+"""The devnet has code at this address: `READER` on the compared chain, and `ORACLE` on the other one."""
 
 IGNORED_FIELDS = {"blockHash", "blobGasPrice", "abortReason", "revertData"}
 BLOCK_FIELDS = ("number", "timestamp", "miner", "gasLimit", "gasUsed", "baseFeePerGas", "logsBloom", "transactions")
@@ -130,10 +131,15 @@ def find_differences(ours: Any, theirs: Any, path: str = "result") -> Iterator[s
 class Comparison(RuleBasedStateMachine):
     """Compares a devnet that has been reset with a new anvil. A timestamp interval keeps real time out of both."""
 
-    def __init__(self, url: str) -> None:
+    def __init__(self, url: str, upstream: str | None = None) -> None:
+        """With an `upstream`, both servers are forks of the chain at that URL."""
         super().__init__()
         self.resources = ExitStack()
-        anvil = self.resources.enter_context(run_anvil(["--hardfork", "osaka", "--chain-id", "901", "--base-fee", "0"]))
+        self.upstream = upstream
+        options = ["--hardfork", "osaka", "--chain-id", "901", "--base-fee", "0"]
+        if upstream is not None:
+            options += ["--fork-url", upstream, "--no-storage-caching"]
+        anvil = self.resources.enter_context(run_anvil(options))
         self.devnet, self.anvil = self.chains = Chain(url), Chain(anvil.url)
         self.transactions: list[str] = []
         self.remote = Chain(url.replace("evm-a", "evm-b"))
@@ -141,6 +147,7 @@ class Comparison(RuleBasedStateMachine):
         self.readings: dict[int, str] = {}
         """The last output of `remote_read` while each block was the head."""
         self.snapshots: list[str] = []
+        self.first_mined = self.get_head("number") + 1
         self.is_automatic = True
         self.next_timestamp = 0
         """The last one that was set on this branch."""
@@ -178,7 +185,7 @@ class Comparison(RuleBasedStateMachine):
         return int(self.anvil.ask("eth_getBlockByNumber", "latest", False)[field], 16)
 
     def choose_block(self, age: int) -> str:
-        return hex(max(1, self.get_head("number") - age))
+        return hex(max(self.first_mined, self.get_head("number") - age))
 
     def list_waiting(self, sender: str) -> list[dict[str, Any]]:
         pool = {key.lower(): each for key, each in self.anvil.ask("txpool_content")["pending"].items()}
@@ -190,8 +197,13 @@ class Comparison(RuleBasedStateMachine):
     @initialize(is_automatic=st.booleans())
     def start(self, is_automatic: bool) -> None:
         assert self.devnet.ask("anvil_reset") != REFUSED
-        for address, code in PROGRAMS.items():
-            self.control("anvil_setCode", address, code)
+        if self.upstream is None:
+            for address, code in PROGRAMS.items():
+                self.control("anvil_setCode", address, code)
+        else:
+            self.heads_and_pools_agree()
+            self.all_frames_see_one_time()
+            self.latest_equals_the_number_of_the_head()
         self.control("anvil_setBalance", OUTSIDER, hex(10**18))
         self.control("anvil_impersonateAccount", OUTSIDER)
         self.control("evm_setNextBlockTimestamp", START_TIME)
@@ -374,6 +386,7 @@ class Comparison(RuleBasedStateMachine):
         self.compare("eth_getBlockByNumber", block, True)
         self.compare("eth_getBlockReceipts", block)
         self.compare("eth_getLogs", {"fromBlock": block})
+        self.compare("eth_getLogs", {"fromBlock": "0x1", "toBlock": block})
         self.compare("trace_block", block)
 
     @rule()
@@ -391,10 +404,31 @@ class Comparison(RuleBasedStateMachine):
             self.compare("trace_transaction", name)
 
 
-def test_random_sequences_get_the_same_answers_as_on_anvil(monkeypatch: pytest.MonkeyPatch) -> None:
+@contextmanager
+def run_upstream(chain_id: int, timestamp: int, probe: bytes, blocks: int) -> Iterator[str]:
+    """Yield the URL of a chain that has the contracts and has used them. The last block calls the probe."""
+    with run_anvil(["--chain-id", str(chain_id), "--timestamp", str(timestamp), "--base-fee", "0"]) as anvil:
+        for address, code in (PROGRAMS | {to_hex(PROBE): to_hex(probe)}).items():
+            ask(anvil.url, "anvil_setCode", address, code)
+        for _ in range(blocks - 1):
+            transact(anvil.url, FORWARDER, b"")
+        transact(anvil.url, to_hex(PROBE), b"\1")
+        yield anvil.url
+
+
+@pytest.mark.parametrize("is_forked", [False, True], ids=["new chains", "two forks"])
+def test_random_sequences_get_the_same_answers_as_on_anvil(monkeypatch: pytest.MonkeyPatch, is_forked: bool) -> None:
     monkeypatch.setenv("PATH", TOOL_PATH)
     # Shrinking would take thousands of sequences.
     limits = settings(max_examples=SEQUENCES or 8, derandomize=not SEQUENCES, phases=[Phase.generate], database=None)
-    with Devnet(1, "evm-a:evm,evm-b:evm", options=("--base-fee", "0"), profile="development") as devnet:
+    with ExitStack() as stack:
+        options = ["--base-fee", "0"]
+        upstream = None
+        if is_forked:
+            # The other chain's pin is later, so its oracle was updated after the compared chain's pin.
+            upstream = stack.enter_context(run_upstream(901, timestamp=1_700_000_000, probe=READER, blocks=3))
+            other = stack.enter_context(run_upstream(902, timestamp=1_700_005_000, probe=ORACLE, blocks=5))
+            options += [f"--fork=evm-a={upstream}", f"--fork=evm-b={other}"]
+        devnet = stack.enter_context(Devnet(1, "evm-a:evm,evm-b:evm", options=options, profile="development"))
         url = devnet.ready["rollups"][0]["eth_rpc"]
-        run_state_machine_as_test(lambda: Comparison(url), settings=limits)  # type: ignore[arg-type]
+        run_state_machine_as_test(lambda: Comparison(url, upstream), settings=limits)  # type: ignore[arg-type]

@@ -245,7 +245,7 @@ class Controls:
         return {
             "currentBlockNumber": hex(head.number),
             "currentBlockTimestamp": head.timestamp,
-            "currentBlockHash": pin.hash if pin and pin.number == head.number else head.hash,
+            "currentBlockHash": chain.head_hash,
             "hardFork": "Osaka",
             "transactionOrder": "fees",
             "environment": {
