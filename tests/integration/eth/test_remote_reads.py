@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 import httpx
 import pytest
@@ -69,7 +70,7 @@ async def test_remote_write_appears_at_pending_at_once_and_at_latest_with_the_ne
 
 async def test_old_block_keeps_what_it_saw_as_the_head_through_all_controls(devnet: EthNode) -> None:
     update = "eth_sendTransaction", {"to": ADDRESS, "data": "0x01"}
-    steps = [
+    steps: list[tuple[Any, ...]] = [
         update,
         ("anvil_setStorageAt", ADDRESS, "0x0", (7).to_bytes(32)),
         ("anvil_mine", "0x3", "0x64"),
