@@ -51,9 +51,7 @@ _AGREEMENT = (
     Mutant(
         "parent_too_low",
         "P1",
-        Edit("$A if $RECORD else None", "$A if $RECORD and len($RECORD.certificates) == 1 else None"),
-        seed=0,
-    ),
+        Edit("$A if $RECORD else None", "$A if $RECORD and len($RECORD.certificates) == 1 else None"), seed=20),
     Mutant("optimistic_tip_after_timeout", "P2", Edit("$_ and $B", "$B"), seed=0),
     Mutant("forked_lane_ordered", "L8", Edit("$A and not $_", "$A"), options=_byzantine("forking_lane")),
     Mutant(
@@ -477,7 +475,7 @@ _WITH_EVM = SimulationOptions(evm="always", faults=())
 _WITH_GETH = SimulationOptions(evm="always", geth="always", faults=())
 _WITH_EXTERNAL_EVM = SimulationOptions(evm="always", external="always", faults=())
 _EVM = (
-    Mutant("evm_abort_reverts_one_rollup", "A32", Edit("$_.items()", "list($MATCH)[-1:]"), options=_WITH_EVM, seed=0),
+    Mutant("evm_abort_reverts_one_rollup", "A32", Edit("$_.items()", "list($MATCH)[-1:]"), options=_WITH_EVM, seed=2),
     Mutant("evm_abort_keeps_remote_writes", "A32", Edit("$_.setdefault($_, $_)", "None"), options=_WITH_EVM, seed=1),
     Mutant(
         "evm_abort_burns_no_fee", "A32", Edit("max(0, $PRICE - $_)", "$PRICE"), killed_by=("I27",), options=_WITH_EVM
