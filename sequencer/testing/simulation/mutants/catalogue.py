@@ -51,7 +51,9 @@ _AGREEMENT = (
     Mutant(
         "parent_too_low",
         "P1",
-        Edit("$A if $RECORD else None", "$A if $RECORD and len($RECORD.certificates) == 1 else None"), seed=20),
+        Edit("$A if $RECORD else None", "$A if $RECORD and len($RECORD.certificates) == 1 else None"),
+        seed=20,
+    ),
     Mutant("optimistic_tip_after_timeout", "P2", Edit("$_ and $B", "$B"), seed=0),
     Mutant("forked_lane_ordered", "L8", Edit("$A and not $_", "$A"), options=_byzantine("forking_lane")),
     Mutant(
@@ -511,7 +513,7 @@ _WATCHING = (
 _SECURITY = (
     Mutant("secured_burn_accepted", "W3", NEVER),
     Mutant("steps_overtake", "W2", Edit("$_ if $_ else $ACCESS", "$ACCESS"), killed_by=("A3", "A8", "A9", "A26")),
-    Mutant("false_transfer_repeats_id", "W7", ALWAYS, killed_by=("A19",), seed=55),
+    Mutant("false_transfer_repeats_id", "W7", ALWAYS, killed_by=("A19",), seed=15),
     Mutant(
         "void_slashed_at_assertion",
         "W7",
@@ -521,7 +523,7 @@ _SECURITY = (
             " for seat in context.get_segment(assertion.segment).iterate_signers(step)], 'W7', None)",
         ),
         killed_by=("W5", "K3"),
-        seed=3,
+        seed=7,
     ),
     Mutant("challenged_assertion_unchecked", "W12", Edit("$A is not None and $_", "$A is not None"), killed_by=("W8",)),
     Mutant(
