@@ -191,6 +191,13 @@ contract CallRulesTest is CrossChainTest {
     }
 }
 
+contract EarlyContractTest is CrossChainTest {
+    function test_refused_contractFromBeforeTheFirstChain() public {
+        new Handler();
+        addChain("evm-a");
+    }
+}
+
 contract Handler {
     uint256 public calls;
 

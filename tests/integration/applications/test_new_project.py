@@ -56,7 +56,7 @@ def test_library_agrees_with_the_node_or_fails_and_the_script_leads_to_the_trace
     (disproved,) = suites.pop("test/FalseSupply.t.sol:SupplyTest")["test_results"].values()
     assert disproved["reason"] == "the supply has changed"
     results = [each for suite in suites.values() for each in suite["test_results"].items()]
-    assert len(results) == 54
+    assert len(results) == 55
     for name, result in results:
         is_explained = any(line.startswith("CrossChainTest: ") for line in result["decoded_logs"])
         expected = ("Failure", True) if "_refused_" in name else ("Success", False)

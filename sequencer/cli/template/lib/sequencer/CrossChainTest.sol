@@ -45,7 +45,11 @@ abstract contract CrossChainTest {
     /// @notice Forks and selects a rollup, such as "evm-a", of the node at $SEQUENCER_RPC or of the default devnet.
     function addChain(string memory rollup) internal returns (uint256 chainId) {
         _refusePendingPrank();
-        if (chainIds.length != 0) TEST_SWITCH.saveBalances();
+        if (chainIds.length != 0) {
+            TEST_SWITCH.saveBalances();
+        } else if (CHEATS.getNonce(address(this)) > 1) {
+            failTest("a contract from before the first addChain would exist on every chain; create it afterwards");
+        }
         string memory url = getRpcUrl(rollup);
         uint256 timestamp = CHEATS.getBlockTimestamp();
         try CHEATS.createSelectFork(url) {}
