@@ -147,6 +147,7 @@ class Comparison(RuleBasedStateMachine):
         self.readings: dict[int, str] = {}
         """The last output of `remote_read` while each block was the head."""
         self.snapshots: list[str] = []
+        self.used_snapshots: set[str] = set()
         self.first_mined = self.get_head("number") + 1
         self.is_automatic = True
         self.next_timestamp = 0
@@ -317,12 +318,18 @@ class Comparison(RuleBasedStateMachine):
     @rule(age=ages)
     def revert(self, age: int) -> None:
         self.control("anvil_dropAllTransactions")
-        if self.compare("evm_revert", name := pick(self.snapshots, age)):
-            # anvil does not restore these two settings.
-            self.anvil.ask("anvil_setCoinbase", f"0x{self.get_head('miner'):040x}")
-            self.next_timestamp = self.saved_timestamps[name]
-            if self.next_timestamp > self.get_head("timestamp"):
-                self.anvil.ask("evm_setNextBlockTimestamp", self.next_timestamp)
+        name = pick(self.snapshots, age)
+        if name in self.used_snapshots:
+            # anvil would refuse it too, but would still discard all later snapshots.
+            assert self.devnet.ask("evm_revert", name) is False
+            return
+        assert self.compare("evm_revert", name) is True
+        self.used_snapshots.update(self.snapshots[self.snapshots.index(name) :])
+        # anvil does not restore these two settings.
+        self.anvil.ask("anvil_setCoinbase", f"0x{self.get_head('miner'):040x}")
+        self.next_timestamp = self.saved_timestamps[name]
+        if self.next_timestamp > self.get_head("timestamp"):
+            self.anvil.ask("evm_setNextBlockTimestamp", self.next_timestamp)
 
     @rule(discarded=transfers, kept=transfers)
     def replace_branch(self, discarded: Transfer, kept: Transfer) -> None:
