@@ -88,10 +88,6 @@ class OpenBlock:
             catch_up_ticks=compute_catch_up_ticks(self._genesis.committee.max_faulty_leader_run),
         )
         self.tick = self._read_tick()
-        if header.height == self._genesis.header.height + 1:
-            # These items have waited under an earlier genesis, whose limit may have been longer (U4).
-            # mutant: old_blocking_limit_kept
-            self.table.apply_blocking_limit(self.tick)
 
     def _read_tick(self) -> int:
         return self.context.height - clock.count_delay(self.system.get(clock.CLOCK_DELAY_KEY))

@@ -179,14 +179,11 @@ class BlockDecryption:
         for bundle in bundles:
             quote = payment.quote_admission(block.meters, block.config, bundle)
             rejection = admission.check_payer(block, bundle, Origin.BATCH, quote)
+            if rejection is None and not room:
+                detail = "the block has too many encrypted bundles; retry later"
+                rejection = Rejection(Reason.DECRYPTION_FULL, "item", detail)
             if rejection is None:
-                rejection = (
-                    admission.check_gas(block, bundle)
-                    if room
-                    else Rejection(
-                        Reason.DECRYPTION_FULL, "item", "the block has too many encrypted bundles; retry later"
-                    )
-                )
+                rejection = admission.check_gas(block, bundle)
             self._admissions.append(rejection or _Admitted(bundle, quote.fee))
             if rejection is None:
                 payment.charge(block, bundle, quote)

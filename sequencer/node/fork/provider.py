@@ -74,9 +74,10 @@ class Provider:
         """With a `chain_id`, an endpoint of another chain counts as faulty."""
         self.rollup = rollup
         self._client = L1Client(urls, attempts=ATTEMPTS)
-        hosts = (re.escape(urlsplit(url).hostname or "") for url in resolve_urls(",".join(urls)))
+        resolved = resolve_urls(",".join(urls))
+        hosts = (re.escape(urlsplit(url).hostname or "") for url in resolved)
         self._origin = re.compile(rf"{_ORIGIN}|(?<!\w)(?:{'|'.join(hosts)})(?!\w)")
-        self._urls = {url.rstrip("/") for url in resolve_urls(",".join(urls))}
+        self._urls = {url.rstrip("/") for url in resolved}
         self._limiter = trio.Semaphore(MAX_CONCURRENT_CALLS)
         self._answers = AnswerCache()
         self._refused_hashes = 0

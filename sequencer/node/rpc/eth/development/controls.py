@@ -64,7 +64,7 @@ class Controls:
     async def reset(self, chain: Chain, params: api.ResetParams) -> None:
         """Return all EVM rollups to their first blocks. On a fork, the options may name the current pin."""
         forking = (params.options or {}).get("forking", params.options)
-        if any(value not in (None, "") for value in forking.values()) if isinstance(forking, dict) else forking:
+        if _asks_for_fork(forking):
             await _require_current_pin(chain, forking)
         if not await self._apply(controls.Reset()):
             raise make_error("a network that continues another one cannot return to block 0; use evm_snapshot")
@@ -269,6 +269,13 @@ class Controls:
             "latestBlockHash": chain.head_hash,
             **({"forkedNetwork": forked} if forked else {}),
         }
+
+
+def _asks_for_fork(forking: object) -> bool:
+    """Return whether the options of a reset name a fork. Fields that are null or empty do not count."""
+    if isinstance(forking, dict):
+        return any(value not in (None, "") for value in forking.values())
+    return bool(forking)
 
 
 async def _require_current_pin(chain: Chain, forking: object) -> None:
