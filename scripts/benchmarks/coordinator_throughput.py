@@ -48,6 +48,7 @@ from sequencer.protocol.items.outcome import ItemResult, Status
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.protocol.version import PROTOCOL_VERSION
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 
 ROLLUPS = (1, 2, 3)
@@ -229,6 +230,7 @@ def make_genesis() -> Genesis:
     keys = [Ed25519Signer(bytes([number]) * 32).public_key for number in range(1, 14)]
     executors = [tuple(GenesisExecutor(f"r{r}-{i}", keys[4 + 3 * r + i]) for i in range(3)) for r in range(3)]
     return Genesis(
+        PROTOCOL_VERSION,
         "rate",
         1_000_000,
         SCHEME,

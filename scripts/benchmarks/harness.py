@@ -21,6 +21,7 @@ from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import Digest, RollupId, StateValue
 from sequencer.protocol.results.executed import Decision, ExecutedBlock
+from sequencer.protocol.version import PROTOCOL_VERSION
 from sequencer.replica.attestation.attestation_pool import AttestationPool
 from sequencer.replica.attestation.attester import Attester, ExecutorIdentity
 from sequencer.testing.invariants import is_partial, sum_assets, sum_fees
@@ -62,6 +63,7 @@ def make_genesis(rollups: int, accounts: int) -> Genesis:
     state: list[tuple[str, StateValue]] = sorted((make_balance_key(n), BALANCE) for n in range(accounts))
     validators = [KEYS.make_signer(f"validator {index}").public_key for index in range(4)]
     return Genesis(
+        protocol_version=PROTOCOL_VERSION,
         name="external",
         time_ms=1_000_000,
         scheme=SCHEME,

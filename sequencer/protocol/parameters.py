@@ -135,6 +135,11 @@ class Parameters(WireStruct, frozen=True):
         """The most gas that a block can use, for new items, plaintexts and mixed bundles that have waited (A33)."""
         return 3 * (self.evm_gas_burst + self.evm_max_item_gas)  # The last item of each kind may exceed its limit.
 
+    @property
+    def max_committee_size(self) -> int:
+        """The most validators for which each lane's share of memory still holds the largest batch (L3)."""
+        return min(MAX_COMMITTEE_SIZE, MAX_LANES_MEMORY_BYTES // (self.max_batch_bytes + BATCH_OVERHEAD_BYTES))
+
     def validate(self) -> None:
         if self.pace_ms > 2 * self.view_timeout_base_ms:
             # A view times out after three times the base, and the leader must be allowed to propose before that.

@@ -23,7 +23,7 @@ from sequencer.vm.registry import BUILTIN_VMS
 
 @dataclass(frozen=True, slots=True)
 class ReplicaConfig:
-    """The settings of a replica. Only its keys can change while it runs."""
+    """The settings of a replica. Only its keys and its last epoch can change while it runs."""
 
     genesis: Genesis
     """It need not list the rollups that have registered. The engine's genesis does."""

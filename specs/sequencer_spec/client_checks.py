@@ -80,7 +80,7 @@ def verify_directory(data: bytes, file: StateProof, genesis: Genesis) -> Sequenc
 
 def check_current(verified: Sequence[Commitment], genesis: Genesis, now_ms: int, max_age_ms: int) -> None:
     """Check that the last of the blocks that the client has verified counts as current (E11)."""
-    if genesis.time_ms <= DEVELOPMENT_TIME_MS:
+    if genesis.founding_time_ms <= DEVELOPMENT_TIME_MS:
         now_ms = max(each.time_ms for each in verified)
     require(now_ms - verified[-1].time_ms <= max_age_ms, "the block is too old")
 

@@ -50,7 +50,7 @@ class LightClient:
         require(end is None or certificate.height <= end.height, "the height must not be above the epoch's end")
         if end is not None and certificate.height == end.height:
             require(certificate.digest == end.digest, "the certificate must not contradict the epoch's end (E12)")
-        if self.now_ms is None or self.genesis.time_ms <= DEVELOPMENT_TIME_MS:
+        if self.now_ms is None or self.genesis.founding_time_ms <= DEVELOPMENT_TIME_MS:
             return
         if end is not None:
             end_ms = end.time_ms

@@ -3,7 +3,7 @@
 from dataclasses import dataclass, replace
 from typing import Annotated, Any
 
-from sequencer_spec.encoding import U16, U32, U64, DecodeError, Range, convert, decode, encode, is_ascending, require
+from sequencer_spec.encoding import U32, U64, DecodeError, Range, convert, decode, encode, is_ascending, require
 from sequencer_spec.evidence import Evidence, SignedDigest
 from sequencer_spec.hashing import Tag, hash_tagged
 from sequencer_spec.proofs import CertifiedChain
@@ -18,8 +18,6 @@ from sequencer_spec.types.inbox import RangeVote
 from sequencer_spec.types.l1 import L1Vote
 from sequencer_spec.types.primitives import Digest, Epoch, Height, Position, RollupId, Signature, ValidatorIndex, View
 from sequencer_spec.types.vote import Certificate, Vote, VoteKind
-
-PROTOCOL_VERSION = 17
 
 
 @dataclass(frozen=True)
@@ -39,7 +37,6 @@ class Have:
 class Hello:
     """The first message on a connection and in an epoch (F5, E6)."""
 
-    version: U16
     genesis_hash: Digest
     epoch: Epoch
     view: View

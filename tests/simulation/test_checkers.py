@@ -18,7 +18,7 @@ from sequencer.protocol.host.effects import (
     SubmissionResult,
     SubmissionStatus,
 )
-from sequencer.protocol.host.peer_messages import PROTOCOL_VERSION, Have, HaveEntry, Hello
+from sequencer.protocol.host.peer_messages import Have, HaveEntry, Hello
 from sequencer.protocol.host.recovery import RecordKind, VoteRecord
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.item import compute_item_id
@@ -212,7 +212,7 @@ def test_V5_invalid_vote_that_first_appears_in_a_hello_is_reported() -> None:
     harness.observers.add(VotingRulesChecker(harness.epoch))
     far = harness.propose(harness.make_child(harness.genesis.header, 1, {0: Tip(5, A)}))
     vote = Vote(VoteKind.NOTARIZE, 0, 1, far.digest, bytes(64))
-    hello = Hello(PROTOCOL_VERSION, harness.genesis.network_id, 0, 2, 0, 0, A, (), (vote,), Have((), NO_DELIVERED))
+    hello = Hello(harness.genesis.network_id, 0, 2, 0, 0, A, (), (vote,), Have((), NO_DELIVERED))
     harness.observers.on_sent(harness.nodes[1], 2, hello)
     assert harness.rules == ["V5"]
 

@@ -326,7 +326,7 @@ def test_L2b_hello_after_a_push_needs_a_resend_only_on_a_new_connection(is_recon
     monitor.on_push(node, model, 1, batch)
     if is_reconnected:
         monitor.on_decided(node, model, PeerDisconnected(1), ())
-    hello = Hello(1, harness.genesis.network_id, 0, 1, 0, 0, ZERO_DIGEST, (), (), Have((), ()))
+    hello = Hello(harness.genesis.network_id, 0, 1, 0, 0, ZERO_DIGEST, (), (), Have((), ()))
     monitor.on_decided(node, model, MessageReceived(1, hello), ())
     assert harness.rules == rules
 

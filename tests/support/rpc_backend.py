@@ -40,6 +40,7 @@ from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import StateValue
 from sequencer.protocol.signing import SignatureKind, compute_signing_bytes, encode_signers
 from sequencer.protocol.state.solvency_proof import EpochClaims
+from sequencer.protocol.version import PROTOCOL_VERSION
 from tests.support.core.encryption import get_decryption_key
 
 GENESIS_TIME_MS = 1_760_000_000_000
@@ -66,6 +67,7 @@ def make_genesis(validators: int = 4, name: str = "test") -> Genesis:
 
     fee_balances = sorted((signer.public_key, 10_000_000) for signer in (ALICE, BOB))
     return Genesis(
+        protocol_version=PROTOCOL_VERSION,
         name=name,
         time_ms=GENESIS_TIME_MS,
         scheme="ed25519-libsodium-1",

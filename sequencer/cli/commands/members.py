@@ -154,7 +154,7 @@ def describe_genesis(genesis: Genesis) -> dict[str, object]:
         "time": datetime.fromtimestamp(min(genesis.time_ms // 1_000, _LAST_SECOND), UTC).isoformat(),
         "evm_chain_ids": {rollup.name: rollup.chain_id for rollup in rollups if rollup.chain_id},
         "stakes": {validator.name: validator.power * unit for validator in genesis.validators},
-        "stake_accounts": {validator.name: to_hex(validator.account) for validator in genesis.committee.validators},
+        "stake_accounts": {validator.name: to_hex(validator.account) for validator in genesis.founders.validators},
         "staking": "open" if genesis.allowed_validators is None else "closed",
         "registration": "open" if rules.accounts is None else "closed",
         **{name: value for name, value in optional.items() if value},

@@ -85,7 +85,7 @@ class OpenBlock:
             header,
             parent_ms=parent_ms,
             tick_ms=self.config.parameters.idle_ms,
-            catch_up_ticks=compute_catch_up_ticks(self._genesis.committee.max_faulty_leader_run),
+            catch_up_ticks=compute_catch_up_ticks(self._genesis.founders.max_faulty_leader_run),
         )
         self.tick = self._read_tick()
 

@@ -10,13 +10,21 @@ from typing import Annotated
 from msgspec import Meta
 
 from sequencer.execution.engine.engine import ExecutionEngine
-from sequencer.execution.engine.snapshot import EngineSnapshot, read_snapshot
+from sequencer.execution.engine.snapshot import SNAPSHOT_FORMAT, EngineSnapshot, read_snapshot, remove_external_states
 from sequencer.execution.engine.snapshot_verification import verify_snapshot
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.commitment import CertifiedChain, Commitment, CommitmentCertificate
 from sequencer.protocol.chain.epoch_change import EpochChange
 from sequencer.protocol.chain.genesis import Genesis
-from sequencer.protocol.codec import CHUNK_LENGTH, WireStruct, decode, encode, join_chunks, split_chunks
+from sequencer.protocol.codec import (
+    CHUNK_LENGTH,
+    WireStruct,
+    decode,
+    encode,
+    join_chunks,
+    peek_first_field,
+    split_chunks,
+)
 from sequencer.protocol.committee import Committee
 from sequencer.protocol.crypto.signatures import Verifier
 from sequencer.protocol.errors import DamagedStateError, DecodeError, PeerError, StoreError, VerificationError
@@ -26,8 +34,10 @@ from sequencer.protocol.primitives import RollupId
 from sequencer.protocol.state.state_tree import StateTree, iterate_new_nodes
 from sequencer.protocol.state.storage import MAX_INLINE_STATE_BYTES, StateStorage
 
+EXPORT_FORMAT = "ssq-export-2"
 
-class Export(WireStruct, frozen=True, tag="ssq-export-2", tag_field="format"):
+
+class Export(WireStruct, frozen=True, tag=EXPORT_FORMAT, tag_field="format"):
     """The state after one block, with all that a verifier needs besides the genesis."""
 
     epoch_changes: tuple[Annotated[tuple[EpochChange, ...], Meta(min_length=1, max_length=CHUNK_LENGTH)], ...]
@@ -46,14 +56,25 @@ class Export(WireStruct, frozen=True, tag="ssq-export-2", tag_field="format"):
     def from_bytes(cls, data: bytes) -> Export:
         """Decode an export, or raise `VerificationError`."""
         try:
-            return decode(data, cls, "export")
+            _check_format(data, EXPORT_FORMAT, "export")
+            export = decode(data, cls, "export")
+            _check_format(export.snapshot, SNAPSHOT_FORMAT, "export.snapshot")
         except DecodeError as error:
             raise VerificationError(str(error), check="export.format") from None
+        return export
+
+
+def _check_format(data: bytes, expected: str, path: str) -> None:
+    """Raise `DecodeError` if the data begins with the name of another release's format."""
+    found = peek_first_field(data)
+    if isinstance(found, str) and found != expected:
+        problem = f"has the format {found!r}, but this program reads {expected!r}"
+        raise DecodeError(path, f"{problem}; use the release that wrote it, or the one after that")
 
 
 @dataclass(frozen=True, slots=True)
 class VerifiedExport:
-    """The certified state of a network. It has only the roots of external rollups."""
+    """The certified state of a network."""
 
     genesis: Genesis
     commitment: Commitment
@@ -61,6 +82,7 @@ class VerifiedExport:
     committee: Committee
     """The last committee, which follows the last of the epoch changes."""
     snapshot: EngineSnapshot
+    """No certificate covers its `external_states`, so only the executor that wrote the export may use them."""
 
     @property
     def system(self) -> StateTree:
@@ -71,11 +93,21 @@ class VerifiedExport:
 
 
 def make_export(
-    engine: ExecutionEngine, certificate: CommitmentCertificate, epoch_changes: Sequence[EpochChange]
+    engine: ExecutionEngine,
+    certificate: CommitmentCertificate,
+    epoch_changes: Sequence[EpochChange],
+    *,
+    keep_external_states: bool = False,
 ) -> Export:
-    """Export the engine's latest block, which `certificate` must certify."""
-    snapshot = replace(engine.capture_snapshot(), external_states=()).split(MAX_INLINE_STATE_BYTES).data
-    return Export(split_chunks(epoch_changes), engine.header, engine.commitment, certificate, snapshot)
+    """Export the engine's latest block, which `certificate` must certify.
+
+    With `keep_external_states`, an executor's export also holds the state of its own rollup.
+    """
+    snapshot = engine.capture_snapshot()
+    if not keep_external_states:
+        snapshot = replace(snapshot, external_states=())
+    data = snapshot.split(MAX_INLINE_STATE_BYTES).data
+    return Export(split_chunks(epoch_changes), engine.header, engine.commitment, certificate, data)
 
 
 def verify_export(
@@ -100,7 +132,7 @@ def verify_export(
     committee = follower.get_committee(commitment.epoch)
     CertifiedChain((commitment,), export.certificate).verify(genesis.hash, committee, verifier)
     try:
-        verify_snapshot(export.snapshot, commitment)
+        verify_snapshot(remove_external_states(export.snapshot), commitment)
         snapshot = read_snapshot(export.snapshot, export.header, genesis, storage)
         verified: dict[RollupId, StateTree] = {}
         for key, state in snapshot.find_large_states(MAX_INLINE_STATE_BYTES):

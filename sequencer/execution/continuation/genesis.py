@@ -17,14 +17,31 @@ from sequencer.protocol.chain.genesis import Genesis, Predecessor
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.errors import VerificationError
 from sequencer.protocol.items.assets import BURNED_KEY, FEE_BALANCE_PREFIX
+from sequencer.protocol.version import PROTOCOL_VERSION
 
 
-def continue_genesis(draft: Genesis, export: VerifiedExport) -> Genesis:
-    """Return the exported genesis with those choices of `draft` that an upgrade can change."""
-    old, last, read = export.genesis, export.commitment, export.system.get
-    committees = (read_committee(read, old, last.epoch + last.is_closing + each) for each in (0, 1))
-    validators = tuple(each for committee in committees for each in committee.validators)
-    next_id = ledger.read_amount(read, ledger.VALIDATOR_IDS_KEY)
+def make_predecessor(export: VerifiedExport, *, is_recovery: bool) -> Predecessor:
+    """Return what the genesis of a continuation records about the exported network."""
+    old = export.genesis
+    read = export.system.get
+    first_epoch = export.commitment.epoch + export.commitment.is_closing
+    current = read_committee(read, old, first_epoch)
+    following = read_committee(read, old, first_epoch + 1)
+    unused_id = ledger.read_amount(read, ledger.VALIDATOR_IDS_KEY)
+    return Predecessor(
+        commitment=export.commitment,
+        committees=(current.validators, following.validators),
+        first_founder_id=unused_id if is_recovery else old.founders.validators[0].id,
+        network_id=old.network_id,
+        first_time_ms=old.first_time_ms,
+        first_parameters=old.first_parameters,
+        is_recovery=is_recovery,
+    )
+
+
+def continue_genesis(draft: Genesis, export: VerifiedExport, *, is_recovery: bool = True) -> Genesis:
+    """Return the exported genesis with those choices of `draft` that a recovery, or else an upgrade, can change."""
+    old = export.genesis
     rollups, drafts = [], {each.id: each for each in draft.rollups}
     for rollup in old.rollups:
         new, plugin = drafts.get(rollup.id, rollup), rollup.plugin
@@ -34,14 +51,15 @@ def continue_genesis(draft: Genesis, export: VerifiedExport) -> Genesis:
         rollups.append(replace(rollup, plugin=plugin, state_quota=new.state_quota))
     return replace(
         old,
-        name=draft.name,
-        time_ms=draft.time_ms,
-        validators=draft.validators,
+        protocol_version=PROTOCOL_VERSION,
+        name=draft.name if is_recovery else old.name,
+        time_ms=draft.time_ms if is_recovery else export.commitment.time_ms,
+        validators=draft.validators if is_recovery else old.validators,
         rollups=tuple(rollups),
         parameters=draft.parameters,
         allowed_validators=draft.allowed_validators,
         registration=draft.registration,
-        predecessor=Predecessor(last, validators, next_id, old.network_id, old.first_time_ms, old.first_parameters),
+        predecessor=make_predecessor(export, is_recovery=is_recovery),
     )
 
 
@@ -60,21 +78,31 @@ def count_liquid_units(export: VerifiedExport) -> int:
 
 
 def count_created_stake(genesis: Genesis, export: VerifiedExport) -> int:
-    """Return the fee units that a continuation creates, because its validators' accounts have not bonded them."""
+    """Return the fee units that a recovery creates, because its validators' accounts have not bonded them."""
+    if genesis.is_upgrade:
+        return 0
     stakes = map_genesis_stakes(genesis).items()
     return sum(max(0, stake - ledger.read_stake(export.system.get, account).bonded) for account, stake in stakes)
 
 
 def _find_problems(genesis: Genesis, export: VerifiedExport) -> Iterator[tuple[str, str]]:
-    expected, read = continue_genesis(genesis, export), export.system.get
+    expected = continue_genesis(genesis, export, is_recovery=not genesis.is_upgrade)
     for field in ("predecessor", *Genesis.__struct_fields__):
         if getattr(genesis, field) != getattr(expected, field):
             yield field, f"does not follow from the export of height {export.commitment.height}"
     if genesis.l1 is not None and export.committee.epoch != genesis.first_epoch:
         yield "l1", "needs the last checkpoint, which the export lacks; export from another node, or a lower --height"
-    for validator in genesis.committee.validators:
+    if not genesis.is_upgrade:
+        yield from _find_recovery_problems(genesis, export)
+    elif genesis.parameters.stake_unit > export.genesis.parameters.stake_unit:
+        yield "parameters", "an upgrade cannot raise stake_unit"
+
+
+def _find_recovery_problems(genesis: Genesis, export: VerifiedExport) -> Iterator[tuple[str, str]]:
+    read = export.system.get
+    for validator in genesis.founders.validators:
         name, account = validator.name, validator.account
-        # A continuation can repeat an epoch, in which the signatures of a reused L1 key would count twice.
+        # A recovery can repeat an epoch, in which the signatures of a reused L1 key would count twice.
         if any(
             map(read, (*ledger.map_record_keys(validator).values(), make_executor_record_key(validator.public_key)))
         ):
@@ -86,8 +114,6 @@ def _find_problems(genesis: Genesis, export: VerifiedExport) -> Iterator[tuple[s
     held = count_liquid_units(export) + sum(ledger.read_amount(read, key) for key in (ledger.STAKED_KEY, BURNED_KEY))
     if held + count_created_stake(genesis, export) > U64_MAX:
         yield "validators", "would raise the supply of fee units beyond 64 bits; lower the stake"
-    if genesis.parameters.upload_deposit != export.genesis.parameters.upload_deposit and read(DEPOSITS_KEY):
-        yield "parameters", "cannot change upload_deposit while uploads hold deposits; keep its value"
     gas = ledger.read_amount(read, BUDGETS_KEY) * genesis.parameters.evm_gas_per_second
     if gas > genesis.registration.gas_per_second:
         yield "registration", f"the registered rollups need {gas} gas per second; pass that to --registered-gas"

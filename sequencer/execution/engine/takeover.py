@@ -1,4 +1,4 @@
-"""The only changes that an upgrade makes to the state, before the items of a continuation's first block (U4)."""
+"""The only changes that a continuation makes to the state, before the items of its first block (U4)."""
 
 from __future__ import annotations
 
@@ -11,15 +11,17 @@ from sequencer.protocol.chain.genesis import Genesis
 
 
 def take_over(genesis: Genesis, block: OpenBlock, header: BlockHeader) -> None:
-    """Replace the validators, reset the prices and shorten waits if this is the first block of a continuation.
+    """Reset the prices and shorten waits if this is the first block of a continuation.
 
-    The block must have advanced the deadline clock.
+    A recovery also replaces the validators. The block must have advanced the deadline clock.
     """
     if genesis.predecessor is None or header.height != genesis.header.height + 1:
         return
     system = block.system
-    retire_validators(system, genesis.predecessor.validators, genesis.first_epoch, header.time_ms)
-    register_validators(system, genesis)
+    if genesis.predecessor.is_recovery:
+        current, following = genesis.predecessor.committees
+        retire_validators(system, current + following, genesis.first_epoch, header.time_ms)
+        register_validators(system, genesis)
     reset_prices(genesis, system)
     system.set(DIRECTORY_KEY, genesis.directory_digest or None)  # It covers quotas and plug-in versions.
     # mutant: old_blocking_limit_kept

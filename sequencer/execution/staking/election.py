@@ -15,13 +15,11 @@ from sequencer.execution.staking import ledger
 from sequencer.execution.staking.candidates import read_candidates, write_candidates
 from sequencer.execution.staking.committees import read_committee
 from sequencer.execution.staking.service import assess, count_leaders, make_service_key, read_service
-from sequencer.execution.staking.unbonding import get_staking_rules
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.staking import KeyRole
 from sequencer.protocol.codec import U32_MAX
 from sequencer.protocol.committee import Committee, Validator
-from sequencer.protocol.parameters import BATCH_OVERHEAD_BYTES, MAX_COMMITTEE_SIZE, MAX_LANES_MEMORY_BYTES
 from sequencer.protocol.primitives import Address
 from sequencer.protocol.state.journal import Journal
 
@@ -55,11 +53,9 @@ class _Election:
         parameters = genesis.parameters
         self._system, self._ended, self._sitting = system, ended, sitting
         self._unit, self._min_views = parameters.stake_unit, parameters.jail_min_views
-        self._allowed = get_staking_rules(genesis).allowed_accounts
-        self._min_size = min(MIN_COMMITTEE_SIZE, genesis.committee.size)
-        # Each lane's share of memory must hold the largest batch (L3).
-        lanes = MAX_LANES_MEMORY_BYTES // (parameters.max_batch_bytes + BATCH_OVERHEAD_BYTES)
-        self._max_size = min(MAX_COMMITTEE_SIZE, lanes)
+        self._allowed = genesis.allowed_accounts
+        self._min_size = min(MIN_COMMITTEE_SIZE, genesis.founders.size)
+        self._max_size = parameters.max_committee_size
         self._incumbents = {each.account: each for each in sitting.validators}
         self._stakes = {account: ledger.read_stake(system.get, account) for account in self._incumbents}
         # Incumbents compete even if short-lived bonds have pushed them out of the table.

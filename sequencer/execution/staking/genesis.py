@@ -17,7 +17,7 @@ from sequencer.protocol.state.journal import Journal
 
 def map_genesis_stakes(genesis: Genesis) -> dict[Address, int]:
     """Return the bonded stake of each genesis validator's account."""
-    return {each.account: each.power * genesis.parameters.stake_unit for each in genesis.committee.validators}
+    return {each.account: each.power * genesis.parameters.stake_unit for each in genesis.founders.validators}
 
 
 def map_genesis_bonds(genesis: Genesis) -> dict[Address, int]:
@@ -37,7 +37,7 @@ def raise_stakes(system: Journal, stakes: Mapping[Address, int]) -> None:
 
 def register_validators(system: Journal, genesis: Genesis) -> None:
     """Make the genesis validators the only candidates, with at least their stakes in the genesis."""
-    validators, stakes, epoch = genesis.committee.validators, map_genesis_stakes(genesis), genesis.first_epoch
+    validators, stakes, epoch = genesis.founders.validators, map_genesis_stakes(genesis), genesis.first_epoch
     raise_stakes(system, stakes)
     system.add(ledger.VALIDATOR_IDS_KEY, len(validators))
     for validator in validators:

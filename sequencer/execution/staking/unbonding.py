@@ -47,14 +47,13 @@ class StakingRules(NamedTuple):
 
 def get_staking_rules(genesis: Genesis) -> StakingRules:
     """Return a network's rules."""
-    parameters, others = genesis.parameters, genesis.allowed_validators
-    allowed = None if others is None else frozenset((*others, *(each.account for each in genesis.committee.validators)))
+    parameters = genesis.parameters
     secured = tuple(genesis.item_rules.securities)
     return StakingRules(
         parameters.stake_unit,
         parameters.unbonding_ms,
         genesis.l1 is not None,
-        allowed,
+        genesis.allowed_accounts,
         secured,
         parameters.executor_bond,
     )

@@ -33,6 +33,7 @@ from sequencer.protocol.crypto.signatures import SCHEME
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import Address, StateValue
+from sequencer.protocol.version import PROTOCOL_VERSION
 from sequencer.vm.builtin.assets import verify_genesis_assets
 from sequencer.vm.discovery import describe_plugin
 
@@ -118,6 +119,7 @@ def make_genesis(config: NetworkConfig, members: Sequence[Member], accounts: Seq
     parameters = Parameters(evm_gas_per_second=TOTAL_GAS_PER_SECOND // budgets, system_state_quota=DEFAULT_STATE_QUOTA)
     parameters = override_parameters(parameters, config.parameters)
     genesis = Genesis(
+        protocol_version=PROTOCOL_VERSION,
         name=config.name,
         time_ms=time.time_ns() // 1_000_000,
         scheme=SCHEME,

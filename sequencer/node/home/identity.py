@@ -30,7 +30,7 @@ def check_validator_keys(home: Home) -> None:
     A home with none of them belongs to a candidate. One with several key sets may have rotated its signing keys.
     """
     own_ids, key_sets = compute_peer_ids(home.keys), home.keys.key_sets
-    for validator in home.genesis.committee.validators:
+    for validator in home.genesis.founders.validators:
         has_key = any(keys.public_key == validator.public_key for keys in key_sets)
         peer_ids = get_peer_ids(validator)
         if not has_key and set(own_ids.values()).isdisjoint(peer_ids.values()):

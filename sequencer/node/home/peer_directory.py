@@ -25,7 +25,7 @@ class PeerDirectory:
 
     def __init__(self, home: Home) -> None:
         self._config = home.config.p2p
-        self._genesis_names = {each.id: each.name for each in home.genesis.committee.validators}
+        self._genesis_names = {each.id: each.name for each in home.genesis.founders.validators}
         self._own_ids = compute_peer_ids(home.keys)
         self._is_validator = home.keys.is_validator
 

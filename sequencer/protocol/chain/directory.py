@@ -300,6 +300,10 @@ class AmendedGenesis(Genesis, frozen=True, kw_only=True):
         return self.base.committee
 
     @cached_property
+    def founders(self) -> Committee:
+        return self.base.founders
+
+    @cached_property
     def directory_digest(self) -> bytes:
         return hash_directory(encode(self.directory))
 

@@ -25,8 +25,16 @@ from sequencer.protocol.chain.kinds import (
     find_kind,
 )
 from sequencer.protocol.chain.l1 import L1Config
-from sequencer.protocol.codec import U32_MAX, U64, WireStruct, check_size, convert, decode, encode
-from sequencer.protocol.committee import Committee, EncryptionKey, OptionalL1Address, PeerId, Validator, make_committee
+from sequencer.protocol.codec import U32, U32_MAX, U64, WireStruct, check_size, convert, decode, decode_earlier, encode
+from sequencer.protocol.committee import (
+    Committee,
+    EncryptionKey,
+    OptionalL1Address,
+    PeerId,
+    Validator,
+    Validators,
+    make_committee,
+)
 from sequencer.protocol.crypto.hashing import Tag, hash_tagged
 from sequencer.protocol.crypto.signatures import SCHEME, is_valid_public_key
 from sequencer.protocol.errors import DecodeError, LocalError, UnknownEpochError
@@ -51,6 +59,12 @@ from sequencer.protocol.primitives import (
     StateKey,
     StoredValue,
     ValidatorIndex,
+)
+from sequencer.protocol.version import (
+    OLDEST_PREDECESSOR_VERSION,
+    PROTOCOL_VERSION,
+    ProtocolVersionError,
+    read_protocol_version,
 )
 
 MAX_GENESIS_ENTRIES = 120_000
@@ -238,13 +252,20 @@ class Predecessor(WireStruct, frozen=True):
     """The block after which a continuation takes over, and what it must know about the time before (U3)."""
 
     commitment: Commitment
-    validators: Annotated[tuple[Validator, ...], Meta(max_length=2 * MAX_COMMITTEE_SIZE)]
-    """The last committee, followed by the one that was elected to succeed it. The continuation retires them."""
-    next_validator_id: Annotated[int, Meta(ge=0, lt=2**31)]
+    committees: tuple[Validators, Validators]
+    """The committees that the state has elected for the continuation's first epoch and for the next one."""
+    first_founder_id: Annotated[int, Meta(ge=0, lt=2**31)]
+    """The id of the first entry in `Genesis.validators`. The others follow consecutively."""
     network_id: Digest
     first_time_ms: U64
     first_parameters: Parameters
     """The time and the parameters of the network's first genesis. They determine block 0 of each Ethereum rollup."""
+    is_recovery: bool
+    """Whether new founders replace the two committees. An upgrade keeps them."""
+
+    def validate(self) -> None:
+        if not (self.is_recovery or self.commitment.is_closing):
+            raise DecodeError("commitment", "must close an epoch in an upgrade")
 
 
 @dataclass(frozen=True, slots=True)
@@ -291,11 +312,14 @@ class Genesis(WireStruct, frozen=True, dict=True):
     client, which hold an `AmendedGenesis` once the directory has changed.
     """
 
+    protocol_version: U32
+    """It is the first field in every version, so that any release can tell which one a file needs."""
     name: Annotated[str, Meta(max_length=64)]
     time_ms: U64
     scheme: Annotated[str, Meta(max_length=64)]
     """Names the exact signature validation rules, on which all nodes must agree (G3)."""
     validators: Annotated[tuple[GenesisValidator, ...], Meta(min_length=1, max_length=MAX_COMMITTEE_SIZE)]
+    """The founders, who started the network or its latest recovery. After an upgrade they may no longer serve."""
     rollups: Annotated[tuple[Rollup, ...], Meta(min_length=1, max_length=MAX_ROLLUPS)]
     fee_balances: Annotated[tuple[tuple[Address, U64], ...], Meta(max_length=MAX_GENESIS_ENTRIES)]
     """The funds from which accounts pay sequencing fees (A17)."""
@@ -303,7 +327,7 @@ class Genesis(WireStruct, frozen=True, dict=True):
     l1: L1Config | None = None
     """The contract on which the network settles, if it has one."""
     allowed_validators: Annotated[tuple[Address, ...], Meta(max_length=MAX_ALLOWED_ACCOUNTS)] | None = ()
-    """The stake accounts that may validate besides those of `validators`. None opens staking to all accounts (K1)."""
+    """The listed part of `allowed_accounts`. None opens staking to all accounts (K1)."""
     predecessor: Predecessor | None = None
     """Set in a continuation, whose rollups and fee balances still describe height 0."""
     is_development: bool = False
@@ -341,11 +365,10 @@ class Genesis(WireStruct, frozen=True, dict=True):
         if not seats.isdisjoint(each.account or each.public_key for each in self.validators):
             raise DecodeError("rollups.executors.account", "must not be a validator's account on a secured rollup")
         # Receivers would never accept a batch that exceeds its lane's share of memory (L3).
-        limit = MAX_LANES_MEMORY_BYTES // len(self.validators) - BATCH_OVERHEAD_BYTES
+        size = max(map(len, (self.validators, *self._kept_committees)))
+        limit = MAX_LANES_MEMORY_BYTES // size - BATCH_OVERHEAD_BYTES
         if self.parameters.max_batch_bytes > limit:
-            raise DecodeError(
-                "parameters.max_batch_bytes", f"must be at most {limit} with {len(self.validators)} validators"
-            )
+            raise DecodeError("parameters.max_batch_bytes", f"must be at most {limit} with {size} validators")
 
     def verify(self) -> None:
         """Raise `DecodeError` if a node would reject this locally constructed genesis."""
@@ -353,13 +376,30 @@ class Genesis(WireStruct, frozen=True, dict=True):
 
     def to_bytes(self) -> bytes:
         """Return the contents of the genesis file."""
-        return encode(self)
+        return vars(self).get("_file") or encode(self)
 
     @classmethod
     def from_bytes(cls, data: bytes) -> Genesis:
-        """Decode and validate a genesis file, or raise `DecodeError`."""
+        """Decode and validate a genesis file, or raise `DecodeError`, which can be a `ProtocolVersionError`."""
+        if (version := read_protocol_version(data)) != PROTOCOL_VERSION:
+            raise ProtocolVersionError(version)
         check_size(data, MAX_GENESIS_BYTES, "genesis")
         return decode(data, cls, "genesis")
+
+    @classmethod
+    def from_predecessor_bytes(cls, data: bytes) -> Genesis:
+        """Like `from_bytes`, but also read the file of an earlier version that this program can continue.
+
+        Fields that were added since then take their defaults, while `hash` and `to_bytes` remain those of the file.
+        The result can verify an export. No block may be executed under it if its version is an earlier one.
+        """
+        version = read_protocol_version(data)
+        if not OLDEST_PREDECESSOR_VERSION <= version <= PROTOCOL_VERSION:
+            raise ProtocolVersionError(version)
+        check_size(data, MAX_GENESIS_BYTES, "genesis")
+        genesis = decode_earlier(data, cls, "genesis")
+        vars(genesis)["_file"] = data  # Like a cached property, it does not pass to a modified copy.
+        return genesis
 
     @cached_property
     def hash(self) -> Digest:
@@ -373,7 +413,7 @@ class Genesis(WireStruct, frozen=True, dict=True):
 
     @cached_property
     def first_epoch(self) -> Epoch:
-        """The first epoch of `validators`. A continuation repeats an epoch that its predecessor has not closed."""
+        """The first epoch under this genesis. A recovery repeats an epoch that its predecessor has not closed."""
         last = self.predecessor and self.predecessor.commitment
         return last.epoch + last.is_closing if last else 0
 
@@ -422,16 +462,43 @@ class Genesis(WireStruct, frozen=True, dict=True):
         """The time of the latest pin, at which the clock of the EVM rollups starts, or None without a fork (A56)."""
         return max((1_000 * pin.timestamp for pin in self.pins.values()), default=None)
 
+    @property
+    def is_upgrade(self) -> bool:
+        """Whether this genesis continues a network with the committees that it had elected (U3)."""
+        return self.predecessor is not None and not self.predecessor.is_recovery
+
+    @cached_property
+    def founders(self) -> Committee:
+        """`validators` with their ids. They are the first committee, except after an upgrade."""
+        first_id = self.predecessor.first_founder_id if self.predecessor else 0
+        members = tuple(founder.to_validator(number) for number, founder in enumerate(self.validators, first_id))
+        return make_committee(self.hash, self.first_epoch, members)
+
     @cached_property
     def committee(self) -> Committee:
         """The validators of the first epoch."""
-        numbered = enumerate(self.validators, self.predecessor.next_validator_id if self.predecessor else 0)
-        return make_committee(self.hash, self.first_epoch, tuple(each.to_validator(i) for i, each in numbered))
+        kept = self._kept_committees
+        return make_committee(self.hash, self.first_epoch, kept[0]) if kept else self.founders
+
+    @property
+    def _kept_committees(self) -> tuple[Validators, ...]:
+        return self.predecessor.committees if self.predecessor and self.is_upgrade else ()
+
+    @cached_property
+    def allowed_accounts(self) -> frozenset[Address] | None:
+        """The stake accounts that may validate, or None if all may (K1).
+
+        The founders need not be listed, except in the genesis of an upgrade, which can remove them.
+        """
+        if self.allowed_validators is None:
+            return None
+        founders = () if self.is_upgrade else self.founders.validators
+        return frozenset(self.allowed_validators).union(founder.account for founder in founders)
 
     @cached_property
     def header(self) -> BlockHeader:
         """The parent of the first block, which is final by definition. It has the predecessor's last height, or 0."""
-        header = make_genesis_header(self.first_epoch, self.hash, self.time_ms, len(self.validators))
+        header = make_genesis_header(self.first_epoch, self.hash, self.time_ms, self.committee.size)
         return structs.replace(header, height=self.predecessor.commitment.height) if self.predecessor else header
 
     def __hash__(self) -> int:
@@ -445,7 +512,7 @@ class Genesis(WireStruct, frozen=True, dict=True):
             self.hash,
             frozenset(rollup.id for rollup in self.rollups if not rollup.supports.attestations),
             {rollup.id: rollup.executor_set for rollup in self.rollups if rollup.supports.attestations},
-            compute_min_decide_within(self.committee.max_faulty_leader_run),
+            compute_min_decide_within(self.founders.max_faulty_leader_run),
             {rollup.id: rollup.supports for rollup in self.rollups},
             {rollup.chain_id: rollup.id for rollup in self.rollups if rollup.supports.evm_bundles},
             {rollup.chain_id: rollup.supports for rollup in self.rollups if rollup.chain_id},
@@ -476,7 +543,8 @@ class Genesis(WireStruct, frozen=True, dict=True):
         """
         first = self.first_epoch
         if epoch == first + 1:
-            return make_committee(self.hash, epoch, self.committee.validators)
+            kept = self._kept_committees
+            return make_committee(self.hash, epoch, kept[1] if kept else self.founders.validators)
         if epoch < first:
             raise UnknownEpochError(f"epoch: {epoch} precedes the last upgrade; use the genesis of that time", epoch)
         if epoch != first:

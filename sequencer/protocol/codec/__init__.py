@@ -24,7 +24,7 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Callable, Sequence
 from functools import cache
-from typing import TYPE_CHECKING, Annotated, Any, TypeAlias, TypeVar, overload
+from typing import TYPE_CHECKING, Annotated, Any, TypeAlias, TypeVar, cast, overload
 
 import msgpack
 import msgspec
@@ -143,6 +143,22 @@ def decode(data: bytes, schema: Any, path: str) -> Any:
     return value
 
 
+def decode_earlier(data: bytes, schema: type[_T], path: str) -> _T:
+    """Like `decode`, but let missing trailing fields take their defaults, and do not require the canonical form.
+
+    This reads what an earlier release has written. The caller must identify the value by `data` itself.
+    """
+    decoder, info, _ = _compile(cast("Any", schema))
+    try:
+        _reject_truncated(data)
+        value = decoder.decode(data)
+    except msgspec.ValidationError as error:
+        raise translate_error(error, info, data, path) from None
+    except _PARSE_ERRORS as error:
+        raise DecodeError(path, f"is not valid MessagePack: {str(error) or type(error).__name__}") from None
+    return convert(value, schema, path)
+
+
 @overload
 def convert(value: object, schema: type[_T], path: str) -> _T: ...
 @overload
@@ -181,6 +197,16 @@ def decode_untyped(data: bytes, path: str) -> object:
     if canonical != data:
         raise DecodeError(path, "is not in canonical form")
     return value
+
+
+def peek_first_field(data: bytes) -> object:
+    """Return the first element of an array, such as its version, or None unless the data begins with a short one."""
+    unpacker = msgpack.Unpacker(max_buffer_size=_MAX_SHALLOW_BYTES)
+    unpacker.feed(data[:_MAX_SHALLOW_BYTES])
+    try:
+        return unpacker.unpack() if unpacker.read_array_header() else None
+    except _PARSE_ERRORS:
+        return None
 
 
 def encode_array_header(length: int) -> bytes:

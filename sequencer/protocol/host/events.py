@@ -28,7 +28,7 @@ from sequencer.protocol.host.stored_data import StoredData, StoreRequest
 from sequencer.protocol.items.attestation import ExecutorVote
 from sequencer.protocol.items.inbox import InboxRange
 from sequencer.protocol.items.item import CheckedItem, estimate_decoded_bytes
-from sequencer.protocol.primitives import ValidatorId
+from sequencer.protocol.primitives import Epoch, ValidatorId
 from sequencer.protocol.private_keys import PrivateKeys
 from sequencer.protocol.state.state_tree import StateTree
 
@@ -97,6 +97,16 @@ class KeysAdded:
     """The operator has provided further keys, which the node uses as soon as its current committee lists them (K2)."""
 
     keys: PrivateKeys
+
+
+@dataclass(frozen=True, slots=True)
+class LastEpochChanged:
+    """The operator has named the epoch at whose end the node stops, or has withdrawn it with None (U1).
+
+    A replica that is already in a later epoch carries on. If it has no block of that epoch, a restart stops it.
+    """
+
+    epoch: Epoch | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -183,6 +193,7 @@ Event: TypeAlias = (
     | ItemsChecked
     | LoadedForPeer
     | KeysAdded
+    | LastEpochChanged
     | StateNodesStored
     | SnapshotInstalled
     | RollupStateFetched

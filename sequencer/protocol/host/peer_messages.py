@@ -29,7 +29,7 @@ from sequencer.protocol.chain.snapshot import (
     SnapshotManifest,
 )
 from sequencer.protocol.chain.vote import Certificate, Vote, VoteKind
-from sequencer.protocol.codec import U16, U32, WireStruct, check_size, decode, encode
+from sequencer.protocol.codec import U32, WireStruct, check_size, decode, encode
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.items.inbox import RangeVote
 from sequencer.protocol.parameters import MAX_COMMITTEE_SIZE
@@ -37,7 +37,6 @@ from sequencer.protocol.primitives import Digest, Epoch, Height, Position, Rollu
 from sequencer.protocol.share_allocation import MAX_BLOCK_SHARE_BYTES, ValidatorShares
 from sequencer.protocol.state.state_tree import MAX_DEPTH
 
-PROTOCOL_VERSION = 17
 MAX_MESSAGE_BYTES = 4 << 20
 MAX_VOTES_MESSAGE_BYTES = 1 << 20
 MAX_FIXED_SIZE_MESSAGE_BYTES = 256
@@ -93,7 +92,6 @@ class Have(WireStruct, frozen=True):
 class Hello(WireStruct, frozen=True):
     """The first message on the votes stream, and again in each epoch. It replaces lost messages (F5, E6)."""
 
-    version: U16
     genesis_hash: Digest
     epoch: Epoch
     view: View

@@ -39,8 +39,9 @@ class TrustedEpoch(NamedTuple):
 
 
 def is_seeded(genesis: Genesis) -> bool:
-    """Return whether the genesis has a made-up time. Its keys derive from a seed, so they protect nothing anyway."""
-    return genesis.time_ms <= DEVELOPMENT_TIME_MS
+    """Return whether the founders began at a made-up time. Their keys derive from a seed, and protect nothing."""
+    has_first_founders = genesis.is_upgrade and genesis.founders.validators[0].id == 0
+    return (genesis.first_time_ms if has_first_founders else genesis.time_ms) <= DEVELOPMENT_TIME_MS
 
 
 def get_trusting_period_ms(genesis: Genesis) -> float:

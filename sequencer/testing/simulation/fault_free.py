@@ -13,6 +13,7 @@ from sequencer.protocol.items.item import CheckedItem, SignedBundle, check_item
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import Digest
 from sequencer.protocol.private_keys import PrivateKeys
+from sequencer.protocol.version import PROTOCOL_VERSION
 from sequencer.replica.config import ReplicaConfig
 from sequencer.testing.simulation.runtime.network import DelayProfile, SimulatedNetwork
 from sequencer.testing.simulation.runtime.node import Environment, Observer, SimulatedNode
@@ -107,6 +108,7 @@ def _make_genesis(
     )
     state = tuple(sorted((f"balance/USD/{payer.public_key.hex()}", INITIAL_BALANCE) for payer in payers))
     return Genesis(
+        protocol_version=PROTOCOL_VERSION,
         name=f"latency {seed}",
         time_ms=GENESIS_TIME_MS,
         scheme=SCHEME,

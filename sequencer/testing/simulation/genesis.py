@@ -11,6 +11,7 @@ from sequencer.protocol.crypto.pvss import derive_public_key
 from sequencer.protocol.crypto.signatures import SCHEME
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.parameters import Parameters
+from sequencer.protocol.version import PROTOCOL_VERSION
 from sequencer.testing.simulation.allocation import FEE_BALANCE, GenesisAllocation
 from sequencer.testing.simulation.byzantine.paying_attacker import add_paying_attacker
 from sequencer.testing.simulation.client import STOP_US
@@ -88,6 +89,7 @@ def make_genesis(
         rollups += make_external_evm_rollups(scheme) if options.has("external", seed) else ()
         parameters = parameters if options.parameters else draw_gas_budget(rng, parameters)
     genesis = Genesis(
+        protocol_version=PROTOCOL_VERSION,
         name=f"simulation {seed}",
         time_ms=GENESIS_TIME_MS,
         scheme=SCHEME,

@@ -32,6 +32,7 @@ from sequencer.protocol.items.secured_bundle import STEP_GAS_PER_WORK
 from sequencer.protocol.parameters import MAX_DECIDE_WITHIN, Parameters
 from sequencer.protocol.pricing import MIN_PRICE
 from sequencer.protocol.primitives import RollupId
+from sequencer.protocol.version import PROTOCOL_VERSION
 from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.genesis import GENESIS_TIME_MS
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
@@ -77,6 +78,7 @@ class Trial:
             ),
         )
         return Genesis(
+            protocol_version=PROTOCOL_VERSION,
             name="price trial",
             time_ms=GENESIS_TIME_MS,
             scheme=SCHEME,

@@ -13,18 +13,24 @@ from sequencer_spec.types.genesis import Genesis, Predecessor, Rollup
 from sequencer_spec.types.primitives import MAX_COMMITTEE_SIZE, Epoch
 
 
-def name_predecessor(export: VerifiedExport) -> Predecessor:
+def name_predecessor(export: VerifiedExport, is_recovery: bool = True) -> Predecessor:
     """Return what the genesis of a continuation says about the export."""
     old, epoch = export.genesis, int(export.system.get("epoch", 0))
-    validators = read_validators(export, epoch) + read_validators(export, epoch + 1)
-    next_id = int(export.system["validator_ids"])
-    return Predecessor(export.commitment, validators, next_id, old.network_id, old.first_time_ms, old.first_parameters)
+    return Predecessor(
+        commitment=export.commitment,
+        committees=(read_validators(export, epoch), read_validators(export, epoch + 1)),
+        first_founder_id=int(export.system["validator_ids"]) if is_recovery else old.founders.validators[0].id,
+        network_id=old.network_id,
+        first_time_ms=old.first_time_ms,
+        first_parameters=old.first_parameters,
+        is_recovery=is_recovery,
+    )
 
 
 def read_validators(export: VerifiedExport, epoch: Epoch) -> tuple[Validator, ...]:
     """Return the members of a committee (E1)."""
     if epoch in export.genesis.committees:
-        return export.genesis.committee.validators
+        return export.genesis.committees[epoch].validators
     keys = (f"committee/{epoch}/{index}" for index in range(MAX_COMMITTEE_SIZE))
     return tuple(decode(bytes(export.system[key]), Validator) for key in keys if key in export.system)
 
@@ -32,16 +38,25 @@ def read_validators(export: VerifiedExport, epoch: Epoch) -> tuple[Validator, ..
 def verify_genesis(genesis: Genesis, export: VerifiedExport) -> None:
     """Check that the genesis can resume from the export."""
     old, system = export.genesis, export.system
-    require(genesis.predecessor == name_predecessor(export), "wrong predecessor")
+    require(genesis.predecessor == name_predecessor(export, not genesis.is_upgrade), "wrong predecessor")
     for field in ("scheme", "fee_balances", "l1", "is_development", "ethereum_state"):
         require(getattr(genesis, field) == getattr(old, field), f"other {field}")
     require([*map(_get_fixed_fields, genesis.rollups)] == [*map(_get_fixed_fields, old.rollups)], "other rollups")
     require(genesis.l1 is None or export.last_epoch == genesis.first_epoch, "no last checkpoint")
+    if genesis.is_upgrade:
+        verify_upgrade(genesis, export)
+        return
     verify_validators(genesis, system)
     gas = int(system.get("rollup_budgets", 0)) * genesis.parameters.evm_gas_per_second
     require(gas <= genesis.registration.gas_per_second, "too little gas for the registered rollups")
-    is_same_deposit = genesis.parameters.upload_deposit == old.parameters.upload_deposit
-    require(is_same_deposit or "upload_deposits" not in system, "other upload deposit")
+
+
+def verify_upgrade(genesis: Genesis, export: VerifiedExport) -> None:
+    """Check what only a recovery may change. None of this depends on the exported state."""
+    old = export.genesis
+    require((genesis.name, genesis.validators) == (old.name, old.validators), "other name or founders")
+    require(genesis.time_ms == export.commitment.time_ms, "other time")
+    require(genesis.parameters.stake_unit <= old.parameters.stake_unit, "higher stake unit")
 
 
 def verify_validators(genesis: Genesis, system: State) -> None:

@@ -10,7 +10,7 @@ from sequencer_spec.types.primitives import MAX_COMMITTEE_SIZE, Address
 
 def get_min_size(genesis: Genesis) -> int:
     """Return the number of full members below which departures and jailing wait."""
-    return min(4, genesis.committee.size)
+    return min(4, genesis.founders.size)
 
 
 def list_waiting_changes(

@@ -417,7 +417,7 @@ def _list_message_cases() -> list[Case]:
     nullify = Vote(VoteKind.NULLIFY, 0, 3, fill(0), SIGNATURE, True, certificate)
     have = messages.Have(((1, 1, BATCH.digest),), (0, 1, 0, 0), (0, 2))
     equivocation = Equivocation(1, 0, 2, 7, (fill(1), SIGNATURE), (fill(2), SIGNATURE))
-    hello = messages.Hello(7, GENESIS.hash, 0, 3, 1, 2, HEADER.digest, (certificate,), (nullify,), have)
+    hello = messages.Hello(GENESIS.hash, 0, 3, 1, 2, HEADER.digest, (certificate,), (nullify,), have)
     l1_certificate = L1Certificate(BridgeState(fill(1), 2, 3, fill(4)), b"\1", (bytes(65),))
     change = EpochChange(COMMITMENT, CHAIN.certificate, GENESIS.committee.validators, l1_certificate)
     bodies = [

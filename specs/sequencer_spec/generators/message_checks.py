@@ -47,7 +47,7 @@ def _list_messages() -> Iterator[Case]:
     full = Certificate(VoteKind.FINALIZE, 0, 2, fill(1), b"\xff" * 16, (SIGNATURE,) * 128)
     vote, have = Vote(VoteKind.NULLIFY, 0, 3, fill(0), SIGNATURE, True, full), messages.Have((), (), ())
     for name, count in (("A Hello below 1 MiB is valid", 58), ("A Hello above 1 MiB is invalid", 59)):
-        given = give(messages.Hello(7, fill(1), 0, 3, 1, 2, fill(1), (full,) * count, (vote,) * 64, have))
+        given = give(messages.Hello(fill(1), 0, 3, 1, 2, fill(1), (full,) * count, (vote,) * 64, have))
         assert _route(given)["valid"] == (count == 58), name
         yield Case(name, "messages#peer-messages.1", given, count != 58)
 

@@ -21,7 +21,15 @@ from sequencer_spec.signatures import SCHEME, compute_signing_bytes, encode_sign
 from sequencer_spec.types.attestation import Attestation, ExecutorCertificate, compute_attestation_signing_bytes
 from sequencer_spec.types.bundle import Bundle, Leg, Operation
 from sequencer_spec.types.commitment import Commitment
-from sequencer_spec.types.genesis import Genesis, GenesisExecutor, GenesisValidator, Predecessor, Rollup, RollupKind
+from sequencer_spec.types.genesis import (
+    PROTOCOL_VERSION,
+    Genesis,
+    GenesisExecutor,
+    GenesisValidator,
+    Predecessor,
+    Rollup,
+    RollupKind,
+)
 from sequencer_spec.types.item import SignedBundle
 from sequencer_spec.types.parameters import Parameters
 from sequencer_spec.types.transfer import Transfer
@@ -66,6 +74,7 @@ ALICE, BOB, CAROL = get_key("alice"), get_key("bob"), get_key("carol")
 ACCOUNT_SEEDS = {get_key(name): get_seed(name) for name in ("alice", "bob", "carol")}
 ALPHA, BETA, EXTERNAL, DATA, EVM, OTHER_EVM, GETH = range(1, 8)
 GENESIS = Genesis(
+    PROTOCOL_VERSION,
     "vectors",
     1_700_000_000_000,
     SCHEME,
@@ -97,7 +106,10 @@ def make_continuation(genesis: Genesis, epoch: int = 0, height: int = 2, is_clos
     roots = fill(4), fill(5), fill(6), fill(7), fill(8), fill(is_closing)
     last = Commitment(genesis.hash, epoch, height, fill(1), genesis.time_ms, fill(2), fill(3), *roots)
     retired = genesis.committee.validators[:1]
-    return replace(genesis, predecessor=Predecessor(last, retired, 20, genesis.hash, 5, genesis.parameters))
+    return replace(
+        genesis,
+        predecessor=Predecessor(last, (retired, retired), 20, genesis.hash, 5, genesis.parameters, is_recovery=True),
+    )
 
 
 def make_leg(rollup: int = ALPHA, *operations: Operation, **changes: Any) -> Leg:

@@ -11,7 +11,6 @@ from sequencer_spec.consensus.ordering import order_positions
 from sequencer_spec.consensus.signed_heights import is_signed_height
 from sequencer_spec.encoding import InvalidError, require
 from sequencer_spec.evidence import Equivocation, InvalidBatch, SignedDigest
-from sequencer_spec.peer_messages import PROTOCOL_VERSION
 from sequencer_spec.replication import (
     block_sync,
     commitments,
@@ -79,7 +78,7 @@ def greet(node: Node, peer: int) -> None:
         block.finalization for block in (*node.stored, *node.waiting) if block.header == head and block.finalization
     )
     consensus = (head.view + 1, head.height, head.view, head.digest, certificates, (), messages.Have((), (), ()))
-    node.send(peer, messages.Hello(PROTOCOL_VERSION, node.genesis.hash, epoch.number, *consensus, len(node.changes)))
+    node.send(peer, messages.Hello(node.genesis.hash, epoch.number, *consensus, len(node.changes)))
     if node.find_member(peer) is None:
         return
     node.send(peer, *epoch.released[-shares.RESENT_BLOCKS :], *inbox.list_own_votes(node))
@@ -94,7 +93,7 @@ def greet(node: Node, peer: int) -> None:
 
 def on_hello(node: Node, peer: int, hello: messages.Hello) -> None:
     """Check a HELLO, and greet a member again when it arrives in the node's epoch (messages.md, D3, E6)."""
-    require((hello.version, hello.genesis_hash) == (PROTOCOL_VERSION, node.genesis.hash), "another version or network")
+    require(hello.genesis_hash == node.genesis.hash, "another network")
     earlier = node.peers[peer]
     node.peers[peer] = max(hello.epoch, earlier or 0)
     node.claims[peer] = max(hello.newest_epoch, node.claims.get(peer, 0))

@@ -41,7 +41,7 @@ def list_trusted_epochs(node: Node) -> list[Epoch]:
     epochs, parameters = [node.epoch.number], node.genesis.parameters
     if node.settings.trust is not None and not node.is_before_trust:
         epochs.append(node.settings.trust[0] + 1)
-    if node.genesis.time_ms <= DEVELOPMENT_TIME_MS:
+    if node.genesis.founding_time_ms <= DEVELOPMENT_TIME_MS:
         return epochs
     starts = [node.genesis.time_ms, *(change.commitment.time_ms for change in node.changes)]
     period_ms = parameters.epoch_ms + parameters.unbonding_ms * 2 // 3

@@ -31,11 +31,13 @@ from sequencer_spec.types.primitives import (
     StoredValue,
 )
 
+PROTOCOL_VERSION = 18
 MAX_GENESIS_ENTRIES = 120_000
 DATA_VM = "data"
 EVM_VM = "evm"
 GETH_VM = "geth"
 
+Members: TypeAlias = Annotated[tuple[Validator, ...], Range(1, MAX_COMMITTEE_SIZE)]
 Name: TypeAlias = Annotated[str, Pattern(r"[a-z][a-z0-9-]{0,31}")]
 
 
@@ -173,18 +175,23 @@ class Predecessor:
     """The block after which a continuation resumes (U3)."""
 
     commitment: Commitment
-    validators: Annotated[tuple[Validator, ...], Range(0, 2 * MAX_COMMITTEE_SIZE)]
-    """The two committees that would have served next."""
-    next_validator_id: Annotated[int, Range(0, 2**31 - 1)]
+    committees: tuple[Members, Members]
+    """The two committees that the state has elected to serve next."""
+    first_founder_id: Annotated[int, Range(0, 2**31 - 1)]
     network_id: Digest
     first_time_ms: U64
     first_parameters: Parameters
+    is_recovery: bool
+
+    def validate(self) -> None:
+        require(self.is_recovery or self.commitment.is_closing, "an upgrade follows a closing block")
 
 
 @dataclass(frozen=True)
 class Genesis:
     """A network's configuration and its state at height 0."""
 
+    protocol_version: Annotated[int, Range(PROTOCOL_VERSION, PROTOCOL_VERSION)]
     name: Annotated[str, Range(0, 64)]
     time_ms: U64
     scheme: str
@@ -217,7 +224,8 @@ class Genesis:
         accounts = [validator.account or validator.public_key for validator in self.validators]
         require(_are_distinct(accounts), "the validators' stake accounts must be distinct")
         require(self.bonded_accounts.isdisjoint(accounts), "no validator's account owns a seat of a secured rollup")
-        lane_share = (64 << 20) // len(self.validators)
+        sizes = [committee.size for committee in (self.founders, *self.committees.values())]
+        lane_share = (64 << 20) // max(sizes)
         require(self.parameters.max_batch_bytes + 1_024 <= lane_share, "a batch must fit in its lane's memory (L3)")
         if self.predecessor is not None:
             require(self.time_ms >= self.predecessor.commitment.time_ms, "a continuation follows its predecessor")
@@ -262,18 +270,37 @@ class Genesis:
         last = self.predecessor.commitment
         return last.epoch + 1 if last.is_closing else last.epoch
 
+    @property
+    def is_upgrade(self) -> bool:
+        """Whether this is a continuation that keeps the elected committees (U3)."""
+        return self.predecessor is not None and not self.predecessor.is_recovery
+
     @cached_property
-    def committee(self) -> Committee:
-        """The validators of the first epoch."""
-        first_id = 0 if self.predecessor is None else self.predecessor.next_validator_id
+    def founders(self) -> Committee:
+        """The validators that started the network or its latest recovery."""
+        first_id = 0 if self.predecessor is None else self.predecessor.first_founder_id
         validators = [each.to_validator(i) for i, each in enumerate(self.validators, first_id)]
         return make_committee(self.hash, self.first_epoch, validators)
 
     @property
+    def founding_time_ms(self) -> int:
+        """The time that tells whether the keys derive from a seed (E9)."""
+        has_first_founders = self.is_upgrade and self.founders.validators[0].id == 0
+        return self.first_time_ms if has_first_founders else self.time_ms
+
+    @cached_property
+    def committee(self) -> Committee:
+        """The validators of the first epoch."""
+        return self.committees[self.first_epoch]
+
+    @property
     def committees(self) -> dict[Epoch, Committee]:
         """The committees of the first two epochs (E1)."""
-        epochs = self.first_epoch, self.first_epoch + 1
-        return {epoch: make_committee(self.hash, epoch, self.committee.validators) for epoch in epochs}
+        both = (self.founders.validators, self.founders.validators)
+        if self.predecessor is not None and self.is_upgrade:
+            both = self.predecessor.committees
+        numbered = enumerate(both, self.first_epoch)
+        return {epoch: make_committee(self.hash, epoch, members) for epoch, members in numbered}
 
     @cached_property
     def secured_rollups(self) -> frozenset[RollupId]:
@@ -287,7 +314,7 @@ class Genesis:
     @property
     def header(self) -> BlockHeader:
         """The genesis block."""
-        cut = (Tip(0, ZERO_DIGEST),) * len(self.validators)
+        cut = (Tip(0, ZERO_DIGEST),) * self.committee.size
         header = BlockHeader(0, 0, 0, 0, hash_tagged(Tag.GENESIS_BLOCK, self.hash), self.time_ms, 0, cut)
         height = 0 if self.predecessor is None else self.predecessor.commitment.height
         return replace(header, epoch=self.first_epoch, height=height)
@@ -295,12 +322,12 @@ class Genesis:
     @property
     def min_decide_within(self) -> int:
         """The shortest timeout of a bundle that touches an external rollup (A21)."""
-        return min(MAX_DECIDE_WITHIN, self.committee.max_faulty_leader_run + self.catch_up_ticks + 2)
+        return min(MAX_DECIDE_WITHIN, self.founders.max_faulty_leader_run + self.catch_up_ticks + 2)
 
     @property
     def catch_up_ticks(self) -> int:
         """The most uncounted time that the deadline clock remembers (A55)."""
-        return min(2 * self.committee.max_faulty_leader_run + 1, 7)
+        return min(2 * self.founders.max_faulty_leader_run + 1, 7)
 
     @property
     def state_quotas(self) -> dict[RollupId, int]:
@@ -315,7 +342,7 @@ class Genesis:
 
     def may_validate(self, account: Address) -> bool:
         """Return whether the account may bond stake and register keys (K1)."""
-        founders = [validator.account for validator in self.committee.validators]
+        founders = [] if self.is_upgrade else [validator.account for validator in self.founders.validators]
         return self.allowed_validators is None or account in (*founders, *self.allowed_validators)
 
     def get_rollup(self, rollup: RollupId) -> Rollup:

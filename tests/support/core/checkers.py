@@ -14,6 +14,7 @@ from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import Digest, Tip
 from sequencer.protocol.private_keys import PrivateKeys
+from sequencer.protocol.version import PROTOCOL_VERSION
 from sequencer.replica.config import ReplicaConfig
 from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.runtime.durable import StoreRecord
@@ -37,7 +38,7 @@ class CheckerHarness:
             GenesisValidator(f"val{index}", signer.public_key, 1, host, host, host)
             for index, signer in enumerate(signers)
         )
-        self.genesis = Genesis("checkers", 1_000_000, SCHEME, validators, (), (), Parameters())
+        self.genesis = Genesis(PROTOCOL_VERSION, "checkers", 1_000_000, SCHEME, validators, (), (), Parameters())
         self.history = RunHistory(self.scheduler, self.genesis)
         self.epoch = self.history.epochs[0]
         self.observers.add(self.history)

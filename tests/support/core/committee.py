@@ -17,6 +17,7 @@ from sequencer.protocol.crypto.signatures import SCHEME
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import Cut, Digest, Instant, Tip
 from sequencer.protocol.signing import SignatureKind, compute_signing_bytes, encode_signers
+from sequencer.protocol.version import PROTOCOL_VERSION
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme, SimulatedSigner
 
 TOKEN_SCHEME = SimulatedScheme()
@@ -54,6 +55,7 @@ def make_genesis(powers: tuple[int, ...] = (1, 1, 1, 1), parameters: Parameters 
     """Return a genesis with one validator per power, one key-value rollup and four funded payers."""
     host = "peer"
     return Genesis(
+        protocol_version=PROTOCOL_VERSION,
         name="core",
         time_ms=START_MS,
         scheme=SCHEME,

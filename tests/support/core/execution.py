@@ -19,6 +19,7 @@ from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import Address, Digest, Signature, StateValue
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.protocol.signing import SignatureKind, compute_signing_bytes, encode_signers
+from sequencer.protocol.version import PROTOCOL_VERSION
 
 ALPHA, BETA, GAMMA = 1, 2, 3
 """Rollups with the `transfer`, `amm` and `key_value` VMs."""
@@ -44,6 +45,7 @@ def make_genesis(accounts: Sequence[Address] = ACCOUNTS, name: str = "test", fee
     ]
     pool: list[tuple[str, StateValue]] = [(f"pool/ETH-USD/{asset}", RESERVE) for asset in ("ETH", "USD")]
     return Genesis(
+        protocol_version=PROTOCOL_VERSION,
         name=name,
         time_ms=1_000_000,
         scheme=SCHEME,

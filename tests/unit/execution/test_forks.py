@@ -123,6 +123,14 @@ def test_A56_malformed_pin_and_continuation_are_refused() -> None:
     with pytest.raises(DecodeError, match="pin"):
         make_genesis(b"\1").validate()
     genesis, commitment = make_genesis(), ForkHarness().engine.commitment
-    predecessor = Predecessor(commitment, (), 4, genesis.hash, genesis.time_ms, genesis.parameters)
+    predecessor = Predecessor(
+        commitment,
+        (genesis.committee.validators, genesis.committee.validators),
+        4,
+        genesis.hash,
+        genesis.time_ms,
+        genesis.parameters,
+        is_recovery=True,
+    )
     with pytest.raises(DecodeError, match="must have no pin"):
         replace(genesis, predecessor=predecessor).validate()

@@ -159,7 +159,7 @@ async def test_wire_log_records_votes_including_those_inside_hello(nursery: trio
     harness = RouterHarness(genesis)
     await harness.start(nursery)
     vote = Vote(VoteKind.FINALIZE, 0, 7, b"d" * 32, b"s" * 64)
-    hello = Hello(2, bytes(32), 0, 8, 0, 0, bytes(32), (), (vote,), Have((), ()))
+    hello = Hello(bytes(32), 0, 8, 0, 0, bytes(32), (), (vote,), Have((), ()))
     for message in (MESSAGE, vote, hello):
         harness.other.send("val0", "votes", encode_message(message))
     await wait_until(lambda: harness.router.counters["votes_received"] == 3)
@@ -196,7 +196,7 @@ async def test_excess_hellos_are_dropped_without_a_ban(nursery: trio.Nursery, ge
     """An honest peer sends one in each epoch, and one for each reconnection that it missed while suspended."""
     harness = RouterHarness(genesis)
     await harness.start(nursery)
-    hello = encode_message(Hello(2, bytes(32), 0, 8, 0, 0, bytes(32), (), (), Have((), ())))
+    hello = encode_message(Hello(bytes(32), 0, 8, 0, 0, bytes(32), (), (), Have((), ())))
     for _ in range(100):
         harness.other.send("val0", "votes", hello)
     counters = harness.router.counters

@@ -13,7 +13,6 @@ from sequencer.protocol.codec import encode
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.host.peer_messages import (
     FIXED_SIZE_TYPES,
-    PROTOCOL_VERSION,
     Batches,
     BlockHeaders,
     DecryptionShares,
@@ -60,7 +59,6 @@ CHANGE = EpochChange(
 )
 MESSAGES: list[PeerMessage] = [
     Hello(
-        PROTOCOL_VERSION,
         VALIDATORS.network_id,
         0,
         2,

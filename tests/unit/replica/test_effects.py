@@ -15,7 +15,6 @@ from sequencer.protocol.errors import LocalError
 from sequencer.protocol.host import effects as out
 from sequencer.protocol.host import events
 from sequencer.protocol.host.peer_messages import (
-    PROTOCOL_VERSION,
     Batches,
     BlockHeaders,
     GetCertificates,
@@ -194,7 +193,7 @@ def make_invalid_messages() -> list[tuple[str, PeerMessage]]:
     header = GROUP.child(GROUP.root, view=GROUP.find_view(1))
     forged = replace(GROUP.certify(VoteKind.NULLIFY, 90), signatures=(INVALID_SIGNATURE,) * 3)
     have = Have((), (0,) * 4)
-    hello = Hello(PROTOCOL_VERSION, GROUP.network_id, 0, 1, 0, 0, GROUP.root.digest, (), (), have)
+    hello = Hello(GROUP.network_id, 0, 1, 0, 0, GROUP.root.digest, (), (), have)
     return [
         ("nullify with a forged entry", replace(GROUP.vote(1, VoteKind.NULLIFY, 91), entry_certificate=forged)),
         ("proposal of another leader", GROUP.propose(GROUP.child(GROUP.root, view=GROUP.find_view(2)))),

@@ -16,7 +16,6 @@ from sequencer.protocol.chain.vote import VoteKind
 from sequencer.protocol.errors import SequencerError
 from sequencer.protocol.host import events
 from sequencer.protocol.host.peer_messages import (
-    PROTOCOL_VERSION,
     Batches,
     BlockHeaders,
     GetBatches,
@@ -95,7 +94,7 @@ def make_flood(number: int) -> list[PeerMessage]:
         Batches(1, (GROUP.batch(1, 1, noise, (noise,)),)),
         BlockHeaders((header,)),
         SyncResponse((), None),
-        Hello(PROTOCOL_VERSION, GROUP.network_id, 0, far, 2**60, 0, noise, (), (), have),
+        Hello(GROUP.network_id, 0, far, 2**60, 0, noise, (), (), have),
     ]
 
 

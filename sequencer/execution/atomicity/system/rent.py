@@ -47,7 +47,7 @@ def _reserve(system: Journal, genesis: Genesis, rollup: RollupId, request: Rollu
     if size > (free := max(0, rules.state_bytes - system.get_amount(_QUOTAS_KEY))):
         raise Revert("QUOTA_FULL", f"at most {free} further bytes of state, or seats", str(size))
     if request.supports.evm_bundles:
-        if rate > (free := rules.gas_per_second - rate * system.get_amount(BUDGETS_KEY)):
+        if rate > (free := max(0, rules.gas_per_second - rate * system.get_amount(BUDGETS_KEY))):
             raise Revert("QUOTA_FULL", f"at most {free} further gas per second, or seats", str(rate))
         system.add(BUDGETS_KEY, 1)
     system.add(_PLACES_KEY, request.places)

@@ -58,7 +58,6 @@ def _make_closing_header(chain: ScriptedChain) -> BlockHeader:
 async def _greet(session: Session) -> None:
     require("first message", "Hello", type(session.leader.greeting).__name__)
     hello = await session.leader.expect("a Hello", wire.Hello)
-    require("version", wire.PROTOCOL_VERSION, hello.version)
     require("genesis hash", session.chain.genesis.hash, hello.genesis_hash)
 
 

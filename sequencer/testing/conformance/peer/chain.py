@@ -144,7 +144,7 @@ class ScriptedChain:
         head = self.head
         have = wire.Have((), tuple(tip.position for tip in head.cut), (), head.epoch)
         progress = head.epoch, self.view, head.height, head.view, head.digest, tuple(self._certificates)
-        return wire.Hello(wire.PROTOCOL_VERSION, self.genesis.hash, *progress, (), have, head.epoch)
+        return wire.Hello(self.genesis.hash, *progress, (), have, head.epoch)
 
     def nullify(self) -> Certificate:
         """End the current view without a block."""

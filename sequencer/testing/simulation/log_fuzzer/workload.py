@@ -15,6 +15,7 @@ from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import Address, Digest, Height, RollupId, StateValue
 from sequencer.protocol.state.journal import measure_entry
+from sequencer.protocol.version import PROTOCOL_VERSION
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme, SimulatedSigner
 from sequencer.testing.simulation.workload import ASSETS, Mix, Workload
 
@@ -65,6 +66,7 @@ def make_genesis(external: frozenset[RollupId], room: int | None = None) -> Gene
     keys = (Ed25519Signer(bytes([number]) * 32).public_key for number in range(9, 13))
     validators = tuple(GenesisValidator(f"val{index}", key, 1, host, host, host) for index, key in enumerate(keys))
     return Genesis(
+        protocol_version=PROTOCOL_VERSION,
         name="external",
         time_ms=1_000_000,
         scheme=SIGNATURE_SCHEME,

@@ -26,7 +26,6 @@ from sequencer_spec.consensus.validator.votes import notarize, nullify, on_forwa
 from sequencer_spec.consensus.voting import NULLIFY
 from sequencer_spec.encoding import InvalidError, require
 from sequencer_spec.evidence import SignedDigest
-from sequencer_spec.peer_messages import PROTOCOL_VERSION
 from sequencer_spec.types.batch import Batch
 from sequencer_spec.types.block import FinalizedBlock, Proposal
 from sequencer_spec.types.commitment import CommitmentCertificate, CommitmentVote
@@ -95,7 +94,6 @@ def on_message(state: ValidatorState, peer: int, message: object) -> None:
 
 def on_hello(state: ValidatorState, peer: int, hello: messages.Hello) -> None:
     """Process each part as if it had arrived separately (F5)."""
-    require(hello.version == PROTOCOL_VERSION, "a peer speaks this protocol version")
     require(hello.genesis_hash == state.host.genesis.hash, "a peer belongs to this network")
     if hello.epoch != EPOCH:  # E6
         return

@@ -9,7 +9,6 @@ from sequencer_spec.consensus.validator.state import ValidatorState
 from sequencer_spec.consensus.validator.timers import is_within_rate
 from sequencer_spec.consensus.voting import NOTARIZE, NULLIFY
 from sequencer_spec.hashing import ZERO_DIGEST
-from sequencer_spec.peer_messages import PROTOCOL_VERSION
 from sequencer_spec.types.block import BlockHeader
 from sequencer_spec.types.vote import Certificate, Vote
 
@@ -53,7 +52,6 @@ def on_connected(state: ValidatorState, peer: int) -> None:
     state.last_sent_ms = {key: sent_ms for key, sent_ms in state.last_sent_ms.items() if key[0] != peer}
     on_disconnected(state, peer)
     hello = messages.Hello(
-        PROTOCOL_VERSION,
         state.host.genesis.hash,
         EPOCH,
         state.view.number,

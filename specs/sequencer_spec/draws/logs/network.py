@@ -25,6 +25,7 @@ from sequencer_spec.generators.execution.staking import L1
 from sequencer_spec.generators.samples import get_key, get_seed
 from sequencer_spec.signatures import SCHEME
 from sequencer_spec.types.genesis import (
+    PROTOCOL_VERSION,
     Genesis,
     GenesisExecutor,
     GenesisValidator,
@@ -148,6 +149,7 @@ def draw_genesis(rng: Sampler, features: Feature) -> Genesis:
     accounts = {*USERS, *(validator.public_key for validator in validators)}
     accounts |= {account for rollup in rollups for account in rollup.seat_accounts}
     genesis = Genesis(
+        protocol_version=PROTOCOL_VERSION,
         name="random",
         time_ms=rng.choice((0, rng.integer(0, 2**41), rng.randint(2**40, 2**41))),
         scheme=SCHEME,

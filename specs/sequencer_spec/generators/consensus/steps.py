@@ -125,7 +125,7 @@ def read_message(text: str, zeros: int = 0) -> object:
 def make_first_hello(genesis: Genesis) -> messages.Hello:
     """Return the HELLO of a validator that starts for the first time."""
     have = messages.Have((), (0,) * len(genesis.validators), ())
-    return messages.Hello(messages.PROTOCOL_VERSION, genesis.hash, EPOCH, 1, 0, 0, genesis.header.digest, (), (), have)
+    return messages.Hello(genesis.hash, EPOCH, 1, 0, 0, genesis.header.digest, (), (), have)
 
 
 def execute_malformed_items(block: FinalizedBlock) -> ExecutionResult:

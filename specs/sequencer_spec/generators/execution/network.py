@@ -10,7 +10,7 @@ from sequencer_spec.execution.quotas import Quotas
 from sequencer_spec.generators.inbox import add_l1
 from sequencer_spec.generators.samples import get_key, list_executors, list_validators
 from sequencer_spec.signatures import SCHEME
-from sequencer_spec.types.genesis import Genesis, Rollup, RollupKind
+from sequencer_spec.types.genesis import PROTOCOL_VERSION, Genesis, Rollup, RollupKind
 from sequencer_spec.types.parameters import Parameters
 from sequencer_spec.types.primitives import StateValue
 
@@ -60,7 +60,9 @@ def make_genesis(
     """
     rollups = tuple(rollup for rollup in ROLLUPS if has_executors or not rollup.executors)
     funds = tuple(sorted((fee_balances or {ALICE: 10**9, BOB: 10**9}).items()))
-    genesis = Genesis("execution", 0, SCHEME, list_validators(1), rollups, funds, Parameters(**parameters))
+    genesis = Genesis(
+        PROTOCOL_VERSION, "execution", 0, SCHEME, list_validators(1), rollups, funds, Parameters(**parameters)
+    )
     if has_l1:
         rollups = tuple(
             replace(each, state=tuple(pair for pair in each.state if "eth" not in pair[0])) for each in rollups

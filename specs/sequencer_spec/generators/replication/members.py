@@ -13,7 +13,6 @@ from sequencer_spec.generators.replication.network import Network
 from sequencer_spec.generators.replication.scenario import Rows, Scenario, start_member
 from sequencer_spec.generators.samples import fill, get_decryption_key, sign_digest
 from sequencer_spec.hashing import ZERO_DIGEST
-from sequencer_spec.peer_messages import PROTOCOL_VERSION
 from sequencer_spec.signatures import SignatureKind
 from sequencer_spec.types.inbox import InboxBody, RangeVote, extend_hash
 from sequencer_spec.types.vote import VoteKind
@@ -30,11 +29,7 @@ def _connect() -> Rows:
     s = start_member(n, "hello commitment_vote").finalize(n.extend_encrypted()).step(connect=1).expect("hello 0 to 1")
     yield "HELLO is the first message on a new connection", "messages#hello.1", s.expect("hello *", first="hello")
 
-    for subject, changes in (
-        ("an earlier version", {"version": PROTOCOL_VERSION - 1}),
-        ("a later version", {"version": PROTOCOL_VERSION + 1}),
-        ("another network id", {"genesis_hash": fill(9)}),
-    ):
+    for subject, changes in (("another network id", {"genesis_hash": fill(9)}),):
         s = start_member(n).step(connect=1).hello(1, **changes).expect(banned=[1])
         yield f"A HELLO with {subject} bans its sender", "messages#hello.2", s
 

@@ -26,7 +26,7 @@ from sequencer.protocol.host.events import (
     PeerDisconnected,
     TimerFired,
 )
-from sequencer.protocol.host.peer_messages import PROTOCOL_VERSION, Have, Hello, SyncRequest
+from sequencer.protocol.host.peer_messages import Have, Hello, SyncRequest
 from sequencer.protocol.state.state_tree import build_tree
 from sequencer.replica.snapshot_installer import MAX_DEFERRED_MESSAGES, SnapshotInstaller, restore_fetched
 from sequencer.replica.step_loop import StepLoop
@@ -225,7 +225,7 @@ def test_C2_replica_installs_no_snapshot_after_an_alarm(is_alarmed: bool) -> Non
 
 
 def test_F5_hello_is_deferred_even_when_the_queue_is_full() -> None:
-    installer, hello = begin(), Hello(PROTOCOL_VERSION, bytes(32), 0, 1, 0, 0, bytes(32), (), (), Have((), ()))
+    installer, hello = begin(), Hello(bytes(32), 0, 1, 0, 0, bytes(32), (), (), Have((), ()))
     for _ in range(MAX_DEFERRED_MESSAGES):
         installer.defer(MessageReceived(1, SyncRequest(1, 1)))
     installer.defer(MessageReceived(2, hello))

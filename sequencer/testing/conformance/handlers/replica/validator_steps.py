@@ -349,7 +349,7 @@ def list_exceeded(bounds: TableBounds) -> list[str]:
 def make_first_hello(genesis: Genesis) -> messages.Hello:
     """Return the HELLO of a validator that starts for the first time."""
     have = messages.Have((), (0,) * genesis.committee.size, ())
-    return messages.Hello(messages.PROTOCOL_VERSION, genesis.hash, 0, 1, 0, 0, genesis.header.digest, (), (), have)
+    return messages.Hello(genesis.hash, 0, 1, 0, 0, genesis.header.digest, (), (), have)
 
 
 def read_message(data: bytes) -> messages.PeerMessage:

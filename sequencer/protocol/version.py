@@ -1,0 +1,43 @@
+"""The version of the rules that this program follows, and how to find the version that a genesis file needs (U3)."""
+
+from __future__ import annotations
+
+from sequencer.protocol.codec import peek_first_field
+from sequencer.protocol.errors import DecodeError
+
+PROTOCOL_VERSION = 18
+"""It rises with every change to a rule or an encoding. A node runs only a genesis of this version."""
+OLDEST_PREDECESSOR_VERSION = 18
+"""The earliest version whose networks this program can continue."""
+
+
+class ProtocolVersionError(DecodeError):
+    """A genesis needs another release.
+
+    Attributes:
+        version: The protocol version of the genesis, or None if it is from before version 18 and names none.
+    """
+
+    def __init__(self, version: int | None) -> None:
+        needed = "17 or earlier" if version is None else version
+        super().__init__(
+            "genesis.protocol_version",
+            f"the network uses protocol version {needed}, but this program has version {PROTOCOL_VERSION}; "
+            "use a release that has the network's version",
+        )
+        self.version = version
+
+
+def read_protocol_version(genesis_file: bytes) -> int:
+    """Return the protocol version of a genesis file of any release, without decoding the rest.
+
+    Raises:
+        ProtocolVersionError: The file is from before version 18, when it began with the network's name.
+        DecodeError: The bytes are not a genesis file.
+    """
+    first_field = peek_first_field(genesis_file)
+    if type(first_field) is str:
+        raise ProtocolVersionError(None)
+    if type(first_field) is not int:
+        raise DecodeError("genesis", "must be a MessagePack array that begins with the protocol version")
+    return first_field
