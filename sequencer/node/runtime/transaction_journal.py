@@ -16,12 +16,12 @@ import trio
 from sequencer.node.runtime.driver import Driver, TooManyRequests
 from sequencer.node.store.disk import AppendFile, Disk, try_read, wrap_os_errors
 from sequencer.node.store.encoding import FrameKind, encode_frame, scan_frames
+from sequencer.node.store.node_store import JOURNAL_FILE
 from sequencer.ordering.mempool.queues import MAX_BYTES
 from sequencer.protocol.errors import StoreError
 from sequencer.protocol.host.effects import SubmissionResult, SubmissionStatus
 from sequencer.protocol.items.outcome import Reason
 
-JOURNAL_FILE = "transactions.log"
 GATEWAY_JOURNAL_FILE = "gateway-transactions.log"
 ROTATION_SECONDS = 10.0
 REPLAY_ITEMS = 128

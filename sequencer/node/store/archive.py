@@ -16,7 +16,7 @@ from __future__ import annotations
 import sqlite3
 import threading
 from collections import deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, closing, contextmanager
 from itertools import chain, islice
 from pathlib import Path
@@ -25,6 +25,7 @@ from typing import Any, NoReturn
 import msgspec
 
 from sequencer.node.store.disk import Durability
+from sequencer.protocol.chain.commitment import Commitment
 from sequencer.protocol.errors import InvariantViolation, StoreError
 from sequencer.protocol.ethereum.block_inputs import BlockInputs
 from sequencer.protocol.ethereum.state import read_head
@@ -236,6 +237,32 @@ class Archive:
         while part := list(islice(remaining, ROWS_PER_INSERT)):
             values = ",".join([f"({','.join('?' * len(part[0]))})"] * len(part))
             self._db.execute(f"INSERT OR IGNORE INTO {table} VALUES {values}", list(chain.from_iterable(part)))
+
+    def continue_from(
+        self, exported: Commitment, genesis_hash: Digest, find_first_undone: Callable[[RollupId], int | None]
+    ) -> None:
+        """Atomically delete the states above an export, and assign the rest to a new genesis. Reopen the archive then.
+
+        `find_first_undone` returns the number of an external rollup's first block above the export, if it has one.
+        """
+        with self._write_lock, _wrap_errors("write"), self._db:
+            self._db.execute("BEGIN IMMEDIATE")
+            if self.heights.stop > exported.height + 1:  # Deleting scans all rows, and only a recovery needs it.
+                self._delete_above(exported, find_first_undone)
+            self._db.execute("UPDATE periods SET genesis_hash = ?", (genesis_hash,))
+
+    def _delete_above(self, exported: Commitment, find_first_undone: Callable[[RollupId], int | None]) -> None:
+        height = exported.height
+        external = "SELECT DISTINCT rollup FROM external_blocks"
+        self._db.execute(f"DELETE FROM entries WHERE height > ? AND namespace NOT IN ({external})", (height,))
+        for (rollup,) in self._db.execute(external).fetchall():
+            if (number := find_first_undone(rollup)) is not None:
+                self._db.execute("DELETE FROM entries WHERE namespace = ? AND height >= ?", (rollup, number))
+                self._db.execute("DELETE FROM external_blocks WHERE rollup = ? AND number >= ?", (rollup, number))
+        for table in ("unresolved", "evm_blocks"):
+            self._db.execute(f"DELETE FROM {table} WHERE height > ?", (height,))
+        self._db.execute("DELETE FROM periods WHERE first > ?", (height,))
+        self._db.execute("UPDATE periods SET last = ?, digest = ? WHERE last > ?", (height, exported.digest, height))
 
     def get_state(self, namespace: RollupId, height: Height) -> ArchivedState | None:
         """Return the system state or an embedded rollup's state after a height, or None if that is not archived."""

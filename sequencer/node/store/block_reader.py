@@ -12,7 +12,7 @@ from __future__ import annotations
 import sqlite3
 import threading
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import lru_cache
 from pathlib import Path
@@ -33,6 +33,7 @@ from sequencer.node.store.epoch_changes import EpochChangeStore
 from sequencer.node.store.files import FileReader, FrameLocation, list_files
 from sequencer.node.store.index import wrap_sqlite_errors
 from sequencer.node.store.interface import list_header_only_heights
+from sequencer.node.store.lineage import GenesisStart
 from sequencer.node.store.transaction_index import FIND_TRANSACTION, STAGES
 from sequencer.protocol.chain.batch import Batch, decode_payload
 from sequencer.protocol.chain.block import BlockHeader, FinalizedBlock
@@ -77,11 +78,14 @@ class BlockReader:
         claims: ClaimReader,
         update_index: Callable[[], None],
         is_consistent: Callable[[ExecutedBlock], bool],
+        genesis_starts: Sequence[GenesisStart] = (),
     ) -> None:
         """Open the files. Queries first call `update_index`, so that they see every completed write."""
         self.counters: Counter[str] = Counter(records_invalid=0)
         self.epoch_changes = epoch_changes
         self.claims = claims
+        self.genesis_starts = genesis_starts
+        """Where each known genesis took over, oldest first. It is empty if the network was never continued."""
         self._update_index = update_index
         self._is_consistent = is_consistent
         self._verified: dict[int, tuple[Height, int]] = {}
@@ -170,7 +174,14 @@ class BlockReader:
         return self._find_certificate("= ?", height)
 
     def get_certificate_covering(self, height: Height) -> CommitmentCertificate | None:
-        """Return the certificate of the lowest certified height ≥ `height` in the same epoch."""
+        """Return the certificate of the lowest certified height ≥ `height` in the same epoch and genesis."""
+        certificate = self._find_certificate_in_epoch(height)
+        # A recovery can change the genesis in the middle of an epoch.
+        if certificate is None or any(height <= start.height < certificate.height for start in self.genesis_starts[1:]):
+            return None
+        return certificate
+
+    def _find_certificate_in_epoch(self, height: Height) -> CommitmentCertificate | None:
         certificate = self._find_certificate(">= ? ORDER BY height LIMIT 1", height)
         if certificate is None or certificate.height == height:
             return certificate
@@ -318,16 +329,17 @@ class BlockReader:
         rows = self._query_indexed(query, 0) or self._query(query, 0)
         return rows[0][0] if rows else None
 
-    def get_block_heights(self) -> tuple[Height, Height]:
-        """Return the lowest and highest stored block heights, or the empty range (1, 0)."""
+    def get_block_heights(self, above: Height = 0, max_height: Height = MAX_SQLITE_INTEGER) -> tuple[Height, Height]:
+        """Return the lowest and highest stored block heights within the bounds, or the empty range (1, 0)."""
         # SQLite would scan the whole table for two aggregates in one SELECT.
-        query = "SELECT MIN(height), (SELECT MAX(height) FROM blocks) FROM blocks WHERE height > ?"
-        lowest, highest = self._query(query, 0)[0]
-        return (1, 0) if lowest is None else (lowest, highest)
+        query = "SELECT MIN(height), (SELECT MAX(height) FROM blocks WHERE height <= ?) FROM blocks WHERE height > ?"
+        lowest, highest = self._query(query, max_height, above)[0]
+        return (1, 0) if lowest is None or lowest > max_height else (lowest, highest)
 
-    def get_finalized_heights(self, count: int = 64) -> list[Height]:
-        """Return the heights of the newest `count` blocks that have a finalization, newest first."""
-        rows = self._query("SELECT height FROM blocks WHERE has_finalization ORDER BY height DESC LIMIT ?", count)
+    def get_finalized_heights(self, count: int = 64, max_height: Height = MAX_SQLITE_INTEGER) -> list[Height]:
+        """Return the heights of the newest `count` blocks up to `max_height` that have a finalization, newest first."""
+        query = "SELECT height FROM blocks WHERE has_finalization AND height <= ? ORDER BY height DESC LIMIT ?"
+        rows = self._query(query, max_height, count)
         return [height for (height,) in rows]
 
     def get_unordered_batches(self) -> tuple[Batch, ...]:

@@ -18,12 +18,14 @@ from typing import TypeAlias
 
 from sequencer.node.store.disk import Disk, remove_file
 from sequencer.node.store.encoding import (
+    ContinuationRecord,
     Frame,
     FrameKind,
     StoredBlock,
     VoteLogPosition,
     decode_batch,
     decode_commitment_certificate,
+    decode_continuation_record,
     decode_executed_block,
     decode_stored_block,
     encode_executed_block,
@@ -57,7 +59,7 @@ MAX_BACKLOG_BYTES = 16 << 20
 """Beyond either limit, the writer updates the index itself. Batch payloads are not held and do not count."""
 
 StoredValue: TypeAlias = Batch | FinalizedBlock | ExecutedBlock | CommitmentCertificate
-_IndexedValue: TypeAlias = BatchHeader | StoredBlock | ExecutedBlock | CommitmentCertificate
+_IndexedValue: TypeAlias = BatchHeader | StoredBlock | ExecutedBlock | CommitmentCertificate | ContinuationRecord
 _Entry: TypeAlias = tuple[_IndexedValue, FrameLocation]
 
 _DECODERS: dict[int, Callable[[bytes], _IndexedValue]] = {
@@ -65,6 +67,7 @@ _DECODERS: dict[int, Callable[[bytes], _IndexedValue]] = {
     FrameKind.BLOCK: decode_stored_block,
     FrameKind.EXECUTED: decode_executed_block,
     FrameKind.COMMITMENT_CERTIFICATE: decode_commitment_certificate,
+    FrameKind.CONTINUATION: decode_continuation_record,
 }
 
 
@@ -227,6 +230,21 @@ class BlockStore:
             case CommitmentCertificate(height=height):
                 self._index.put_certificate(height, location)
                 return height
+            case ContinuationRecord(height=height):
+                self._index.put_continuation(value)
+                return height
+
+    def forget_above(self, record: ContinuationRecord) -> None:
+        """Durably forget the unordered batches and everything above the record's height.
+
+        The record is written to two files, so that one corrupt frame cannot revive that data in a rebuilt index.
+        """
+        frames = [(record, encode_frame(FrameKind.CONTINUATION, encode(record)))]
+        self._append(frames, sync=True)
+        with self._append_lock:
+            self._writer.rotate_if_full(force=True)
+        self._append(frames, sync=True)
+        self.check_unordered_batches()
 
     def check_unordered_batches(self) -> None:
         """Find the intact batches that no block contains. Corrupt ones are unindexed and can be stored again."""

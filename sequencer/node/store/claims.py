@@ -84,6 +84,16 @@ class ClaimReader:
                 return claims
         return None
 
+    def copy_to(self, directory: Path, epoch: Epoch, disk: Disk) -> None:
+        """Copy an epoch's claims, if they are readable, to a directory from which `open_claims` can read them."""
+        if (claims := self.get(epoch)) is None:
+            return
+        with wrap_os_errors("create", directory):
+            directory.mkdir(exist_ok=True)
+        disk.sync_directory(directory.parent)
+        with closing(RocksDatabase(directory / STATE_DIRECTORY, disk)) as database:
+            ClaimStore(directory, disk, StateStore(database)).write(claims)
+
     def get_path(self, epoch: Epoch) -> Path:
         """Return the file of an epoch's claims."""
         return self.directory / f"{epoch:012d}.claims"
@@ -125,7 +135,7 @@ class ClaimStore(ClaimReader):
         Beyond the limits, the epochs that follow the anchored one most closely are preferred, because the contract
         accepts checkpoints in order.
         """
-        self._write(effect.claims)
+        self.write(effect.claims)
         kept, size, obsolete = 0, 0, []
         for epoch in sorted(self._headers)[:-RECENT_EPOCHS]:
             if epoch in effect.payable and kept < MAX_OLDER_EPOCHS and size < MAX_OLDER_BYTES:
@@ -134,7 +144,14 @@ class ClaimStore(ClaimReader):
                 obsolete.append(epoch)
         self._delete(obsolete)
 
-    def _write(self, claims: EpochClaims) -> None:
+    def delete_from(self, first: Epoch) -> None:
+        """Durably delete the claims of an epoch and of all later ones."""
+        self._delete([epoch for epoch in self._headers if epoch >= first])
+        self._disk.sync_directory(self.directory)
+        self._cached = None
+
+    def write(self, claims: EpochClaims) -> None:
+        """Store an epoch's claims durably without deleting any others."""
         root, written, entries = ZERO_DIGEST, 0, []
         if self.is_large(claims):
             before = self._states.saved_bytes

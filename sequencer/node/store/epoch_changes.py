@@ -9,7 +9,7 @@ from collections import Counter
 from contextlib import suppress
 from pathlib import Path
 
-from sequencer.node.store.disk import Disk, try_read, wrap_os_errors
+from sequencer.node.store.disk import Disk, remove_file, try_read, wrap_os_errors
 from sequencer.node.store.encoding import FrameKind, encode_frame, read_frame
 from sequencer.protocol.chain.epoch_change import EpochChange
 from sequencer.protocol.codec import decode, encode
@@ -36,6 +36,13 @@ class EpochChangeStore:
         """Store a proof durably."""
         self._disk.replace(self._get_path(change.epoch), encode_frame(FrameKind.EPOCH_CHANGE, encode(change)))
         self.end = max(self.end, change.epoch + 1)
+
+    def delete_from(self, first: Epoch) -> None:
+        """Durably delete the proofs of an epoch and of all later ones."""
+        for epoch in reversed(range(first, self.end)):
+            remove_file(self._get_path(epoch))
+        self._disk.sync_directory(self.directory)
+        self.end = min(self.end, first)
 
     def get(self, epoch: Epoch) -> EpochChange | None:
         """Return the proof that `epoch` has ended, or None if it is missing or corrupt."""

@@ -11,8 +11,11 @@ from collections.abc import Iterable, Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
 
+from sequencer.execution.continuation.export import Export
+from sequencer.execution.engine.snapshot import EngineSnapshot, read_snapshot
 from sequencer.node.store.database import Record
 from sequencer.node.store.states import StateStore
+from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.errors import StoreError
 from sequencer.protocol.state.storage import StateList
 
@@ -41,6 +44,17 @@ def open_export_file(path: Path) -> tuple[bytes, StateStore]:
     table = _Table(path, connection)
     weakref.finalize(table, connection.close)
     return table.read(_EXPORT_KEY) or b"", StateStore(table)
+
+
+def read_exported_state(path: Path, genesis: Genesis) -> EngineSnapshot:
+    """Return the state from which the continuation `genesis` resumes. Its large states are read on demand.
+
+    Raises:
+        StoreError: The file is damaged, or its state does not match the commitment in the genesis.
+        VerificationError: The file is no export.
+    """
+    data, states = open_export_file(path)
+    return read_snapshot(Export.from_bytes(data).snapshot, genesis.header, genesis.original, states)
 
 
 class _Table:

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from sequencer.node.store import evm_index, index_checksum, transaction_index
-from sequencer.node.store.encoding import StoredBlock, VoteLogPosition
+from sequencer.node.store.encoding import ContinuationRecord, StoredBlock, VoteLogPosition
 from sequencer.node.store.files import FrameLocation
 from sequencer.protocol.chain.batch import BatchHeader
 from sequencer.protocol.chain.block import BlockHeader
@@ -234,6 +234,17 @@ class BlockIndex:
         """Index a commitment certificate. It replaces any earlier copy, which may be corrupt."""
         with wrap_sqlite_errors("write"):
             self._db.execute("INSERT OR REPLACE INTO certificates VALUES (?, ?, ?, ?)", (height, *location))
+
+    def put_continuation(self, record: ContinuationRecord) -> None:
+        """Delete the unordered batches, and all rows above the record's height."""
+        with wrap_sqlite_errors("write"):
+            self._db.execute("DELETE FROM batches WHERE height IS NULL")
+            for table in ("blocks", "batches", "executed", "certificates", "evm_blocks"):
+                self._db.execute(f"DELETE FROM {table} WHERE height > ?", (record.height,))
+            transaction_index.delete_transactions_above(self._db, record.height)
+            # A file with void frames must be pruned no later than the file with the record.
+            self._db.execute("UPDATE files SET top_height = :top WHERE top_height > :top", {"top": record.height})
+            self._put_meta("vote_log", *max(record.position, self.get_log_position()))
 
     def has_block(self, height: Height) -> bool:
         """Return whether a block is indexed at this height, even if its frame is corrupt."""

@@ -17,7 +17,7 @@ import os
 import threading
 from collections import Counter
 from collections.abc import Callable, Sequence
-from contextlib import ExitStack, closing, nullcontext
+from contextlib import ExitStack, closing, nullcontext, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -25,16 +25,19 @@ from sequencer.execution.engine.snapshot import ExternalSnapshot, extract_extern
 from sequencer.node.store.archive import Archive
 from sequencer.node.store.block_reader import BlockReader
 from sequencer.node.store.block_store import BLOCK_DIRECTORY, BlockStore, StoredValue
+from sequencer.node.store.chain_view import ChainView, is_own_finalization
 from sequencer.node.store.claims import ClaimStore
 from sequencer.node.store.database import Database, RocksDatabase
-from sequencer.node.store.disk import Disk, wrap_os_errors
-from sequencer.node.store.encoding import VoteLogPosition
+from sequencer.node.store.disk import Disk, remove_file, wrap_os_errors
+from sequencer.node.store.encoding import ContinuationRecord, VoteLogPosition
 from sequencer.node.store.epoch_changes import EpochChangeStore
 from sequencer.node.store.evidence_log import EvidenceLog
+from sequencer.node.store.export_file import read_exported_state
 from sequencer.node.store.files import MAX_FILE_BYTES
 from sequencer.node.store.index import BlockIndex
 from sequencer.node.store.interface import PersistEffect, StoreEffect
-from sequencer.node.store.snapshots import SnapshotStore, find_provable_snapshot
+from sequencer.node.store.lineage import GenesisStart, Lineage, extend_lineage, read_lineage
+from sequencer.node.store.snapshots import SnapshotStore, StoredSnapshot, find_provable_snapshot, make_stored_snapshot
 from sequencer.node.store.states import DEFAULT_CACHE_BYTES, REMEDY, STATE_DIRECTORY, StateStore
 from sequencer.node.store.vote_log import (
     MAX_FILE_RECORDS,
@@ -42,12 +45,14 @@ from sequencer.node.store.vote_log import (
     UnusableVoteLogError,
     VoteLog,
     create_vote_log,
+    has_finalize_vote,
     make_genesis_mark,
     open_vote_log,
 )
 from sequencer.protocol.chain.batch import Batch
 from sequencer.protocol.chain.block import BlockHeader, FinalizedBlock
 from sequencer.protocol.chain.commitment import Commitment
+from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.vote import Certificate
 from sequencer.protocol.errors import InvariantViolation, LocalError, StoreError
 from sequencer.protocol.host.effects import (
@@ -67,7 +72,6 @@ from sequencer.protocol.host.effects import (
     StoreStates,
 )
 from sequencer.protocol.host.peer_messages import (
-    MAX_EPOCH_CHANGES_PER_RESPONSE,
     Batches,
     EpochChanges,
     GetBatches,
@@ -75,7 +79,6 @@ from sequencer.protocol.host.peer_messages import (
     GetSnapshot,
     GetSnapshotChunk,
     GetStateNodes,
-    HeadProof,
     SnapshotChunk,
     SnapshotOffer,
     StateNodes,
@@ -88,10 +91,6 @@ from sequencer.protocol.primitives import Digest, Epoch, Height, RollupId, View
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.protocol.state.storage import MAX_INLINE_STATE_BYTES, StateList
 
-MAX_LOAD_BYTES = 3 << 20
-"""A soft limit on the batch payloads or the proofs that are loaded for one response."""
-MAX_HEAD_PROOF_BYTES = 96 << 10
-"""A soft limit on the epoch changes in a `HeadProof`, which must fit a message together with the blocks."""
 MIN_FILE_HEIGHTS = 32
 """A block file is rotated after a quarter of the retained heights or after this many, whichever is more."""
 MIN_RETAINED_FILES = 8
@@ -108,8 +107,14 @@ SNAPSHOT_DIRECTORY = "snapshots"
 EVIDENCE_FILE = "evidence.log"
 LOCK_FILE = "lock"
 FORMAT_FILE = "store_format"
-STORE_FORMAT = 8
-"""The version of the frames in the block files. Version 1 had no `FORMAT_FILE`."""
+STORE_FORMAT = 9
+"""The version of the blocks, snapshots, evidence and archive, and of the vote log apart from its vote records.
+
+The other files of a store keep their encoding in every release, because an upgrade must not lose them.
+"""
+JOURNAL_FILE = "transactions.log"
+OBSERVER_FILE = "observer.txt"
+"""Exists while the vote log is unusable. It informs a later release, which may be unable to read the blocks."""
 ALARM_FILE = "alarm.txt"
 
 
@@ -171,11 +176,18 @@ class NodeStore:
         options: StoreOptions | None = None,
         is_consistent: Callable[[ExecutedBlock], bool] = lambda _: True,
         database: Database | None = None,
+        genesis: Genesis | None = None,
+        export: Path | None = None,
+        is_locked: bool = False,
     ) -> None:
         """Open the store. Queries withhold the execution results that `is_consistent` rejects.
 
-        Large states go to `database`, or by default to RocksDB in the home directory.
+        Large states go to `database`, or by default to RocksDB in the home directory. If `genesis` is given, `load`
+        refuses a store that has moved on to another one. `export` is the file from which that genesis resumes, where a
+        replay starts if no snapshot is usable. With `is_locked`, the caller holds the home's lock.
         """
+        self._genesis = genesis
+        self._export = export
         self.home = home
         self._disk = disk
         self._options = options or StoreOptions()
@@ -186,8 +198,11 @@ class NodeStore:
         self._observer_reason: str | None = None
         self._newest_mark: FinalizedMark | None = None
         with ExitStack() as opened:
-            opened.callback(os.close, lock_home(home))
-            _check_format(home, disk)
+            check_store_format(home)
+            if not is_locked:
+                opened.callback(os.close, lock_home(home))
+            _mark_format(home, disk)
+            self._lineage = lineage = _find_lineage(home, genesis)
             self._blocks = opened.enter_context(closing(BlockStore(home, disk, *self._options.get_file_limits())))
             self.archive: Archive | None = None
             if self._options.is_archive:
@@ -207,10 +222,18 @@ class NodeStore:
                 self._claims,
                 self._blocks.update_index,
                 is_consistent,
+                () if lineage is None else lineage.starts,
             )
             opened.callback(self.reader.close)
+            self.chain = ChainView(self.reader, None if lineage is None else lineage.current)
+            """The data of the store's own genesis. In contrast, `reader` also returns that of its predecessors."""
+            self.predecessor: ChainView | None = None
+            """The data of the genesis before the last upgrade, for peers that have not reached its end yet."""
+            if lineage is not None and lineage.predecessor is not None:
+                self.predecessor = ChainView(self.reader, lineage.predecessor, lineage.current)
             if is_validator:
                 self._open_vote_log(opened)
+                self._record_observer_reason()
             self._opened = opened.pop_all()
 
     def _open_vote_log(self, opened: ExitStack) -> None:
@@ -220,13 +243,46 @@ class NodeStore:
             self._observer_reason = str(error)
             return
         opened.callback(log.close)
-        with self._blocks.lock_index() as index:
-            expected = index.get_log_position()
+        expected = self.get_required_log_position()
         if log.position < expected:
             self._observer_reason = "vote log is older than the block store: records are missing"
             return
         log.seal_tail()
         self._vote_log = log
+
+    def _record_observer_reason(self) -> None:
+        if self._observer_reason is None:
+            remove_file(self.home / OBSERVER_FILE)
+        else:
+            self._disk.replace(self.home / OBSERVER_FILE, f"{self._observer_reason}\n".encode())
+
+    def get_required_log_position(self) -> VoteLogPosition:
+        """Return the position that the vote log has reached according to the block files (D1)."""
+        with self._blocks.lock_index() as index:
+            return index.get_log_position()
+
+    def has_voted_to_finalize(self, first_epoch: Epoch) -> bool:
+        """Return whether the validator may have voted to finalize a block in this epoch or a later one.
+
+        A log that has dropped final views of those epochs counts as having such a vote. The result is false without a
+        usable log, because such a node also signs nothing after an upgrade.
+        """
+        with self._write_lock:
+            if (log := self._vote_log) is None:
+                return False
+            return (log.mark.epoch, log.mark.view) > (first_epoch, 0) or has_finalize_vote(log.records, first_epoch)
+
+    def forget_above(self, start: GenesisStart, log_position: VoteLogPosition) -> None:
+        """Durably delete the snapshots, the unordered batches, and the history from the start of a genesis on.
+
+        This is a step of `continue_store`. `log_position` is the start of that genesis's vote log.
+        """
+        self._blocks.forget_above(ContinuationRecord(log_position, start.height))
+        self._epoch_changes.delete_from(start.first_epoch)
+        self._claims.delete_from(start.first_epoch)
+        if heights := self._snapshots.heights:  # The next snapshot then adds only the tree nodes that differ.
+            self.states.set_newest(0, self._snapshots.get_roots(heights[-1]))
+        self._snapshots.delete_all()
 
     def open_database(self) -> None:
         """Open the database of large states ahead of its first use, which would otherwise pause all threads."""
@@ -238,8 +294,20 @@ class NodeStore:
 
     def load(self) -> RecoveredState:
         """Return the newest valid snapshot, the unbroken run of blocks above it, and the logged votes (R1)."""
+        self._check_lineage()
         with self._write_lock, self._snapshot_lock, self._blocks.lock_index() as index:
             return self._load(index)
+
+    def _check_lineage(self) -> None:
+        if self._lineage is None:
+            return
+        genesis_hash = self._lineage.current.genesis_hash
+        if not self._lineage.is_complete or (self._genesis is not None and self._genesis.hash != genesis_hash):
+            raise LocalError(
+                f"{self.home}: the store has begun to move to the genesis 0x{genesis_hash.hex()} and cannot return; "
+                "complete that upgrade with `sequencer node upgrade`",
+                check="store.continued",
+            )
 
     @property
     def snapshot_heights(self) -> tuple[Height, ...]:
@@ -248,34 +316,37 @@ class NodeStore:
 
     def load_until(self, height: Height) -> RecoveredState:
         """Return the newest snapshot at or below a height and the stored blocks up to it, without repairing them."""
-        snapshot = self._snapshots.load_newest(height)
+        snapshot = self._snapshots.load_newest(height) or self._import_export()
         base = 0 if snapshot is None else snapshot.metadata.header.height
         return replace(
             EMPTY_RECOVERY,
             snapshot=None if snapshot is None else snapshot.state,
             snapshot_header=None if snapshot is None else snapshot.metadata.header,
-            blocks=self.reader.iterate_blocks(base + 1, height + 1),
+            blocks=self.reader.iterate_blocks(base + 1, height + 1) if base >= self.chain.genesis_height else (),
             storage=self.states,
         )
 
     def _load(self, index: BlockIndex) -> RecoveredState:
         snapshot = self._snapshots.load_newest()
-        if snapshot is not None and self._can_complete_archive(snapshot.metadata.header.height):
-            snapshot = None
+        if snapshot is None or self._can_complete_archive(snapshot.metadata.header.height):
+            snapshot = self._import_export()
         base = 0 if snapshot is None else snapshot.metadata.header.height
         self.states.set_newest(base, () if snapshot is None else snapshot.metadata.roots)
-        is_from_peers = snapshot is not None and not index.has_block(base)
+        # A state below the export cannot advance, because the blocks above it were executed under other rules (U4).
+        can_replay = base >= self.chain.genesis_height
+        is_from_peers = snapshot is not None and can_replay and not index.has_block(base)
         if snapshot is not None and is_from_peers:
             # The history up to a snapshot from peers does not connect to later blocks (R2).
             if self.archive is None:  # An archive installs none, so it has only lost that one block.
                 index.delete_below(base + 1)
             with index.transaction():
                 index.delete_orphan_batches(snapshot.metadata.header)
-        top = self._drop_blocks_after_gap(index, base)
+        top = self._drop_blocks_after_gap(index, base) if can_replay else base
         self._blocks.check_unordered_batches()
         finalization, header = self._find_finalization()
-        if snapshot is not None and is_from_peers and _get_rank(header) < _get_rank(snapshot.metadata.header):
-            # A snapshot from peers has a commitment certificate, but no finalization certificate (R2).
+        lacks_finalization = is_from_peers or base <= self.chain.genesis_height
+        if snapshot is not None and lacks_finalization and _get_rank(header) < _get_rank(snapshot.metadata.header):
+            # A snapshot from peers or an export has a commitment certificate, but no finalization certificate (R2).
             finalization, header = None, snapshot.metadata.header
         epoch = 0 if self._vote_log is None else self._vote_log.mark.epoch
         finalized_view = header.view if header is not None and header.epoch == epoch else 0
@@ -287,14 +358,14 @@ class NodeStore:
             finalized_header=header,
             votes=self._get_votes(finalized_view),
             batches=self.reader.get_unordered_batches(),
-            commitment=self.reader.get_newest_certificate(2**62),
+            commitment=self.chain.get_newest_certificate(),
             observer_reason=self._observer_reason,
             headers=self._get_headers(finalized_view),
             certificates=self._get_certificates(finalized_view),
             evidence=self._evidence.stored,
             get_admitted_items=self.reader.get_admitted_items,
             alarm=self._read_alarm(),
-            epoch_changes=self._epoch_changes.get_newest(MAX_RECENT_EPOCHS),
+            epoch_changes=self.chain.get_newest_epoch_changes(MAX_RECENT_EPOCHS),
             vote_log_epoch=epoch,
             archive_states=None if self.archive is None else self.archive.add,
             storage=self.states,
@@ -304,7 +375,20 @@ class NodeStore:
         """Return whether the archive ends below a snapshot's height, and a replay from the genesis can fill the gap."""
         if self.archive is None or height < self.archive.heights.stop:
             return False
-        return sum(1 for _ in self.reader.iterate_blocks(1, height + 1)) == height
+        start = self.chain.genesis_height
+        if start and (height == start or self._export is None or not self._export.exists()):
+            return False
+        return sum(1 for _ in self.reader.iterate_blocks(start + 1, height + 1)) == height - start
+
+    def _import_export(self) -> StoredSnapshot | None:
+        """Return the first state of a continuation, if the home has its export, and store its large states."""
+        if self._genesis is None or self._export is None or not self._export.exists():
+            return None
+        snapshot = read_exported_state(self._export, self._genesis)
+        data, states = snapshot.split(self.states.max_inline_bytes)
+        return make_stored_snapshot(
+            self._genesis.header, snapshot.decided[-1].commitment, data, self.states.save(states)
+        )
 
     def _read_alarm(self) -> str | None:
         path = self.home / ALARM_FILE
@@ -326,18 +410,11 @@ class NodeStore:
 
     def _find_finalization(self) -> tuple[Certificate | None, BlockHeader | None]:
         """Return the newest finalization certificate in the block store or vote log, and its block's header."""
-        found = self._find_stored_finalization()
+        found = self.chain.find_finalization()
         mark = None if self._vote_log is None else self._vote_log.mark
         if mark is not None and _get_rank(mark.header) > _get_rank(found[1]):
             return mark.finalization, mark.header
         return found
-
-    def _find_stored_finalization(self) -> tuple[Certificate | None, BlockHeader | None]:
-        for height in self.reader.get_finalized_heights():
-            stored = self.reader.get_stored_block(height)
-            if stored is not None and _is_own_finalization(stored.finalization, stored.header.digest):
-                return stored.finalization, stored.header
-        return None, None
 
     def _get_votes(self, finalized_view: View) -> tuple[VoteRecord, ...]:
         if self._vote_log is None:
@@ -423,12 +500,14 @@ class NodeStore:
                 self._epoch_changes.save(effect.change)
             elif isinstance(effect, StoreStates) and self.archive is not None:
                 self.archive.add(effect.states)
+                if effect.states.commitment.is_closing:  # After an upgrade, no replay could restore the backlog.
+                    self.archive.flush()
             elif isinstance(effect, InstallSnapshot):  # Its certificate and its epoch's proof are durable by now (R2).
                 self._save(effect.manifest.header, effect.manifest.commitment, effect.snapshot, effect.states)
 
     def _update_mark(self, block: FinalizedBlock) -> None:
         header = block.header
-        if _is_own_finalization(block.finalization, header.digest):
+        if is_own_finalization(block.finalization, header):
             self._newest_mark = FinalizedMark(
                 header.epoch, header.view, header.height, header.digest, block.finalization, header
             )
@@ -500,35 +579,16 @@ class NodeStore:
 
     def load_blocks(self, request: SyncRequest) -> StoredBlocks:
         """Return the requested blocks, and the newest commitment certificate at or below the last one."""
-        blocks = self.reader.get_blocks(request.from_height, request.count, MAX_LOAD_BYTES)
-        until = blocks[-1].header.height if blocks else 0
-        change = self._epoch_changes.get(blocks[-1].header.epoch) if blocks and blocks[-1].header.is_closing else None
-        oldest, newest = self._get_stored_heights()
-        head = self._prove_head(blocks[0].header) if blocks and newest > request.from_height else None
-        return StoredBlocks(blocks, self.reader.get_newest_certificate(until), oldest, newest, change, head)
-
-    def _prove_head(self, first: BlockHeader) -> HeadProof | None:
-        """Return the newest finalization above a block, with the epoch changes that lead to its committee."""
-        finalization, header = self._find_stored_finalization()
-        if finalization is None or header is None or header.height <= first.height:
-            return None
-        count = min(header.epoch - first.epoch, MAX_EPOCH_CHANGES_PER_RESPONSE)
-        return HeadProof(header, finalization, self._epoch_changes.get_range(first.epoch, count, MAX_HEAD_PROOF_BYTES))
+        return self.chain.load_blocks(request)
 
     def load_epoch_changes(self, request: GetEpochChanges) -> EpochChanges:
         """Return the consecutive proofs from the requested epoch on that fit one message (E6)."""
-        changes = self._epoch_changes.get_range(request.first, MAX_EPOCH_CHANGES_PER_RESPONSE, MAX_LOAD_BYTES)
-        return EpochChanges(changes)
-
-    def _get_stored_heights(self) -> tuple[Height, Height]:
-        """Return the lowest and highest stored block heights, or (0, 0) if there are no blocks."""
-        oldest, newest = self.reader.get_block_heights()
-        return (oldest, newest) if newest else (0, 0)
+        return self.chain.load_epoch_changes(request)
 
     def load_snapshot(self, request: GetSnapshot) -> SnapshotOffer:
         """Return the manifest of the newest certified snapshot above `request.above`, if there is one (R2)."""
         manifest = find_provable_snapshot(self._snapshots, self.reader, request.above)
-        return SnapshotOffer(*self._get_stored_heights(), manifest)
+        return SnapshotOffer(*self.chain.get_stored_heights(), manifest)
 
     def load_snapshot_chunk(self, request: GetSnapshotChunk) -> SnapshotChunk:
         """Return a snapshot chunk without verifying it. Its data is empty if the chunk does not exist."""
@@ -565,7 +625,9 @@ class NodeStore:
 
     def close(self) -> None:
         """Close all files and unlock the home directory."""
-        self._opened.close()
+        with self._opened, suppress(StoreError):
+            if self.archive is not None and not self._has_failed:
+                self.archive.flush()  # After a recovery, no replay could restore the backlog.
 
 
 def initialize_store(home: Path, genesis_digest: Digest, disk: Disk) -> None:
@@ -573,20 +635,52 @@ def initialize_store(home: Path, genesis_digest: Digest, disk: Disk) -> None:
     create_vote_log(home / VOTE_LOG_DIRECTORY, make_genesis_mark(genesis_digest), disk)
 
 
-def _check_format(home: Path, disk: Disk) -> None:
-    """Refuse files of another version, whose frames would be dropped as corrupt. Mark a store that has none."""
-    path, expected = home / FORMAT_FILE, f"{STORE_FORMAT}\n".encode()
+def read_store_format(home: Path) -> int:
+    """Return the format of a home's store. An empty store has this program's format.
+
+    Raises:
+        LocalError: The store has data, but its format is not recorded.
+    """
+    path = home / FORMAT_FILE
     with wrap_os_errors("read", path):
-        if path.exists() and path.read_bytes() == expected:
-            return
-        has_frames = any(each.stat().st_size for each in (home / BLOCK_DIRECTORY).glob("*"))
-    if has_frames:
+        text = path.read_bytes().strip() if path.exists() else b""
+        if text.isdigit() and len(text) < 10:
+            return int(text)
+        if not any(file.stat().st_size for file in (home / BLOCK_DIRECTORY).glob("*")):
+            return STORE_FORMAT
+    raise LocalError(
+        f"{path} is missing or damaged, so the store may be of another version of sequencer; "
+        f"if this version wrote it, write {STORE_FORMAT} to that file, and otherwise run the version that did",
+        check="store.format",
+    )
+
+
+def check_store_format(home: Path) -> None:
+    """Raise `LocalError` for a store of another format, whose frames would be dropped as corrupt. Change nothing."""
+    if (found := read_store_format(home)) != STORE_FORMAT:
+        until = " until the network halts for its upgrade" if found < STORE_FORMAT else ""
         raise LocalError(
-            f"{home} was written by another version of sequencer ({FORMAT_FILE} is not {STORE_FORMAT}); "
-            "run that version, or create a new home in an empty directory",
+            f"{home} was written by another version of sequencer ({FORMAT_FILE} is {found}, not {STORE_FORMAT}); "
+            f"run that version{until}",
             check="store.format",
         )
-    disk.replace(path, expected)
+
+
+def _mark_format(home: Path, disk: Disk) -> None:
+    path = home / FORMAT_FILE
+    expected = f"{STORE_FORMAT}\n".encode()
+    with wrap_os_errors("read", path):
+        is_marked = path.exists() and path.read_bytes() == expected
+    if not is_marked:
+        disk.replace(path, expected)
+
+
+def _find_lineage(home: Path, genesis: Genesis | None) -> Lineage | None:
+    """Return the stored lineage. If its file is lost, the genesis still tells where the predecessor's data ends."""
+    lineage = read_lineage(home)
+    if lineage is None and genesis is not None and genesis.predecessor is not None:
+        return extend_lineage(None, genesis)
+    return lineage
 
 
 def lock_home(home: Path) -> int:
@@ -612,7 +706,3 @@ def lock_home(home: Path) -> int:
 def _get_rank(header: BlockHeader | None) -> tuple[Epoch, View]:
     """Return a key that orders finalized blocks, given that views restart in each epoch."""
     return (0, 0) if header is None else (header.epoch, header.view)
-
-
-def _is_own_finalization(certificate: Certificate | None, digest: Digest) -> bool:
-    return certificate is not None and certificate.digest == digest

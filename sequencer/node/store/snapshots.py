@@ -125,7 +125,7 @@ class SnapshotStore:
 
         The newest two, the newest certified one, and up to two that peers are downloading are retained.
         """
-        metadata = SnapshotMetadata(header, commitment, len(state), compute_chunk_digests(state), roots)
+        metadata = make_stored_snapshot(header, commitment, state, roots).metadata
         frame = encode_frame(FrameKind.SNAPSHOT_METADATA, encode(metadata))
         self._disk.replace(self._get_path(header.height), frame, state)
         by_height: dict[Height, SnapshotMetadata | None] = {**self._metadata, header.height: metadata}
@@ -143,6 +143,13 @@ class SnapshotStore:
                 remove_file(self._get_path(height))
         if any(each and each.roots for each in by_height.values()):
             self._disk.sync_directory(self._directory)  # A file must not reappear after its nodes are pruned.
+
+    def delete_all(self) -> None:
+        """Durably delete every snapshot."""
+        for height in self._list_heights():
+            remove_file(self._get_path(height))
+        self._disk.sync_directory(self._directory)
+        self._metadata = {}
 
     def load_newest(self, max_height: Height = U64_MAX) -> StoredSnapshot | None:
         """Return the newest valid snapshot up to a height, or None if the node must start from genesis."""
@@ -222,6 +229,13 @@ class SnapshotStore:
 
     def _get_path(self, height: Height) -> Path:
         return self._directory / f"{height:012d}.snapshot"
+
+
+def make_stored_snapshot(
+    header: BlockHeader, commitment: Commitment, state: bytes, roots: tuple[StateRoot, ...]
+) -> StoredSnapshot:
+    """Return an encoded state with its metadata."""
+    return StoredSnapshot(SnapshotMetadata(header, commitment, len(state), compute_chunk_digests(state), roots), state)
 
 
 def decode_snapshot(data: bytes) -> StoredSnapshot:

@@ -86,3 +86,9 @@ def prune_transactions(db: sqlite3.Connection, floor: Height) -> None:
     """Delete the runs that contain only heights below `floor`."""
     db.execute("DELETE FROM transactions WHERE run IN (SELECT number FROM runs WHERE top_height < ?)", (floor,))
     db.execute("DELETE FROM runs WHERE top_height < ?", (floor,))
+
+
+def delete_transactions_above(db: sqlite3.Connection, height: Height) -> None:
+    """Delete the rows of the blocks above a height."""
+    runs = "SELECT number FROM runs WHERE top_height > :height"
+    db.execute(f"DELETE FROM transactions WHERE run IN ({runs}) AND height > :height", {"height": height})

@@ -19,6 +19,7 @@ from typing import NamedTuple
 
 from sequencer.node.store.disk import AppendFile, Disk, remove_file, try_read, wrap_os_errors
 from sequencer.node.store.encoding import (
+    Frame,
     FrameKind,
     VoteLogPosition,
     decode_certificate,
@@ -207,6 +208,25 @@ def create_vote_log(directory: Path, mark: FinalizedMark, disk: Disk) -> None:
     disk.replace(get_file_path(directory, 1), encode_file(mark, (), (), ()))
 
 
+def restart_vote_log(
+    directory: Path, mark: FinalizedMark, records: Sequence[VoteRecord], disk: Disk, *, min_number: int
+) -> int:
+    """Atomically replace a closed log, which may be unusable, with a new file, and return that file's number."""
+    with wrap_os_errors("create", directory):
+        directory.mkdir(exist_ok=True)
+    files = _list_files(directory)
+    number = max(min_number, files[-1][0] + 1 if files else 1)
+    disk.replace(get_file_path(directory, number), encode_file(mark, records, (), ()))
+    for _, older in files:
+        remove_file(older)
+    return number
+
+
+def has_finalize_vote(records: Iterable[VoteRecord], first_epoch: Epoch) -> bool:
+    """Return whether the records include a vote to finalize a block in this epoch or a later one."""
+    return any(record.kind is RecordKind.FINALIZE and record.epoch >= first_epoch for record in records)
+
+
 def open_vote_log(directory: Path, disk: Disk) -> VoteLog:
     """Open the newest file, make it durable, truncate its torn tail and delete older files (D1).
 
@@ -227,10 +247,7 @@ def open_vote_log(directory: Path, disk: Disk) -> VoteLog:
 def read_records(path: Path) -> tuple[FinalizedMark, tuple[VoteRecord, ...]]:
     """Return a log's mark and records without modifying it. `path` is a file or the log's directory."""
     if path.is_dir():
-        files = _list_files(path)
-        if not files:
-            raise UnusableVoteLogError(f"vote log is missing: no file in {path.name}/", check="vote_log.missing")
-        path = files[-1][1]
+        path = _find_newest_file(path)
     try:
         content = read_file(path)
     except UnusableVoteLogError:
@@ -239,17 +256,39 @@ def read_records(path: Path) -> tuple[FinalizedMark, tuple[VoteRecord, ...]]:
     return content.mark, content.records
 
 
+def read_records_of_any_format(directory: Path) -> tuple[VoteRecord, ...]:
+    """Return only a closed log's vote records, which every store format encodes alike.
+
+    Raises:
+        UnusableVoteLogError: The log is missing or corrupt.
+    """
+    path = _find_newest_file(directory)
+    frames, _ = _scan_file(_read_bytes(path), path.name)
+    return tuple(decode_vote_record(frame) for frame in frames if frame.kind < FrameKind.MARK)
+
+
+def _find_newest_file(directory: Path) -> Path:
+    files = _list_files(directory)
+    if not files:
+        raise UnusableVoteLogError(f"vote log is missing: no file in {directory.name}/", check="vote_log.missing")
+    return files[-1][1]
+
+
 def read_file(path: Path) -> FileContent:
     """Read and parse a file, or raise `UnusableVoteLogError`."""
+    return parse_file(_read_bytes(path), path.name)
+
+
+def _read_bytes(path: Path) -> bytes:
     with wrap_os_errors("read", path):
         data = try_read(path.read_bytes)
     if data is None:
         raise UnusableVoteLogError(f"vote log {path.name} has an unreadable sector", check="vote_log.corrupt")
-    return parse_file(data, path.name)
+    return data
 
 
-def parse_file(data: bytes, name: str) -> FileContent:
-    """Parse the file called `name`, ignoring a torn tail. Other corruption raises `UnusableVoteLogError` (D1)."""
+def _scan_file(data: bytes, name: str) -> tuple[list[Frame], int]:
+    """Return a file's frames and its size without a torn tail."""
     frames = list(scan_frames(data))
     valid_bytes = frames[-1].offset + frames[-1].length if frames else 0
     if not frames:
@@ -257,6 +296,12 @@ def parse_file(data: bytes, name: str) -> FileContent:
     # mutant: torn_write_as_corruption
     if valid_bytes < len(data) and has_write_marker_after(data, valid_bytes):
         raise UnusableVoteLogError(f"vote log {name} is corrupt at byte {valid_bytes}", check="vote_log.corrupt")
+    return frames, valid_bytes
+
+
+def parse_file(data: bytes, name: str) -> FileContent:
+    """Parse the file called `name`, ignoring a torn tail. Other corruption raises `UnusableVoteLogError` (D1)."""
+    frames, valid_bytes = _scan_file(data, name)
     try:
         headers = tuple(decode_header(frame) for frame in frames[1:] if frame.kind == FrameKind.HEADER)
         certificates = tuple(decode_certificate(frame) for frame in frames[1:] if frame.kind == FrameKind.CERTIFICATE)

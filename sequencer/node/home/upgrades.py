@@ -1,0 +1,42 @@
+"""The directories in which a home keeps the files of its upgrades.
+
+upgrade/                  the upgrade that is in progress
+upgrades/HEIGHT-HASH/     a completed one, named after the exported height and the new genesis hash
+    export                the state from which the new genesis resumes, and the start of every replay
+    predecessor.bin       the genesis before the upgrade
+    genesis.bin           the genesis after it
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.errors import SequencerError
+
+UPGRADE_DIRECTORY = "upgrade"
+UPGRADES_DIRECTORY = "upgrades"
+EXPORT_FILE = "export"
+PREDECESSOR_FILE = "predecessor.bin"
+CONTINUATION_FILE = "genesis.bin"
+
+
+def get_upgrade_directory(home: Path, genesis: Genesis) -> Path:
+    """Return the directory of the completed upgrade that led to `genesis`. It need not exist."""
+    return home / UPGRADES_DIRECTORY / f"{genesis.header.height}-{genesis.hash.hex()[:8]}"
+
+
+def read_predecessors(home: Path, genesis: Genesis) -> list[Genesis]:
+    """Return the predecessors of `genesis`, newest first, up to the first one whose file is missing or damaged."""
+    predecessors: list[Genesis] = []
+    while genesis.predecessor is not None:
+        path = get_upgrade_directory(home, genesis) / PREDECESSOR_FILE
+        try:
+            predecessor = Genesis.from_predecessor_bytes(path.read_bytes())
+        except (OSError, SequencerError):
+            break
+        if predecessor.hash != genesis.predecessor.commitment.genesis_hash:
+            break
+        predecessors.append(predecessor)
+        genesis = predecessor
+    return predecessors

@@ -1,0 +1,100 @@
+"""The blocks, certificates and epoch changes of one genesis, which are all that a node on that genesis can verify."""
+
+from __future__ import annotations
+
+from sequencer.node.store.block_reader import BlockReader
+from sequencer.node.store.lineage import GenesisStart
+from sequencer.protocol.chain.block import BlockHeader, FinalizedBlock
+from sequencer.protocol.chain.commitment import CommitmentCertificate
+from sequencer.protocol.chain.epoch_change import EpochChange
+from sequencer.protocol.chain.vote import Certificate
+from sequencer.protocol.host.peer_messages import (
+    MAX_EPOCH_CHANGES_PER_RESPONSE,
+    EpochChanges,
+    GetEpochChanges,
+    HeadProof,
+    SyncRequest,
+)
+from sequencer.protocol.host.stored_data import StoredBlocks
+from sequencer.protocol.primitives import Height
+
+MAX_LOAD_BYTES = 3 << 20
+"""A soft limit on the batch payloads or the proofs that are loaded for one response."""
+MAX_HEAD_PROOF_BYTES = 96 << 10
+"""A soft limit on the epoch changes in a `HeadProof`, which must fit a message together with the blocks."""
+_UNBOUNDED = 2**62
+
+
+class ChainView:
+    """A read-only view of a store that hides the data of every other genesis. Any thread may use it."""
+
+    def __init__(self, reader: BlockReader, start: GenesisStart | None, end: GenesisStart | None = None) -> None:
+        """`start` is None for a network's first genesis, and `end` is the start of the next genesis, if any."""
+        self._reader = reader
+        self.genesis_height = 0 if start is None else start.height
+        """The height below the view's first block."""
+        self._last_height = _UNBOUNDED if end is None else end.height
+        self._epochs = range(0 if start is None else start.first_epoch, _UNBOUNDED if end is None else end.first_epoch)
+
+    def load_blocks(self, request: SyncRequest) -> StoredBlocks:
+        """Return the requested blocks, and the newest commitment certificate at or below the last one."""
+        blocks = self._get_blocks(request)
+        oldest, newest = self.get_stored_heights()
+        if not blocks:
+            return StoredBlocks((), None, oldest, newest, None, None)
+        last = blocks[-1].header
+        change = self._reader.epoch_changes.get(last.epoch) if last.is_closing else None
+        head = self._prove_head(blocks[0].header) if newest > request.from_height else None
+        return StoredBlocks(blocks, self.get_newest_certificate(last.height), oldest, newest, change, head)
+
+    def _get_blocks(self, request: SyncRequest) -> tuple[FinalizedBlock, ...]:
+        if not self.genesis_height < request.from_height <= self._last_height:
+            return ()
+        blocks = self._reader.get_blocks(request.from_height, request.count, MAX_LOAD_BYTES)
+        return tuple(block for block in blocks if block.header.height <= self._last_height)
+
+    def _prove_head(self, first: BlockHeader) -> HeadProof | None:
+        """Return the newest finalization above a block, with the epoch changes that lead to its committee."""
+        finalization, header = self.find_finalization()
+        if finalization is None or header is None or header.height <= first.height:
+            return None
+        count = min(header.epoch - first.epoch, MAX_EPOCH_CHANGES_PER_RESPONSE)
+        return HeadProof(
+            header, finalization, self._reader.epoch_changes.get_range(first.epoch, count, MAX_HEAD_PROOF_BYTES)
+        )
+
+    def load_epoch_changes(self, request: GetEpochChanges) -> EpochChanges:
+        """Return the consecutive proofs from the requested epoch on that fit one message (E6)."""
+        if request.first not in self._epochs:
+            return EpochChanges(())
+        count = min(MAX_EPOCH_CHANGES_PER_RESPONSE, self._epochs.stop - request.first)
+        return EpochChanges(self._reader.epoch_changes.get_range(request.first, count, MAX_LOAD_BYTES))
+
+    def get_newest_epoch_changes(self, count: int) -> tuple[EpochChange, ...]:
+        """Return those among the store's newest `count` proofs that belong to this genesis, in order of epoch."""
+        return tuple(change for change in self._reader.epoch_changes.get_newest(count) if change.epoch in self._epochs)
+
+    def get_stored_heights(self) -> tuple[Height, Height]:
+        """Return the lowest and highest stored block heights, or (0, 0) if there are no blocks."""
+        oldest, newest = self._reader.get_block_heights(self.genesis_height, self._last_height)
+        return (oldest, newest) if newest else (0, 0)
+
+    def get_newest_certificate(self, max_height: Height = _UNBOUNDED) -> CommitmentCertificate | None:
+        """Return the certificate of the highest certified height up to `max_height`."""
+        certificate = self._reader.get_newest_certificate(min(max_height, self._last_height))
+        return None if certificate is None or certificate.height <= self.genesis_height else certificate
+
+    def find_finalization(self) -> tuple[Certificate | None, BlockHeader | None]:
+        """Return the newest finalization certificate that is stored with its own block, and that block's header."""
+        for height in self._reader.get_finalized_heights(max_height=self._last_height):
+            if height <= self.genesis_height:
+                break
+            stored = self._reader.get_stored_block(height)
+            if stored is not None and is_own_finalization(stored.finalization, stored.header):
+                return stored.finalization, stored.header
+        return None, None
+
+
+def is_own_finalization(certificate: Certificate | None, header: BlockHeader) -> bool:
+    """Return whether a certificate finalizes this very block, and not one of its descendants."""
+    return certificate is not None and certificate.digest == header.digest
