@@ -164,12 +164,14 @@ class Client(RpcCaller):
 
         Raises:
             VerificationError: The genesis does not hash to `genesis_hash`.
+            ProtocolVersionError: The network needs another release of this package.
         """
         response = await self.request(methods.GENESIS, methods.NoParams())
         genesis = Genesis.from_bytes(response.genesis)
         if genesis_hash is not None and genesis.hash != genesis_hash:
             raise VerificationError(
-                f"genesis: has genesis hash {genesis.hash.hex()}, not {genesis_hash.hex()}",
+                f"genesis: has genesis hash {genesis.hash.hex()}, not {genesis_hash.hex()}; "
+                "if the network has been upgraded, get the new hash from its operators",
                 check="genesis.hash",
             )
         is_expiring = genesis_hash is not None or self._trust is not None

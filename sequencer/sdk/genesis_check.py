@@ -36,8 +36,9 @@ async def check_genesis(genesis: Genesis, endpoints: Sequence[Endpoint]) -> None
                 group.start_soon(ask, endpoint)
     if hashes and genesis.hash not in hashes:
         raise OutdatedGenesisError(
-            "genesis: the node follows another genesis of this network, as after an upgrade; "
-            "get the current genesis.bin from a source that you trust, or use another node",
+            f"genesis: the node follows another genesis of this network, 0x{min(hashes).hex()}, as after an upgrade; "
+            "copy genesis.bin from the home of a node that you trust, or confirm that hash with the operators and "
+            "pass it to fetch_genesis(); if the node is the outdated one, use another",
             check="genesis.outdated",
         )
 

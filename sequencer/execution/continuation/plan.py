@@ -12,8 +12,9 @@ import msgspec
 
 from sequencer.execution.continuation.export import VerifiedExport
 from sequencer.execution.continuation.genesis import make_predecessor
+from sequencer.execution.staking.genesis import count_genesis_supply
 from sequencer.protocol.chain.genesis import MAX_GENESIS_BYTES, Genesis, RegistrationRules, Rollup
-from sequencer.protocol.codec import U32, U64
+from sequencer.protocol.codec import U32, U64, U64_MAX
 from sequencer.protocol.errors import DecodeError, VerificationError
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import Address, Digest, Epoch
@@ -77,6 +78,8 @@ def check_plan(plan: UpgradePlan, genesis: Genesis) -> None:
         raise _make_error(error.path.removeprefix("genesis."), error.reason) from None
     if len(draft.to_bytes()) + _MAX_PREDECESSOR_BYTES > MAX_GENESIS_BYTES:
         raise _make_error("genesis_hash", "the genesis file is too large to hold two committees as well")
+    if count_genesis_supply(draft) > U64_MAX:  # A new node builds the state of height 0 before it syncs.
+        raise _make_error("parameters.executor_bond", "would raise the supply of the genesis beyond 64 bits; lower it")
     _check_committees(draft.parameters, genesis)
 
 

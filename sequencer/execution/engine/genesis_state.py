@@ -6,8 +6,8 @@ from collections.abc import Mapping
 
 from sequencer.execution.engine.stored_size import make_stored_size_key, measure_state
 from sequencer.execution.staking.genesis import (
+    count_genesis_supply,
     map_genesis_bonds,
-    map_genesis_stakes,
     raise_stakes,
     register_validators,
 )
@@ -31,8 +31,7 @@ def make_genesis_states(genesis: Genesis) -> Mapping[RollupId, StateTree]:
     entries = {each.id: dict(each.state) for each in genesis.rollups}
     entries[SYSTEM_NAMESPACE] = {make_fee_balance_key(key): amount for key, amount in genesis.fee_balances if amount}
     system = entries[SYSTEM_NAMESPACE]
-    stakes = map_genesis_stakes(genesis) | map_genesis_bonds(genesis)
-    if (supply := sum(amount for _, amount in genesis.fee_balances) + sum(stakes.values())) > U64_MAX:
+    if (supply := count_genesis_supply(genesis)) > U64_MAX:
         raise LocalError(f"genesis.fee_balances: the total with all stakes is {supply}, above the limit of {U64_MAX}")
     if size := sum(measure_entry(*entry) for entry in system.items()):
         system[make_size_key(SYSTEM_NAMESPACE)] = size

@@ -63,7 +63,7 @@ class Uploads:
             else:
                 system.add(make_fee_balance_key(account), -self._deposit)
                 system.add(DEPOSITS_KEY, self._deposit)
-            upload = Upload(size, 0, self._block.height)
+            upload = Upload(size, 0, self._block.height, self._deposit if upload is None else upload.deposit)
             self._started.push(_DATED.pack(account, *self._now))
         elif upload is None or (upload.size, upload.received) != (size, offset):
             return "UPLOAD_GAP"
@@ -128,9 +128,10 @@ class Uploads:
 
     def settle(self, account: Address, is_refunded: bool) -> None:
         """Remove an upload, and return or burn its deposit."""
-        self._remove(account, self._get(account))
-        self._system.add(DEPOSITS_KEY, -self._deposit)
-        self._system.add(make_fee_balance_key(account) if is_refunded else BURNED_KEY, self._deposit)
+        upload = self._get(account)
+        self._remove(account, upload)
+        self._system.add(DEPOSITS_KEY, -upload.deposit)
+        self._system.add(make_fee_balance_key(account) if is_refunded else BURNED_KEY, upload.deposit)
 
     def expire(self) -> Sliced[None]:
         """Burn the deposits of the uploads that have been incomplete for too long."""

@@ -26,6 +26,12 @@ def map_genesis_bonds(genesis: Genesis) -> dict[Address, int]:
     return dict.fromkeys(accounts, genesis.parameters.executor_bond)
 
 
+def count_genesis_supply(genesis: Genesis) -> int:
+    """Return the fee units at height 0, including all stakes."""
+    stakes = map_genesis_stakes(genesis) | map_genesis_bonds(genesis)
+    return sum(amount for _, amount in genesis.fee_balances) + sum(stakes.values())
+
+
 def raise_stakes(system: Journal, stakes: Mapping[Address, int]) -> None:
     """Create the bonded stake that each account lacks."""
     for account, bonded in stakes.items():

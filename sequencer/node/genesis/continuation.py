@@ -72,7 +72,7 @@ def assemble_continuation(continuation: Continuation, members: Sequence[Member])
     )
     stake, read = stake or max(map_genesis_stakes(old).values()), export.system.get
     # The stakes of the validators that leave can be bonded again, like fee balances.
-    seated = sum(read_stake(read, each.account).bonded for each in draft.committee.validators)
+    seated = sum(read_stake(read, each.account).bonded for each in draft.founders.validators)
     liquid = count_liquid_units(export) + read_amount(read, STAKED_KEY) - seated
     genesis = set_stakes(continue_genesis(draft, export), allowed, stake, keeps_unit=True, liquid=liquid)
     verify_continuation(genesis, export)

@@ -100,6 +100,8 @@ class Upload(WireStruct, frozen=True):
     received: U64
     height: Height
     """The block of the first part."""
+    deposit: U64
+    """The fee units that it holds. An upgrade may have changed `upload_deposit` since."""
 
     @property
     def is_complete(self) -> bool:

@@ -131,13 +131,14 @@ class Directory:
         """A51."""
         parameters, rules, before = self._genesis.parameters, self._genesis.registration, self._get("rollup_quotas")
         rent, key = count_places(self.requests[rollup]) * parameters.rollup_rent, f"rollup/{rollup}/paid"
+        budgets = max(self._get("rollup_budgets"), rules.gas_per_second // parameters.evm_gas_per_second)
         require(balances.get(payer, 0) >= rent, "INSUFFICIENT")
         balances[payer] = balances.get(payer, 0) - rent
         self.entries[key] = min(max(self._get(key), time_ms) + parameters.unbonding_ms, U64_MAX)
         self._record_totals()
         require(self._get("rollup_places") <= 256, "DIRECTORY_FULL")
         require(self._get("rollup_quotas") <= max(before, rules.state_bytes), "QUOTA_FULL")
-        require(self._get("rollup_budgets") * parameters.evm_gas_per_second <= rules.gas_per_second, "QUOTA_FULL")
+        require(self._get("rollup_budgets") <= budgets, "QUOTA_FULL")
         return rent
 
     def _get(self, key: str) -> int:

@@ -30,8 +30,9 @@ def take_over(state: ChainState, block: BlockPosition) -> None:
     if predecessor is None:
         return
     if block.height == predecessor.commitment.height + 1:
-        state.staking.retire(predecessor.committees[0] + predecessor.committees[1], block.time_ms)
-        state.staking.register_genesis_validators()
+        if predecessor.is_recovery:
+            state.staking.retire(predecessor.committees[0] + predecessor.committees[1], block.time_ms)
+            state.staking.register_genesis_validators()
         reset_prices(state)
         if state.directory.digest:
             state.directory.record_digest()

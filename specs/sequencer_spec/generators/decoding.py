@@ -274,7 +274,16 @@ def _list_genesis_cases() -> list[Case]:
     oversized = (replace(GENESIS.rollups[0], state_quota=2**40 + 1), *GENESIS.rollups[1:])
     crowded = replace(parameters(max_batch_bytes=1 << 20), validators=samples.list_validators(*[1] * 64))
     continued = samples.make_continuation(with_l1(*addresses), 7, 90)
+
+    def upgrade(next_size: int, is_closing: bool = True) -> Genesis:
+        recovery = samples.make_continuation(parameters(max_batch_bytes=1 << 20), 7, 90, is_closing)
+        assert recovery.predecessor is not None
+        members = crowded.founders.validators
+        kept = replace(recovery.predecessor, committees=(members[1:8], members[:next_size]), is_recovery=False)
+        return replace(recovery, predecessor=kept)
+
     valid = [
+        ("An upgrade whose committees differ from its founders", "15 23 24 U3", upgrade(63)),
         ("A continuation within an epoch", "19 U3", continued),
         ("A continuation after a closing block", "19 U3", samples.make_continuation(secure(), 7, 90, True)),
         ("A genesis with every kind of rollup", "1 3 5 6 7", GENESIS),
@@ -359,6 +368,9 @@ def _list_genesis_cases() -> list[Case]:
         ("Another signature scheme", "13", replace(GENESIS, scheme="ed25519-zip215")),
         ("A state quota above 1 TiB", "18", replace(GENESIS, rollups=oversized)),
         ("A continuation that precedes its predecessor", "19", replace(continued, time_ms=GENESIS.time_ms - 1)),
+        ("An upgrade within an epoch", "24", upgrade(1, is_closing=False)),
+        ("An upgrade whose second committee is too large for its batches", "15", upgrade(64)),
+        ("A later protocol version", "23", replace(GENESIS, protocol_version=GENESIS.protocol_version + 1)),
         ("A lane advance of 17", "14", parameters(max_lane_advance=17)),
         ("A pace above twice the base timeout", "14", parameters(pace_ms=601)),
         ("A batch limit above a lane's share of memory", "15", crowded),

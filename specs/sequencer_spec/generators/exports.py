@@ -28,7 +28,7 @@ States = dict[int, State]
 HEIR = GenesisValidator("heir", samples.get_key("heir"), 1, "", "", "", l1_address=b"\1" * 20)
 DESCRIPTION = """
     Verify the encoded `export` against the predecessor's encoded `genesis` (U2). `trust` is null or {epoch, digest}.
-    Output: {valid: false}, or {valid: true, predecessor} with the encoding of that field of a continuation (U3). If the
+    Output: {valid: false}, or {valid: true, predecessor} with the encoding of that field of a recovery (U3). If the
     input has `continuation`, which is an encoded genesis, the output of a valid export is instead
     {valid: true, continues}, which tells whether that genesis may follow (U3).
     """
@@ -182,7 +182,7 @@ def _list_fixed_fields() -> Iterator[Case]:
     alpha, newer, case = n.genesis.rollups[0], Plugin("2", False), partial(_make_genesis_case, n, _export(n))
     changed = replace(alpha, state_quota=9_000), replace(attested, plugin=newer), secured
     free: dict[str, Any] = {"name": "next", "parameters": Parameters(upload_deposit=1), "allowed_validators": (BOB,)}
-    yield case("every permitted change", "U3.1 U3.2 U3.7", "", rollups=changed, **free)
+    yield case("every permitted change", "U3.1 U3.2", "", rollups=changed, **free)
     for subject, rollups in (
         ("another initial state", (replace(alpha, state=()), attested, secured)),
         ("other executors", (alpha, replace(attested, executors=attested.executors[:1]), secured)),
@@ -201,8 +201,11 @@ def _list_fixed_fields() -> Iterator[Case]:
     for field, value in fixed.items():
         yield case(f"a change of {field}", "U3.2", field, **{field: value})
     predecessor = name_predecessor(verify_export(n.genesis, _export(n), None))
-    named: dict[str, Any] = {"commitment": replace(predecessor.commitment, parent=fill(9)), "validators": ()}
-    named |= {"next_validator_id": 3, "network_id": fill(9), "first_time_ms": 1, "first_parameters": free["parameters"]}
+    named: dict[str, Any] = {
+        "commitment": replace(predecessor.commitment, parent=fill(9)),
+        "committees": ((HEIR.to_validator(0),),) * 2,
+    }
+    named |= {"first_founder_id": 3, "network_id": fill(9), "first_time_ms": 1, "first_parameters": free["parameters"]}
     for field in named:
         other = replace(predecessor, **{field: named[field]})
         yield case(f"a predecessor that differs in {field}", "U3.1", "predecessor", predecessor=other)
@@ -236,20 +239,44 @@ def _list_state_checks() -> Iterator[Case]:
     yield case("an executor's key", "U3.4", "old key", {f"key/executor/{key}": BOB})
     yield case("a slashed account", "U3.5", "slashed", {f"stake/{key}": bytes(32) + b"\1"})
     parameters = replace(n.genesis.parameters, upload_deposit=1)
-    yield case("another deposit during an upload", "U3.7", "deposit", {"upload_deposits": 5}, parameters=parameters)
+    yield case("another deposit during an upload", "U3.2", "", {"upload_deposits": 5}, parameters=parameters)
     powers = HEIR.power + sum(each.power for each in n.genesis.validators)
     units = U64_MAX - powers * n.genesis.parameters.stake_unit - sum(amount for _, amount in n.genesis.fee_balances)
     yield case("the largest supply", "U3.6", "", {"burned": units})
     yield case("a supply beyond 64 bits", "U3.6", "supply", {"burned": units + 1})
     rich, burned = replace(HEIR, account=old.account), units + n.genesis.parameters.stake_unit + 1
     yield case("a surplus stake and a supply beyond 64 bits", "U3.6", "supply", {"burned": burned}, validators=(rich,))
-    yield case("the same deposit during an upload", "U3.7", "", {"upload_deposits": 5})
-    yield case("just enough gas for the registered rollups", "U3.8", "", {"rollup_budgets": 1})
-    yield case("too little gas for the registered rollups", "U3.8", "gas", {"rollup_budgets": 2})
+    yield case("just enough gas for the registered rollups", "U3.7", "", {"rollup_budgets": 1})
+    yield case("too little gas for the registered rollups", "U3.7", "gas", {"rollup_budgets": 2})
+
+
+def _list_upgrades() -> Iterator[Case]:
+    n = Network(epoch_ms=1_000)
+    n.grow(1)
+    export = _export(n, (), certify_with(n, {0: {"rollup_budgets": 2, "upload_deposits": 5}}))
+    predecessor = name_predecessor(verify_export(n.genesis, export, None), is_recovery=False)
+    current, following = predecessor.committees
+    unit = n.genesis.parameters.stake_unit
+
+    def case(subject: str, rules: str, refused: str, **changes: Any) -> Case:
+        changes = {"validators": n.genesis.validators, "predecessor": predecessor} | changes
+        return _make_genesis_case(n, export, f"the elected committees and {subject}", rules, refused, **changes)
+
+    yield case(
+        "another deposit and too little gas", "U3.8 U3.9", "", parameters=Parameters(upload_deposit=1, stake_unit=unit)
+    )
+    yield case("a lower stake unit", "U3.9", "", parameters=Parameters(stake_unit=unit - 1))
+    yield case("a higher stake unit", "U3.9", "stake unit", parameters=Parameters(stake_unit=unit + 1))
+    yield case("another name", "U3.8", "name", name="next")
+    yield case("other founders", "U3.8", "founders", validators=(HEIR,))
+    yield case("a later time", "U3.8", "time", time_ms=export.commitment.time_ms + 1)
+    yield case("new ids", "U3.1", "predecessor", predecessor=replace(predecessor, first_founder_id=4))
+    smaller = replace(predecessor, committees=(current, following[1:]))
+    yield case("one member less", "U3.1", "predecessor", predecessor=smaller)
 
 
 def _list_cases() -> list[Case]:
-    return [*_list_proofs(), *_list_pending(), *_list_fixed_fields(), *_list_state_checks()]
+    return [*_list_proofs(), *_list_pending(), *_list_fixed_fields(), *_list_state_checks(), *_list_upgrades()]
 
 
 HANDLERS = [Handler("export", DESCRIPTION, _run, _list_cases)]

@@ -224,8 +224,8 @@ class Genesis:
         accounts = [validator.account or validator.public_key for validator in self.validators]
         require(_are_distinct(accounts), "the validators' stake accounts must be distinct")
         require(self.bonded_accounts.isdisjoint(accounts), "no validator's account owns a seat of a secured rollup")
-        sizes = [committee.size for committee in (self.founders, *self.committees.values())]
-        lane_share = (64 << 20) // max(sizes)
+        kept = self.predecessor.committees if self.predecessor and self.is_upgrade else ()
+        lane_share = (64 << 20) // max(map(len, (self.validators, *kept)))
         require(self.parameters.max_batch_bytes + 1_024 <= lane_share, "a batch must fit in its lane's memory (L3)")
         if self.predecessor is not None:
             require(self.time_ms >= self.predecessor.commitment.time_ms, "a continuation follows its predecessor")

@@ -181,7 +181,7 @@ def change_rollup(genesis: Genesis, **changes: object) -> Genesis:
     "change",
     [
         lambda genesis: change_predecessor(genesis, network_id=bytes(32)),
-        lambda genesis: change_predecessor(genesis, validators=()),
+        lambda genesis: change_predecessor(genesis, committees=((), ())),
         lambda genesis: change_rollup(genesis, recovery_address=bytes(range(20))),
         lambda genesis: change_rollup(genesis, vm="amm"),
         lambda genesis: replace(genesis, rollups=genesis.rollups[1:]),

@@ -207,7 +207,6 @@ def make_invalid_messages() -> list[tuple[str, PeerMessage]]:
         ("late lane that does not exist", Have((), (0,) * 4, (9,))),
         ("have of another committee", Have((), (0,) * 5)),
         ("hello of another chain", replace(hello, genesis_hash=name_digest("other"))),
-        ("hello of another version", replace(hello, version=1)),
         ("hello with a forged certificate", replace(hello, certificates=(forged,))),
         ("weak commitment certificate", GROUP.commitment_certificate(5, name_digest("c"), (0, 1))),
     ]

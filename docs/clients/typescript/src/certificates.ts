@@ -4,7 +4,7 @@ import { concat, encodeAbiParameters, hexToBytes, keccak256, parseAbiParameters,
 import * as c from "./codec.js";
 import { commitment, hashCommitment, isClosing, type Commitment } from "./commitment.js";
 import { protocolSigningBytes, SignatureKind, verifySignature } from "./crypto.js";
-import { ensure } from "./errors.js";
+import { ensure, otherGenesis } from "./errors.js";
 import { hashCommittee, memberList, type Genesis, type Member } from "./genesis.js";
 
 const CHECKPOINT = parseAbiParameters(
@@ -70,7 +70,7 @@ export function verifyCertificate(genesisHash: Hex, epoch: bigint, members: Memb
 
 /** Throws a VerificationError unless `members` are the committee that `signed` names, and have certified it. */
 export function verifyCommitment(genesisHash: Hex, members: Member[], signed: Commitment, certificate: Certificate): void {
-  ensure(signed.genesisHash === genesisHash, "the proof is from another network");
+  ensure(signed.genesisHash === genesisHash, otherGenesis("the proof"));
   ensure(signed.validatorsHash === hashCommittee(signed.epoch, members), "the proof is from another committee");
   const isNamed = certificate.height === signed.height && certificate.digest === hashCommitment(signed);
   ensure(isNamed, "the commitments do not lead to the certificate");

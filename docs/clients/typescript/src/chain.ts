@@ -3,7 +3,7 @@ import type { Hex } from "viem";
 import { commitmentCertificate } from "./certificates.js";
 import { commitment, hashCommitment, type Commitment } from "./commitment.js";
 import * as c from "./codec.js";
-import { ensure } from "./errors.js";
+import { ensure, otherGenesis } from "./errors.js";
 import type { Genesis } from "./genesis.js";
 import { LightClient } from "./light.js";
 import { rootFromPath, type MerklePath } from "./merkle.js";
@@ -48,7 +48,7 @@ export function verifyChain(light: LightClient, { commitments, certificate }: Ch
   const last = commitments.at(-1)!;
   commitments.slice(0, -1).forEach((entry, i) => {
     const child = commitments[i + 1]!;
-    ensure(entry.genesisHash === light.genesis.genesisHash, "the proof is from another network");
+    ensure(entry.genesisHash === light.genesis.genesisHash, otherGenesis("the proof"));
     const isNamed = entry.epoch === last.epoch && entry.validatorsHash === last.validatorsHash;
     ensure(isNamed || entry.epoch < last.epoch, "the proof is from another committee");
     const isLinked = child.height === entry.height + 1n && child.parent === hashCommitment(entry);

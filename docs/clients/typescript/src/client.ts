@@ -102,7 +102,7 @@ export class Client {
     const genesis = decodeGenesis(parseBytes(result.genesis, "genesis"));
     ensure(
       genesis.genesisHash === (genesisHash?.toLowerCase() ?? genesis.genesisHash),
-      `the node has the genesis ${genesis.genesisHash}`,
+      `the node has the genesis ${genesis.genesisHash}; after an upgrade, get the new hash from the operators`,
     );
     const client = new Client(url, genesis, { trust, isExpiring: (genesisHash ?? trust) !== undefined });
     if (result.is_amended) await client.syncRollups();

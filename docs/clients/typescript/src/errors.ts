@@ -103,3 +103,7 @@ export class SimulationError extends Error {
 export function ensure(condition: unknown, message: string): asserts condition {
   if (!condition) throw new VerificationError(message);
 }
+
+/** Describes an object that was signed under another genesis than the client's. */
+export const otherGenesis = (subject: string) =>
+  `${subject} is from another network or genesis; after an upgrade, get the new genesis hash from the operators and connect again`;

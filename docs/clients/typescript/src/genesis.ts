@@ -6,6 +6,7 @@ import { hash, isPrimeOrderKey, SIGNATURE_SCHEME } from "./crypto.js";
 import { longestFaultyRun } from "./leaders.js";
 import { parameters } from "./parameters.js";
 
+export const PROTOCOL_VERSION = 18;
 const MAX_GENESIS_BYTES = 24 * 1024 * 1024;
 const LANE_MEMORY_BYTES = 64 * 1024 * 1024;
 const MAX_ENTRIES = 120_000;
@@ -64,14 +65,16 @@ const rollup = c.struct({
 
 const predecessor = c.struct({
   commitment,
-  validators: c.list(committeeMember, 256),
-  nextValidatorId: c.uint(2 ** 31 - 1),
+  committees: c.list(memberList, 2, 2),
+  firstFounderId: c.uint(2 ** 31 - 1),
   networkId: c.digest,
   firstTimeMs: c.u64,
   firstParameters: parameters,
+  isRecovery: c.bool,
 });
 
 const genesis = c.struct({
+  protocolVersion: c.u32,
   name: c.text(64),
   timeMs: c.u64,
   signatureScheme: c.literal(SIGNATURE_SCHEME),
@@ -95,6 +98,21 @@ const genesis = c.struct({
   }),
 });
 
+/** Checks the version before the other fields, whose layout depends on it. */
+const versionedGenesis: typeof genesis = {
+  ...genesis,
+  read(value, path) {
+    c.check(Array.isArray(value), path, "an array");
+    const version = typeof value[0] === "bigint" ? value[0] : "17 or earlier";
+    c.check(
+      version === BigInt(PROTOCOL_VERSION),
+      `${path}.protocolVersion`,
+      `${PROTOCOL_VERSION}, but the network uses version ${version}; use a release of this client that has that version`,
+    );
+    return genesis.read(value, path);
+  },
+};
+
 /** A rollup that was registered after the genesis has a `firstHeight`. */
 export type Rollup = c.Decoded<typeof rollup> & { firstHeight?: bigint };
 export type Genesis = Omit<c.Decoded<typeof genesis>, "rollups"> & {
@@ -108,8 +126,12 @@ export type Genesis = Omit<c.Decoded<typeof genesis>, "rollups"> & {
   /** 0, or the epoch in which a continuation resumes (U3). */
   firstEpoch: bigint;
   validatorsHash: Hex;
-  /** The committee of the first two epochs. */
+  /** The committee of the first epoch. */
   members: Member[];
+  /** The committee of the second epoch. It can differ only after an upgrade. */
+  nextMembers: Member[];
+  /** The time that tells whether the validators' keys derive from a seed (E9). */
+  foundingTimeMs: bigint;
   /** The shortest timeout, in ticks, of a bundle that touches an external rollup (A21). */
   minDecideWithin: number;
 };
@@ -127,8 +149,10 @@ function sumSupplies({ rollups }: c.Decoded<typeof genesis>): Map<string, bigint
 /** Decodes the bytes of `genesis.bin` or `seq_genesis`. Throws a MalformedError if they are invalid. */
 export function decodeGenesis(data: Uint8Array): Genesis {
   c.check(data.length <= MAX_GENESIS_BYTES, "genesis", "at most 24 MiB");
-  const fields = c.deserialize(genesis, data, "genesis");
+  const fields = c.deserialize(versionedGenesis, data, "genesis");
   const { validators, rollups, predecessor } = fields;
+  const upgrade = predecessor?.isRecovery === false ? predecessor : undefined;
+  const keptCommittees = upgrade?.committees ?? [];
   const keys = [...validators, ...rollups.flatMap(({ executors }) => executors)].map(({ publicKey }) => publicKey);
   c.check(isDistinct(keys), "genesis", "free of repeated validator and executor keys");
   c.check(isDistinct(validators.map(({ name }) => name)), "genesis.validators", "free of repeated names");
@@ -167,7 +191,8 @@ export function decodeGenesis(data: Uint8Array): Genesis {
     "genesis.ethereumState",
     "only the bytes of accounts, code and storage",
   );
-  const laneBytes = validators.length * (fields.parameters.maxBatchBytes + 1024);
+  const lanes = Math.max(validators.length, ...keptCommittees.map(({ length }) => length));
+  const laneBytes = lanes * (fields.parameters.maxBatchBytes + 1024);
   c.check(
     laneBytes <= LANE_MEMORY_BYTES,
     "genesis.parameters.maxBatchBytes",
@@ -182,14 +207,16 @@ export function decodeGenesis(data: Uint8Array): Genesis {
 
   const last = predecessor?.commitment;
   c.check(!last || fields.timeMs >= last.timeMs, "genesis.timeMs", "at least the time of the predecessor's last block");
+  c.check(!upgrade || isClosing(upgrade.commitment), "genesis.predecessor.commitment", "a closing one in an upgrade");
   const firstEpoch = last ? last.epoch + BigInt(isClosing(last)) : 0n;
 
-  const members = validators.map((each, index) => ({
+  const founders = validators.map((each, index) => ({
     ...each,
-    id: (predecessor?.nextValidatorId ?? 0) + index,
+    id: (predecessor?.firstFounderId ?? 0) + index,
     account: each.account ?? each.publicKey,
     address: "",
   }));
+  const [members = founders, nextMembers = founders] = keptCommittees;
   const powers = validators.map(({ power }) => power);
   const totalPower = powers.reduce((sum, power) => sum + power);
   const faultyPower = (totalPower - 1n) / 3n;
@@ -202,6 +229,8 @@ export function decodeGenesis(data: Uint8Array): Genesis {
     firstEpoch,
     validatorsHash: hashCommittee(firstEpoch, members),
     members,
+    nextMembers,
+    foundingTimeMs: upgrade?.firstFounderId === 0 ? upgrade.firstTimeMs : fields.timeMs,
     supplies: sumSupplies(fields),
     minDecideWithin: minimumTimeout(longestFaultyRun(seed, powers, faultyPower)),
   };

@@ -4,7 +4,7 @@ import { hashCommitment } from "./commitment.js";
 import type { Certificate } from "./certificates.js";
 import type { Commitment } from "./commitment.js";
 import * as c from "./codec.js";
-import { ensure, ForkError, TrustExpiredError, UnknownEpochError } from "./errors.js";
+import { ensure, ForkError, TrustExpiredError, UnknownEpochError, otherGenesis } from "./errors.js";
 import { listForkEvidence } from "./forks.js";
 import type { Genesis, Member } from "./genesis.js";
 
@@ -35,7 +35,7 @@ export class LightClient {
     public genesis: Genesis,
     { trust, isExpiring = true, now = Date.now }: LightClientOptions = {},
   ) {
-    [this.#isExpiring, this.#now] = [isExpiring && genesis.timeMs > DEVELOPMENT_TIME_MS, now];
+    [this.#isExpiring, this.#now] = [isExpiring && genesis.foundingTimeMs > DEVELOPMENT_TIME_MS, now];
     this.#epoch = genesis.firstEpoch;
     if (trust === undefined) return;
     const match = /^(\d{1,19}):(0x[0-9a-f]{64})$/.exec(trust.toLowerCase());
@@ -66,7 +66,7 @@ export class LightClient {
       verifyL1Certificate(this.genesis, this.getMembers(closing.epoch), change);
     } else {
       ensure(hashCommitment(closing) === this.#trustedDigest, "the epoch change is not the trusted one");
-      ensure(closing.genesisHash === this.genesis.genesisHash, "the epoch change is from another network");
+      ensure(closing.genesisHash === this.genesis.genesisHash, otherGenesis("the epoch change"));
     }
     this.#ends.set(this.#epoch, { closing, next: change.nextValidators });
     this.#ends.delete(this.#epoch - MAX_EPOCHS);
@@ -77,7 +77,8 @@ export class LightClient {
   getMembers(epoch: bigint): Member[] {
     const { firstEpoch } = this.genesis;
     ensure(epoch >= firstEpoch, `epoch ${epoch} precedes the last upgrade; use the genesis of that time`);
-    const members = epoch < firstEpoch + 2n ? this.genesis.members : this.#ends.get(epoch - 1n)?.next;
+    const listed = epoch === firstEpoch ? this.genesis.members : this.genesis.nextMembers;
+    const members = epoch < firstEpoch + 2n ? listed : this.#ends.get(epoch - 1n)?.next;
     if (!members || this.#trustedDigest !== undefined) throw new UnknownEpochError(epoch);
     return members;
   }
@@ -112,7 +113,7 @@ export class LightClient {
 
   /** Throws a VerificationError if a block of this time is too old for its state to count as current. */
   checkCurrent(timeMs: bigint, maxAgeMs = DEFAULT_MAX_AGE_MS): void {
-    const clock = this.genesis.timeMs > DEVELOPMENT_TIME_MS ? this.#now() : 0;
+    const clock = this.genesis.foundingTimeMs > DEVELOPMENT_TIME_MS ? this.#now() : 0;
     const ageMs = Math.max(clock, Number(this.#newestTimeMs)) - Number(timeMs);
     ensure(ageMs <= maxAgeMs, `the value is ${Math.round(ageMs / 1000)} s old and may have changed since`);
   }

@@ -5,7 +5,7 @@ import { commitment, hashCommitment } from "./commitment.js";
 import { namespaceEntry } from "./chain.js";
 import * as c from "./codec.js";
 import { dataProof, verifyData, type Publication } from "./data.js";
-import { ensure, RpcError } from "./errors.js";
+import { ensure, RpcError, otherGenesis } from "./errors.js";
 import { hashCommittee } from "./genesis.js";
 import type { LightClient } from "./light.js";
 import { listRoot } from "./merkle.js";
@@ -76,7 +76,7 @@ export class BlockVerifier {
     const { commitment: header, certificate, leaves, outcomes } = message;
     const { height, timeMs, epoch } = header;
     ensure(height === this.#nextHeight + BigInt(this.#uncertified.length), `block ${height} is not the next one`);
-    ensure(header.genesisHash === this.light.genesis.genesisHash, "the block is from another network");
+    ensure(header.genesisHash === this.light.genesis.genesisHash, otherGenesis("the block"));
     ensure(
       header.validatorsHash === hashCommittee(epoch, this.light.getMembers(epoch)),
       "the block has another committee",

@@ -82,9 +82,9 @@ export const HANDLERS: Record<string, Handler> = {
 
   genesis: verifier((input) => {
     const genesis = genesisOf(input);
-    const { genesisHash, firstEpoch, timeMs, validators, validatorsHash, minDecideWithin } = genesis;
+    const { genesisHash, firstEpoch, timeMs, members, validatorsHash, minDecideWithin } = genesis;
     const height = genesis.predecessor?.commitment.height ?? 0n;
-    const cut = validators.map(() => [0n, hexToBytes(zeroHash)]);
+    const cut = members.map(() => [0n, hexToBytes(zeroHash)]);
     const header = encode([firstEpoch, 0n, height, 0n, hexToBytes(hash("GENESIS_BLOCK", genesisHash)), timeMs, 0n, cut]);
     return {
       genesis_hash: genesisHash,

@@ -84,9 +84,6 @@ async def _refuse_hello(change: Callable[[wire.Hello], wire.Hello], session: Ses
     await (await session.connect(peer)).expect_disconnection()
 
 
-_case("handshake", "messages#hello.2", "rejects another version")(
-    partial(_refuse_hello, lambda hello: replace(hello, version=hello.version + 1))
-)
 _case("handshake", "messages#hello.2", "rejects another genesis")(
     partial(_refuse_hello, lambda hello: replace(hello, genesis_hash=ZERO_DIGEST))
 )

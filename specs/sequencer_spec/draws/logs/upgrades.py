@@ -10,10 +10,11 @@ from sequencer_spec.draws.logs.log import Log
 from sequencer_spec.draws.logs.network import draw_allowed, draw_parameters, draw_validators
 from sequencer_spec.encoding import InvalidError
 from sequencer_spec.execution.upgrade import resume
+from sequencer_spec.types.genesis import Genesis
 
 
 def try_upgrade(log: Log) -> bool:
-    """Resume under new validators, parameters and quotas. Return False if the drawn genesis may not follow (U3)."""
+    """Resume after a recovery or an upgrade. Return False if the drawn genesis may not follow (U3)."""
     rng = log.rng
     old = log.genesis
     commitment = log.chain.commitment
@@ -36,6 +37,8 @@ def try_upgrade(log: Log) -> bool:
         allowed_validators=draw_allowed(rng),
         predecessor=name_predecessor(export),
     )
+    if commitment.is_closing and rng.chance(0.7):
+        genesis = _keep_validators(log, genesis, export)
     try:
         genesis.validate()
         verify_genesis(genesis, export)
@@ -45,3 +48,19 @@ def try_upgrade(log: Log) -> bool:
     log.genesis = genesis
     log.chain.header = genesis.header
     return True
+
+
+def _keep_validators(log: Log, recovery: Genesis, export: VerifiedExport) -> Genesis:
+    """Return an upgrade with the changes of a recovery. A closed validator set loses some of its founders."""
+    old = export.genesis
+    allowed = recovery.allowed_validators
+    if allowed is not None:
+        staying = [founder.account for founder in old.founders.validators if log.rng.chance(0.8)]
+        allowed = tuple(sorted({*allowed, *staying}))
+    return replace(
+        recovery,
+        time_ms=export.commitment.time_ms,
+        validators=old.validators,
+        allowed_validators=allowed,
+        predecessor=name_predecessor(export, is_recovery=False),
+    )

@@ -21,6 +21,7 @@ class Upload:
     size: int
     height: Height
     """The block of the first part."""
+    deposit: int
     data: bytes = b""
 
     @property
@@ -43,10 +44,11 @@ class Uploads:
     @property
     def entries(self) -> State:
         """The keys of the system state, where zero stands for an absent key."""
-        state = self.started.entries | self.completed.entries | {"upload_deposits": self.deposit * len(self.open)}
+        deposits = sum(upload.deposit for upload in self.open.values())
+        state = self.started.entries | self.completed.entries | {"upload_deposits": deposits}
         for account, upload in self.open.items():
             key = f"upload/{account.hex()}"
-            state[key] = encode((upload.size, len(upload.data), upload.height))
+            state[key] = encode((upload.size, len(upload.data), upload.height, upload.deposit))
             for index, start in enumerate(range(0, len(upload.data), MAX_VALUE_BYTES)):
                 state[f"{key}/{index}"] = upload.data[start : start + MAX_VALUE_BYTES]
         return state | {f"announced/{digest.hex()}": place + 1 for digest, place in self.announced.items()}
@@ -60,7 +62,7 @@ class Uploads:
             if upload is None and balances[account] < self.deposit:
                 return "DEPOSIT_UNFUNDED"
             balances[account] -= self.deposit if upload is None else 0
-            upload = self.open[account] = Upload(size, block.height)
+            upload = self.open[account] = Upload(size, block.height, self.deposit if upload is None else upload.deposit)
             self.started.values.append(_add_date(account, block))
         elif upload is None or (upload.size, len(upload.data)) != (size, offset):
             return "UPLOAD_GAP"
@@ -94,12 +96,12 @@ class Uploads:
 
     def settle(self, account: Address, is_refunded: bool) -> None:
         """Remove an upload, and return or burn its deposit."""
-        del self.open[account]
+        deposit = self.open.pop(account).deposit
         if is_refunded:
-            self._accounts.fee_balances[account] += self.deposit
+            self._accounts.fee_balances[account] += deposit
         else:
-            self._accounts.burned += self.deposit
-            self.forfeited += self.deposit
+            self._accounts.burned += deposit
+            self.forfeited += deposit
 
     def expire(self, block: BlockPosition) -> None:
         """Burn the deposits of the uploads that have been incomplete for too long."""

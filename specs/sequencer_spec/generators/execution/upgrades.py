@@ -27,17 +27,20 @@ def _make_validator(key: str, account: Address | None = None, power: int = 1) ->
     return GenesisValidator(key, get_key(key), power, "", "", "", account)
 
 
-def _upgrade(s: Scenario, *validators: GenesisValidator, downtime_ms: int = 0, **changes: Any) -> None:
+def _continue(
+    s: Scenario, *validators: GenesisValidator, downtime_ms: int = 0, is_recovery: bool = True, **changes: Any
+) -> None:
     """End the block, and begin the first one of a continuation. `changes` are fields of a genesis or parameters."""
     chain, old = s.replay(), s.genesis
     export = VerifiedExport(old, chain.commitment, chain.state.epochs.current, chain.state.system_state)
     fields = {name: changes.pop(name) for name in list(changes) if hasattr(old, name)}
+    founders = validators or (_make_validator(f"w{s.state.height}"),)
     genesis = replace(
         old,
         time_ms=chain.commitment.time_ms + downtime_ms,
-        validators=validators or (_make_validator(f"w{s.state.height}"),),
+        validators=founders if is_recovery else old.validators,
         parameters=replace(old.parameters, **changes),
-        predecessor=name_predecessor(export),
+        predecessor=name_predecessor(export, is_recovery),
         **fields,
     )
     verify_genesis(genesis, export)
@@ -47,18 +50,18 @@ def _upgrade(s: Scenario, *validators: GenesisValidator, downtime_ms: int = 0, *
 @UPGRADES.case("new validators keep or get their stakes, and old ones unbond", "U4.1 U4.2", epoch_ms=1_000, **_STAKING)
 def _(s: Scenario) -> None:
     s.advance(2)
-    _upgrade(s, replace(_make_validator("w0", ALICE), name="v0"), _make_validator("w1", CAROL, 2))
+    _continue(s, replace(_make_validator("w0", ALICE), name="v0"), _make_validator("w1", CAROL, 2))
     assert [s.state.staking.stakes[each].bonded // staking.UNIT for each in (ALICE, BOB, CAROL)] == [3, 1, 2]
     staking.run(s, BOB, "unbond", staking.UNIT)
     s.advance(6, restart=True)
     assert (set(s.list_elected()), s.state.staking.stakes[BOB].unbonding) == ({"v0", "w1"}, 0)
 
 
-@UPGRADES.case("two upgrades within an epoch each restart it", "U4.1 U4.2", epoch_ms=3_000, **_STAKING)
+@UPGRADES.case("two recoveries within an epoch each restart it", "U4.1 U4.2", epoch_ms=3_000, **_STAKING)
 def _(s: Scenario) -> None:
     s.advance(3)
-    _upgrade(s, _make_validator("w0", BOB, 2))
-    _upgrade(s, stake_unit=7)
+    _continue(s, _make_validator("w0", BOB, 2))
+    _continue(s, stake_unit=7)
     s.advance(2, restart=True)
     assert (s.state.epochs.current, s.state.block.is_closing) == (1, True)
 
@@ -68,7 +71,7 @@ def _(s: Scenario) -> None:
     staking.run(s, CAROL, "bond", staking.UNIT)
     staking.run(s, CAROL, "unbond", 1)
     staking.set_keys(s, CAROL, "carol", "carol-key")
-    _upgrade(s, _make_validator("w0", power=9), allowed_validators=(), stake_unit=1_000)
+    _continue(s, _make_validator("w0", power=9), allowed_validators=(), stake_unit=1_000)
     staking.run(s, CAROL, "unbond", 1)
     s.advance()
     assert (CAROL in s.state.staking.candidates, list(s.list_elected())) == (True, ["w0"])
@@ -77,7 +80,7 @@ def _(s: Scenario) -> None:
 @UPGRADES.case("only signatures under the new genesis prove an offence", "U4.1 G2", **_STAKING)
 def _(s: Scenario) -> None:
     old = staking.equivocate(s.genesis, "v1", 0)
-    _upgrade(s)
+    _continue(s)
     staking.accuse(s, old, "v1 under the old genesis", "BAD_SIGNATURE")
     staking.accuse(s, staking.equivocate(s.genesis, "v1", 0), "v1 under the new genesis", "STALE")
     staking.accuse(s, staking.equivocate(s.genesis, "w1", 0), "w1")
@@ -88,7 +91,7 @@ def _(s: Scenario) -> None:
     s.hold(within=256, expect="TIMEOUT:delta", at=8)
     s.hold("kv/b", within=256, expect="PENDING")
     s.bundle(put(ALPHA, value=2), at=8)
-    _upgrade(s, max_blocking_ticks=6)
+    _continue(s, max_blocking_ticks=6)
     s.bundle(put(ALPHA, value=3), at=8)
     s.advance(7, restart=True)
 
@@ -98,7 +101,7 @@ def _(s: Scenario) -> None:
     done, waiting = s.bundle(put(GAMMA)), s.hold(at=2)
     early = s.bundle(put(GAMMA, value=2), window=(2, 9), deps=[done], expect="NOT_YET_VALID")
     verdict = s.yes(s.bundle(put(DELTA, "kv/b"), payer=BOB))
-    _upgrade(s)
+    _continue(s)
     s.repeat(done, "SEQUENCE_USED")
     s.repeat(early)
     s.repeat(verdict, "BAD_SIGNATURE")
@@ -116,7 +119,7 @@ def _(s: Scenario) -> None:
     funded, unfunded = s.hold(), s.hold("kv/b", payer=BOB, expect="STATE_UNFUNDED")
     s.hold("kv/c", within=6, expect="TIMEOUT:delta", at=7)
     s.advance(4)
-    _upgrade(s, fee_base=10**9, fee_per_state_byte=10**5)
+    _continue(s, fee_base=10**9, fee_per_state_byte=10**5)
     s.yes(funded)
     s.yes(unfunded)
     s.advance()
@@ -129,7 +132,7 @@ def _(s: Scenario) -> None:
     s.yes(s.bundle(SEND))
     s.advance(2)
     s.certify(make_true_assertion(s.state, DELTA, 0), "true assertion")
-    _upgrade(s, downtime_ms=60_000, challenge_ms=1)
+    _continue(s, downtime_ms=60_000, challenge_ms=1)
     s.advance(5)
     s.expected_credits = {6: [5]}
 
@@ -144,7 +147,7 @@ def _(s: Scenario) -> None:
     directory.set_executor(s, directory.NEW + 1, 0, "chain-a")
     s.bundle(put(ALPHA), expect="STATE_FULL")
     alpha, *others = s.genesis.rollups
-    _upgrade(s, rollups=(replace(alpha, state_quota=9_000), *others), evm_max_item_gas=2**25)
+    _continue(s, rollups=(replace(alpha, state_quota=9_000), *others), evm_max_item_gas=2**25)
     s.bundle(put(ALPHA), put(directory.NEW))
     s.advance(3, restart=True)
     assert directory.NEW + 1 in s.state.base
@@ -154,7 +157,7 @@ def _(s: Scenario) -> None:
 def _(s: Scenario) -> None:
     s.bundle(put(GAMMA, value=bytes(1_000)), put(GAMMA, "kv/b", value=bytes(1_000)), max_price=1)
     rollups = (replace(rollup, state_quota=2_400) if rollup.id == GAMMA else rollup for rollup in s.genesis.rollups)
-    _upgrade(s, rollups=tuple(rollups))
+    _continue(s, rollups=tuple(rollups))
     s.bundle(put(GAMMA, "kv/c"), max_price=1)
 
 
@@ -164,7 +167,7 @@ def _(s: Scenario) -> None:
 def _(s: Scenario) -> None:
     rollup, evm = wrappers.ONE, s.state.evms[wrappers.ONE]
     first = s.add(encode((7, EvmTerms(), [sign_as_sender(wrappers.pay(rollup)).raw])), "a payment")
-    _upgrade(s, evm_gas_burst=2**25)
+    _continue(s, evm_gas_burst=2**25)
     s.repeat(first, "SEQUENCE_USED")
     s.add(encode((7, EvmTerms(), [sign_as_sender(wrappers.pay(rollup, nonce=1)).raw])), "the next payment")
     assert evm.gas_limit == evm.head.gas_limit + 3 * 2**24
@@ -177,7 +180,7 @@ def _(s: Scenario) -> None:
 )
 def _(s: Scenario) -> None:
     directory.register(s, "news", "data")
-    _upgrade(s, registration=replace(directory.OPEN, state_bytes=0))
+    _continue(s, registration=replace(directory.OPEN, state_bytes=0))
     directory.register(s, "late", "data", "NO:system:QUOTA_FULL@*")
     directory.register(s, "new", "transfer", seats=(BOB,))
 
@@ -192,12 +195,51 @@ def _(s: Scenario) -> None:
 def _(s: Scenario) -> None:
     staking.run(s, ALICE, "unbond", 1)
     s.advance_without("v0", blocks=16)
-    _upgrade(s, stake_unit=1_000)
+    _continue(s, stake_unit=1_000)
     staking.run(s, ALICE, "unjail")
     assert ALICE in s.state.staking.candidates
 
 
 @UPGRADES.case("an external EVM rollup keeps its gas limit", "U4", make=make_ethereum_genesis, executes=REMOTE)
 def _(s: Scenario) -> None:
-    _upgrade(s, evm_max_item_gas=2**25)
+    _continue(s, evm_max_item_gas=2**25)
     publish(s, pay(REMOTE))
+
+
+@UPGRADES.case("two upgrades keep a newcomer that was elected before them", "U4.1 U4.2 E1", epoch_ms=1_000, **_STAKING)
+def _(s: Scenario) -> None:
+    staking.run(s, CAROL, "bond", staking.UNIT)
+    staking.set_keys(s, CAROL, "carol", "carol-key")
+    _continue(s, is_recovery=False, stake_unit=1_000)
+    assert [committee.size for committee in s.genesis.committees.values()] == [2, 3]
+    _continue(s, is_recovery=False)
+    s.advance(3, restart=True)
+    assert set(s.list_elected()) == {"v0", "v1", "carol"}
+
+
+@UPGRADES.case(
+    "an upgrade removes a founder at the next election",
+    "U4.1 K1",
+    make=staking.make_staking_genesis,
+    powers=staking.FIVE,
+    epoch_ms=1_000,
+)
+def _(s: Scenario) -> None:
+    staying = sorted(founder.account for founder in s.genesis.founders.validators[1:])
+    _continue(s, is_recovery=False, allowed_validators=tuple(staying))
+    assert "v0" in s.list_elected()
+    s.advance()
+    assert "v0" not in s.list_elected()
+
+
+@UPGRADES.case(
+    "a limit below the registered gas excludes only rollups that need some",
+    "U4.1 A51.2",
+    make=directory.make_network,
+    epoch_ms=1_000,
+)
+def _(s: Scenario) -> None:
+    directory.register(s, "chain", "evm")
+    _continue(s, is_recovery=False, registration=replace(directory.OPEN, gas_per_second=0))
+    directory.register(s, "late", "evm", "NO:system:QUOTA_FULL@*")
+    directory.register(s, "news", "data")

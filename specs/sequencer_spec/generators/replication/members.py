@@ -29,9 +29,8 @@ def _connect() -> Rows:
     s = start_member(n, "hello commitment_vote").finalize(n.extend_encrypted()).step(connect=1).expect("hello 0 to 1")
     yield "HELLO is the first message on a new connection", "messages#hello.1", s.expect("hello *", first="hello")
 
-    for subject, changes in (("another network id", {"genesis_hash": fill(9)}),):
-        s = start_member(n).step(connect=1).hello(1, **changes).expect(banned=[1])
-        yield f"A HELLO with {subject} bans its sender", "messages#hello.2", s
+    s = start_member(n).step(connect=1).hello(1, genesis_hash=fill(9)).expect(banned=[1])
+    yield "A HELLO with another network id bans its sender", "messages#hello.2", s
 
     first, second = ((fill(i), sign_digest(2, SignatureKind.NOTARIZE, 7, fill(i), 0, n.genesis)) for i in (1, 2))
     evidence, rules = Equivocation(1, 0, 2, 7, first, second), "messages#evidencemessage.1"
