@@ -58,7 +58,7 @@ def simulate(
     executor_recovery: Annotated[_Selection, _feature("Executors that fall behind pruning.")] = None,
     backward_sync: Annotated[_Selection, _feature("A long gap between finalizations.")] = None,
     light_client: Annotated[_Selection, _feature("A light client that verifies receipts.")] = None,
-    upgrades: Annotated[_Selection, _feature("Two upgrades with work in flight.")] = None,
+    upgrades: Annotated[_Selection, _feature("Upgrades and recoveries with work in flight.")] = None,
     stored_states: Annotated[_Selection, _feature("States that are kept in the database.")] = None,
     init_economics: Annotated[_Selection, _feature("The gas budgets and deposits of `init`.")] = None,
     hostile_registrant: Annotated[_Selection, _feature("Rollups that register to harm the others.")] = None,

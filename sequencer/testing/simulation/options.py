@@ -139,7 +139,7 @@ class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
     init_economics: Selection = "never"
     """The gas budgets, deposits, bonds and unbonding period of `sequencer init`."""
     upgrades: Selection = "never"
-    """Two upgrades of a copy of the network, which run after it."""
+    """Upgrades and recoveries of a copy of the network, which run after it."""
     hostile_registrant: Selection = "never"
     """An account that registers rollups in order to harm the others."""
     paying_attacker: Selection = "never"

@@ -101,7 +101,8 @@ from sequencer.testing.simulation.runtime.peers import find_route
 from sequencer.testing.simulation.runtime.scheduler import HEAL_US, SECOND, Scheduler
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme, SimulatedSigner
 from sequencer.testing.simulation.trace import Recorder, Trace
-from sequencer.testing.simulation.upgrades import Upgrades, has_lasting_blocker
+from sequencer.testing.simulation.upgrades.checker import has_lasting_blocker
+from sequencer.testing.simulation.upgrades.run import Upgrades
 from sequencer.testing.simulation.users import Users
 from sequencer.testing.simulation.validity.allocation import RHO, draw_validity_behaviour
 from sequencer.testing.simulation.validity.checkers import ValidityChecker
@@ -500,7 +501,7 @@ class Simulation:
             self._check_end()
         if not self.history.has_failed:
             with self._accept_proofs():
-                self.upgrades.run()
+                self.upgrades.run([node.config.keys for node in self.nodes])
         if self.options.has("paying_attacker", self.seed) and not self.history.has_failed:
             run_price_trials(self.seed, self.history)
         return self._make_result()
