@@ -252,7 +252,7 @@ class Predecessor(WireStruct, frozen=True):
     """The block after which a continuation takes over, and what it must know about the time before (U3)."""
 
     commitment: Commitment
-    committees: tuple[Validators, Validators]
+    committees: Annotated[tuple[Validators, ...], Meta(min_length=2, max_length=2)]
     """The committees that the state has elected for the continuation's first epoch and for the next one."""
     first_founder_id: Annotated[int, Meta(ge=0, lt=2**31)]
     """The id of the first entry in `Genesis.validators`. The others follow consecutively."""
