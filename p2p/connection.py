@@ -52,16 +52,16 @@ class Connection:
         return True
 
     async def accept_stream(self) -> Stream:
-        """Wait for a stream with the host's protocol. Raises `ConnectionLost` if the connection ends first."""
+        """Wait for a stream with one of the host's protocols. Raises `ConnectionLost` if the connection ends first."""
         try:
             return await self._pending_streams.receive()
         except trio.EndOfChannel:
             raise ConnectionLost("accept: the connection is closed") from None
 
-    async def open_stream(self, protocol: str) -> Stream:
-        """Open a stream and negotiate `protocol`. Raises `ConnectionLost` on failure."""
+    async def open_stream(self, *protocols: str) -> Stream:
+        """Open a stream with the first of `protocols` that the peer accepts. Raises `ConnectionLost` on failure."""
         stream = self.muxer.open_stream()
-        await select_protocol(stream, protocol)
+        stream.protocol = await select_protocol(stream, protocols)
         return stream
 
     def abort(self, reason: CloseReason = "connection_lost") -> None:

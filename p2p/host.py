@@ -23,7 +23,7 @@ from p2p.connection import Connection
 from p2p.error_log import ErrorLog
 from p2p.errors import ConnectionLost
 from p2p.network import NetworkConfig, RemoteHost
-from p2p.protocols import MAX_HANDSHAKES, StreamName, get_protocol_id
+from p2p.protocols import MAX_HANDSHAKES, StreamName
 from p2p.py_libp2p.handshake import Libp2pHost
 from p2p.rate_limit import get_address_group
 from p2p.sockets import describe_socket_error, open_listeners, serve_listeners
@@ -46,8 +46,9 @@ class Host:
     """One listening libp2p host with its own identity."""
 
     def __init__(self, config: NetworkConfig, role: StreamName, counters: Counter[str]) -> None:
-        local, protocol = config.hosts[role], get_protocol_id(role, config.genesis_hash)
-        self.libp2p = Libp2pHost(local.seed, protocol, self._on_stream, ErrorLog(counters, config.log_warning))
+        local = config.hosts[role]
+        protocols = config.list_protocol_ids(role)
+        self.libp2p = Libp2pHost(local.seed, protocols, self._on_stream, ErrorLog(counters, config.log_warning))
         self.peer_id = self.libp2p.peer_id
         self._config = config
         self._role = role

@@ -25,7 +25,7 @@ from p2p.gossip_topic import Topic, make_topics
 from p2p.host import Host
 from p2p.network import EventHandler, NetworkConfig, NetworkStatistics, RemotePeer
 from p2p.peer import Peer
-from p2p.protocols import LIMITS, StreamName, TopicName, get_protocol_id
+from p2p.protocols import LIMITS, StreamName, TopicName
 from p2p.session import Session
 from p2p.sockets import IsolatedResolver
 from p2p.work_budget import Quota, WorkBudget
@@ -325,8 +325,7 @@ class Libp2pNetwork:
             del self._followers[peer.name]
 
     def _create_session(self, stream: StreamName, connection: Connection) -> Session:
-        protocol = get_protocol_id(stream, self._config.genesis_hash)
-        return Session(connection, stream, protocol, self._counters)
+        return Session(connection, stream, self._config.list_protocol_ids(stream), self._counters)
 
     def _is_banned(self, peer_id: str) -> bool:
         return self._admission.is_banned(peer_id, trio.current_time())

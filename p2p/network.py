@@ -32,6 +32,7 @@ from p2p.protocols import (
     SILENCE_SECONDS,
     StreamName,
     TopicName,
+    get_protocol_id,
 )
 
 if TYPE_CHECKING:
@@ -109,6 +110,8 @@ class NetworkConfig:
     """The idle timeout of a connection, which must span at least two heartbeats."""
     min_backoff_seconds: float = 0.1
     max_backoff_seconds: float = 0.5
+    previous_genesis_hash: bytes | None = None
+    """After an upgrade, the `open` stream also accepts the peers that still follow this genesis."""
 
     def __post_init__(self) -> None:
         if len({peer.name for peer in self.peers}) != len(self.peers):
@@ -124,6 +127,13 @@ class NetworkConfig:
             raise ConfigurationError("silence_seconds: must be at least two heartbeats")
         if not 0 < self.min_backoff_seconds <= self.max_backoff_seconds:
             raise ConfigurationError("min_backoff_seconds: must be positive and at most max_backoff_seconds")
+
+    def list_protocol_ids(self, stream: StreamName) -> list[str]:
+        """Return the protocol ids that the node accepts for a stream, the current one first."""
+        protocol_ids = [get_protocol_id(stream, self.genesis_hash)]
+        if stream == "open" and self.previous_genesis_hash is not None:
+            protocol_ids.append(get_protocol_id(stream, self.previous_genesis_hash))
+        return protocol_ids
 
     @property
     def hosts(self) -> dict[StreamName, LocalHost]:
@@ -151,6 +161,8 @@ class OpenPeerUp:
     """The `open` stream to a validator or seed peer is connected. Either side can follow the other over it."""
 
     name: str
+    is_outdated: bool = False
+    """Whether the peer still follows the previous genesis. It can only ask for the blocks before the upgrade."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -165,6 +177,8 @@ class FollowerUp:
     """An unknown peer has connected to the `open` stream. Its peer id serves as its name."""
 
     name: str
+    is_outdated: bool = False
+    """Whether the peer still follows the previous genesis. It can only ask for the blocks before the upgrade."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -25,7 +25,7 @@ class Peer:
     def __init__(self, name: str, streams: tuple[StreamName, ...], *, is_follower: bool = False) -> None:
         self.name = name
         self.streams = streams
-        self._up: _MakeEvent = FollowerUp if is_follower else OpenPeerUp if "open" in streams else PeerUp
+        self._is_follower = is_follower
         self._down: _MakeEvent = FollowerDown if is_follower else OpenPeerDown if "open" in streams else PeerDown
         self._sessions: dict[StreamName, Session] = {}
         self._active: dict[StreamName, Session] = {}
@@ -88,7 +88,7 @@ class Peer:
         """Wait until the peer is up, deliver its messages until a session ends, and report it as down."""
         sessions = await self._wait_until_usable()
         self._active = {session.stream: session for session in sessions}
-        handler.on_event(self._up(self.name))
+        handler.on_event(self._make_up_event())
         async with trio.open_nursery() as nursery:
             for session in sessions:
                 nursery.start_soon(session.deliver, self.name, handler)
@@ -96,6 +96,14 @@ class Peer:
                 await self._wait_for_change()
             nursery.cancel_scope.cancel()
         self._disconnect(sessions, handler)
+
+    def _make_up_event(self) -> NetworkEvent:
+        if "open" not in self.streams:
+            return PeerUp(self.name)
+        is_outdated = self._active["open"].is_outdated
+        if self._is_follower:
+            return FollowerUp(self.name, is_outdated)
+        return OpenPeerUp(self.name, is_outdated)
 
     async def _wait_until_usable(self) -> tuple[Session, ...]:
         while True:

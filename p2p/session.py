@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import struct
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -39,12 +39,15 @@ class Session:
     _outgoing: Stream
     _incoming: Stream
 
-    def __init__(self, connection: Connection, stream: StreamName, protocol: str, counters: Counter[str]) -> None:
+    def __init__(
+        self, connection: Connection, stream: StreamName, protocols: Sequence[str], counters: Counter[str]
+    ) -> None:
+        """`protocols` holds the stream's current protocol id, followed by any that outdated peers may use."""
         self.connection = connection
         self.stream = stream
         self.was_usable = False
         self.ended = trio.Event()
-        self._protocol = protocol
+        self._protocols = protocols
         self._counters = counters
         self._limits = LIMITS[stream]
         self._bucket = TokenBucket(1, SESSION_BURST_SECONDS)  # One token is one second at the stream's full rate.
@@ -53,6 +56,11 @@ class Session:
     @property
     def is_usable(self) -> bool:
         return self.was_usable and not self.connection.is_closed
+
+    @property
+    def is_outdated(self) -> bool:
+        """Whether the peer of this usable session has refused the current protocol id and accepted an earlier one."""
+        return self._outgoing.protocol != self._protocols[0]
 
     def enqueue(self, payload: bytes) -> bool:
         """Queue a message for `flush`, or return False if the queue is full or the session is not usable."""
@@ -109,7 +117,7 @@ class Session:
     async def _open_streams(self, is_passive: bool) -> tuple[Stream, Stream]:
         incoming = await self.connection.accept_stream() if is_passive else None
         with trio.move_on_after(STREAM_SECONDS):
-            outgoing = await self.connection.open_stream(self._protocol)
+            outgoing = await self.connection.open_stream(*self._protocols)
             return outgoing, incoming or await self.connection.accept_stream()
         raise ConnectionLost("open: timed out waiting for the peer's yamux stream")
 

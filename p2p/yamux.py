@@ -59,6 +59,8 @@ class Stream:
     def __init__(self, muxer: Muxer, stream_id: int) -> None:
         self.muxer = muxer
         self.id = stream_id
+        self.protocol = ""
+        """The protocol id that the peer has accepted for an outbound stream."""
         self.unread = bytearray()
         """Received data, bounded by the window. Only `consume` may remove it."""
         self.on_data: Callable[[], None] | None = None

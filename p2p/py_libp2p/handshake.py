@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import os
 import socket
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from typing import Final, cast
 
@@ -64,19 +64,22 @@ _MAX_CONNECTIONS: Final = 1_000_000
 class Libp2pHost:
     """An identity that authenticates connections and negotiates the protocols of their inbound streams."""
 
-    def __init__(self, seed: bytes, protocol: str, on_stream: Callable[[Stream], None], errors: ErrorLog) -> None:
-        """`on_stream` takes ownership of each inbound stream that selects `protocol`."""
+    def __init__(
+        self, seed: bytes, protocols: Sequence[str], on_stream: Callable[[Stream], None], errors: ErrorLog
+    ) -> None:
+        """`on_stream` takes ownership of each inbound stream that selects one of `protocols`."""
         _silence_libp2p()
         self._host = _build_libp2p_host(seed)
         self.peer_id = str(self._host.get_id())
         self._swarm = cast(Swarm, self._host.get_network())
-        self._protocol = protocol
+        self._protocols = protocols
         self._on_stream = on_stream
         self._errors = errors
         self._connections: dict[Muxer, SwarmConn] = {}
         self._negotiate = self._swarm.common_stream_handler
         self._swarm.set_stream_handler(self._handle_stream)
-        self._host.set_stream_handler(TProtocol(protocol), self._hand_over)
+        for protocol in protocols:
+            self._host.set_stream_handler(TProtocol(protocol), self._hand_over)
 
     @asynccontextmanager
     async def run(self) -> AsyncIterator[None]:
@@ -134,21 +137,22 @@ class Libp2pHost:
         except Exception as error:  # noqa: BLE001  # Malformed input can raise any exception.
             self._errors.record("stream_failed", str(stream.muxed_conn.peer_id), error)
             unwrap_stream(stream).muxer.abort()
-        if stream.get_protocol() != self._protocol:
+        if stream.get_protocol() not in self._protocols:
             unwrap_stream(stream).close()  # Some handlers leave a finished stream open.
 
     async def _hand_over(self, stream: INetStream) -> None:
         self._on_stream(unwrap_stream(stream))
 
 
-async def select_protocol(stream: Stream, protocol: str) -> None:
-    """Negotiate `protocol` on a new outbound stream. Raises `ConnectionLost` on failure."""
+async def select_protocol(stream: Stream, protocols: Sequence[str]) -> str:
+    """Offer `protocols` in order on a new outbound stream, and return the accepted one or raise `ConnectionLost`."""
     communicator = MultiselectCommunicator(_StreamIO(stream))
+    offers = [TProtocol(protocol) for protocol in protocols]
     try:
-        await MultiselectClient().select_one_of([TProtocol(protocol)], communicator, NEGOTIATION_SECONDS)
+        return await MultiselectClient().select_one_of(offers, communicator, NEGOTIATION_SECONDS)
     except (BaseLibp2pError, ValueError) as error:  # ValueError includes invalid UTF-8 from the peer.
         stream.close(reset=True)
-        raise ConnectionLost(f"open {protocol}: {error}") from error
+        raise ConnectionLost(f"open {protocols[0]}: {error}") from error
 
 
 class _HandshakeStream(ReadWriteCloser):

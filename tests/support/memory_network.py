@@ -186,7 +186,16 @@ class MemoryNetwork:
 
     def on_connected(self, name: str, outgoing: _Link, incoming: _Link) -> None:
         self.outgoing[name], self.incoming[name] = outgoing, incoming
-        self.notify(FollowerUp(name) if self._get_peer_id(name) == name else OpenPeerUp(name))
+        is_outdated = not self.get_other(name).accepts(self.config.genesis_hash)
+        event_type = FollowerUp if self._get_peer_id(name) == name else OpenPeerUp
+        self.notify(event_type(name, is_outdated))
+
+    def accepts(self, genesis_hash: bytes | None) -> bool:
+        """Return whether the `open` stream has a protocol id for this genesis."""
+        return genesis_hash is not None and genesis_hash in (
+            self.config.genesis_hash,
+            self.config.previous_genesis_hash,
+        )
 
     def has_mesh(self, name: str) -> bool:
         return "votes" in self.outgoing[name].queues
@@ -318,7 +327,8 @@ class MemoryHub:
             forward, backward = _Link(), _Link()
             first.on_connected(first.get_peer_name(second), forward, backward)
             second.on_connected(second.get_peer_name(first), backward, forward)
-        has_mesh = first.wants_mesh(second.peer_id) and second.wants_mesh(first.peer_id)
+        has_same_genesis = first.config.genesis_hash == second.config.genesis_hash
+        has_mesh = has_same_genesis and first.wants_mesh(second.peer_id) and second.wants_mesh(first.peer_id)
         first.set_mesh(first.get_peer_name(second), has_mesh)
         second.set_mesh(second.get_peer_name(first), has_mesh)
 
@@ -339,7 +349,8 @@ class MemoryHub:
         near = [origin.get_other(name) for name in origin.outgoing]
         far = [network.get_other(name) for network in near for name in network.outgoing]
         for network in dict.fromkeys((*near, *far)):
-            if network is not origin and is_subscribed(network.config, topic):
+            has_same_genesis = network.config.genesis_hash == origin.config.genesis_hash
+            if network is not origin and has_same_genesis and is_subscribed(network.config, topic):
                 network.on_gossip(event)
 
     def _find(self, name: str) -> MemoryNetwork | None:
@@ -362,6 +373,7 @@ class MemoryHub:
         return (
             first.is_running
             and second.is_running
+            and (first.accepts(second.config.genesis_hash) or first.accepts(second.config.previous_genesis_hash))
             and frozenset((first.name, second.name)) not in self._partitioned
             and first.banned_until.get(first.get_peer_name(second), now) <= now
             and second.banned_until.get(second.get_peer_name(first), now) <= now

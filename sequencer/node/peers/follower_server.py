@@ -3,6 +3,9 @@
 The message router passes their requests here, bypassing the replica. A request for a block that does not exist yet is
 long-polled, and then answered from memory. The block's commitment certificate follows as soon as it exists.
 
+After an upgrade, an *outdated* peer still follows the previous genesis. It gets the blocks up to the upgrade, so that
+it can reach the end of the last epoch and upgrade too.
+
 Responses share one bandwidth limit and are scheduled by start-time fair queuing, so the follower that has
 received the fewest bytes goes next. Allowed peers, which the operator lists in the settings, get a larger share.
 """
@@ -21,6 +24,7 @@ from p2p.network import Network
 from p2p.rate_limit import TokenBucket
 from sequencer.node.store.interface import Store
 from sequencer.protocol.chain.evidence import Evidence
+from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.host.peer_messages import (
     EvidenceMessage,
     GetBatches,
@@ -33,7 +37,7 @@ from sequencer.protocol.host.peer_messages import (
     SyncResponse,
     encode_message,
 )
-from sequencer.protocol.host.stored_data import StoreRequest, load_requested
+from sequencer.protocol.host.stored_data import ServingStore, StoreRequest, load_requested
 from sequencer.protocol.primitives import Height
 from sequencer.replica.certification.evidence_pool import MAX_RELAYED_EVIDENCE_BYTES
 from sequencer.replica.sync.recent_chain import MAX_DEFERRAL_MS, RecentChain
@@ -98,6 +102,8 @@ class _QueuedRequest:
     received_at: float
     seen_height: Height = 0
     """The chain height at the last read that found no block. The request is retried above this height."""
+    is_outdated: bool = False
+    """Whether the request concerns the previous genesis."""
 
 
 class _Response(NamedTuple):
@@ -115,15 +121,19 @@ class FollowerServer:
         store: Store,
         get_evidence: Callable[[], Sequence[Evidence]] = tuple,
         allowed: frozenset[str] = frozenset(),
+        predecessor: ServingStore | None = None,
     ) -> None:
         """Create a server that gives priority to the peer ids in `allowed`.
 
-        `get_evidence` returns the node's evidence against validators. New evidence must be at the end.
+        `get_evidence` returns the node's evidence against validators. New evidence must be at the end. `predecessor`
+        answers the requests of outdated peers.
         """
         self._allowed = allowed
         self.counters: Counter[str] = Counter()
         self._network = network
         self._store = store
+        self._predecessor = predecessor
+        self._outdated_peers: set[str] = set()
         self._get_evidence = get_evidence
         self._evidence_sent: dict[str, tuple[int, Evidence]] = {}
         """The index of the last evidence that each connected follower has been sent, and that evidence."""
@@ -162,7 +172,7 @@ class FollowerServer:
         if key not in self._queue and self._is_full(peer_id):
             self.counters["follower_requests_dropped"] += 1
             return
-        pending = _QueuedRequest(message, trio.current_time())
+        pending = _QueuedRequest(message, trio.current_time(), is_outdated=peer_id in self._outdated_peers)
         self._enqueue(key, pending)
         self._finish_tags.setdefault(peer_id, self._virtual_time - self._get_credit(peer_id))
         self._wake_at(self._get_due_time(pending))
@@ -172,10 +182,15 @@ class FollowerServer:
         self.counters["follower_messages_invalid"] += 1
         self._network.report_misbehaviour(peer_id)
 
+    def on_outdated_peer(self, peer_id: str) -> None:
+        """Answer a peer's requests from the chain of the previous genesis until it disconnects."""
+        self._outdated_peers.add(peer_id)
+
     def on_disconnected(self, peer_id: str) -> None:
         """Drop a follower's queued requests and state."""
         for key in [key for key in self._queue if key[0] == peer_id]:
             del self._queue[key]
+        self._outdated_peers.discard(peer_id)
         self._request_counts.pop(peer_id, None)
         self._uncertified.pop(peer_id, None)
         self._finish_tags.pop(peer_id, None)
@@ -226,6 +241,8 @@ class FollowerServer:
         peer_id = key[0]
         pending = self._queue.pop(key)
         self._request_counts[peer_id] -= 1
+        if pending.is_outdated:
+            return await self._serve_outdated(key, pending)
         request = pending.request
         cost = MIN_MEMORY_RESPONSE_COST_BYTES
         response = self._find_in_memory(request)
@@ -245,6 +262,30 @@ class FollowerServer:
                 self._send_certificate(peer_id)
         # Charge even if the send failed. Otherwise a follower that never reads would always be next.
         cost = max(cost, len(response.payload))
+        self._charge(key, cost)
+        return cost
+
+    async def _serve_outdated(self, key: _RequestKey, pending: _QueuedRequest) -> int:
+        """Answer a request about the previous genesis, and return the cost in bytes."""
+        assert self._predecessor is not None
+        peer_id = key[0]
+        loaded = await trio.to_thread.run_sync(
+            load_requested, self._predecessor, pending.request, limiter=self._limiter
+        )
+        if peer_id not in self._outdated_peers:  # It may have upgraded and connected again during the read.
+            return MIN_RESPONSE_COST_BYTES
+        message = make_response(loaded)
+        if is_block_awaited(pending.request, message) and not pending.seen_height:
+            # That block will never exist, but a peer that got an empty response at once would ask again at once.
+            pending.seen_height = U64_MAX
+            if key not in self._queue:
+                self._enqueue(key, pending)
+            cost = MIN_RESPONSE_COST_BYTES
+        else:
+            payload = encode_message(message)
+            self._network.send(peer_id, "open", payload)
+            self.counters["outdated_peers_served"] += 1
+            cost = max(MIN_RESPONSE_COST_BYTES, len(payload))
         self._charge(key, cost)
         return cost
 

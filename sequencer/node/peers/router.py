@@ -258,6 +258,11 @@ class MessageRouter:
                 if isinstance(event, PeerUp):
                     self._banned.discard(name)
                 self._update_route(name)
+            case OpenPeerUp(name, is_outdated=True) | FollowerUp(name, is_outdated=True):
+                # The peer gets no route, because it has nothing that this node could use.
+                self._banned.discard(name)
+                self._followers.on_outdated_peer(name)
+                self.counters["outdated_peers_up"] += 1
             case OpenPeerUp(name) | OpenPeerDown(name) if name in self._peers:
                 self._peers[name].is_open_up = isinstance(event, OpenPeerUp)
                 if isinstance(event, OpenPeerUp):

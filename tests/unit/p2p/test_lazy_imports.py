@@ -30,7 +30,9 @@ def test_loaded_module_is_not_replaced() -> None:
 
 
 def test_creating_a_host_loads_no_unused_libraries() -> None:
-    program = "import sys, p2p.gossip, p2p.host as h; h.Libp2pHost(bytes(32), '/test', print, {}); print(*sys.modules)"
+    program = (
+        "import sys, p2p.gossip, p2p.host as h; h.Libp2pHost(bytes(32), ['/test'], print, {}); print(*sys.modules)"
+    )
     loaded = set(subprocess.check_output([sys.executable, "-c", program], text=True).split())
     assert "libp2p" in loaded
     assert not loaded & {"aioquic", "dns", "httpx", "requests", "zeroconf", "libp2p.kad_dht"}

@@ -77,7 +77,7 @@ async def _run_steps(given: Json) -> Json:
     from p2p.session import Session
 
     class NegotiatedConnection(Connection):
-        async def open_stream(self, protocol: str) -> Stream:
+        async def open_stream(self, *protocols: str) -> Stream:
             return self.muxer.open_stream()
 
         async def accept_stream(self) -> Stream:
@@ -85,7 +85,7 @@ async def _run_steps(given: Json) -> Json:
 
     script, closed_at = _Script(), None
     connection = NegotiatedConnection("peer", Muxer(script, is_initiator=False))
-    session = Session(connection, given["stream"], "", Counter())
+    session = Session(connection, given["stream"], [""], Counter())
     async with trio.open_nursery() as nursery:
         nursery.start_soon(connection.run)
         deliver = partial(nursery.start_soon, session.deliver, "peer", script)
