@@ -14,8 +14,8 @@ class GenesisFileError(LocalError):
     reason = "invalid_genesis"
 
 
-def read_genesis(path: Path) -> Genesis:
-    """Read a genesis in its canonical encoding.
+def read_genesis(path: Path, *, as_predecessor: bool = False) -> Genesis:
+    """Read a genesis in its canonical encoding. With `as_predecessor`, it may be of an earlier protocol version.
 
     Raises:
         GenesisFileError: The file is too large or is not a valid genesis.
@@ -24,7 +24,7 @@ def read_genesis(path: Path) -> Genesis:
     with path.open("rb") as file:
         data = file.read(MAX_GENESIS_BYTES + 1)  # The decoder rejects the extra byte.
     try:
-        return Genesis.from_bytes(data)
+        return Genesis.from_predecessor_bytes(data) if as_predecessor else Genesis.from_bytes(data)
     except DecodeError as error:
         raise GenesisFileError(
             f"{path} is not a valid genesis ({error}); if another version of sequencer created it, "

@@ -45,6 +45,7 @@ class Problem(enum.StrEnum):
     STARTING = enum.auto()
     STALLED = enum.auto()
     LAST_EPOCH_ENDED = enum.auto()
+    UPGRADE_BLOCKED = enum.auto()
     CATCHING_UP = enum.auto()
     EXECUTION_LAGGING = enum.auto()
     CERTIFICATES_LAGGING = enum.auto()
@@ -157,9 +158,8 @@ class HealthMonitor(Collector):
         past, finalized, certified = self._samples[0], statistics.finalized_height, statistics.certified_height
         is_due = trio.current_time() - past.time >= self._window
         if statistics.has_stopped:
-            remedy = "stop the node and run `sequencer node export`, or remove the setting to resume"
-            yield Problem.LAST_EPOCH_ENDED, f"epoch {statistics.epoch} has ended and is upgrade.last_epoch; {remedy}"
-        elif is_due and stored <= past.stored:
+            return  # No block is expected at the halt of an upgrade, which reports its own problems.
+        if is_due and stored <= past.stored:
             detail = f"; {statistics.sync_state}" if statistics.sync_state else ""
             yield Problem.STALLED, f"no new block for more than {self._window:g} s{detail}"
         elif stored <= self._initial_height:

@@ -24,10 +24,10 @@ import trio
 from prometheus_client import CollectorRegistry
 from structlog.typing import FilteringBoundLogger
 
+from p2p.addresses import HostPort
 from p2p.errors import ListenError
 from p2p.network import Network, NetworkConfig
 from p2p.protocols import StreamName
-from sequencer.execution.engine.commitments import matches_commitment
 from sequencer.execution.security.retention import compute_watcher_retention_ms
 from sequencer.node.bridge.service import BridgeService
 from sequencer.node.executor.geth_runner import check_geth, run_geth
@@ -36,11 +36,13 @@ from sequencer.node.executor.state_transfer import StateFetcher, StateServer
 from sequencer.node.file_limit import count_reserved_descriptors, fit_rpc_connections
 from sequencer.node.fork.loader import BlockLoader, RemoteUpstream, open_upstreams
 from sequencer.node.health import HealthMonitor
-from sequencer.node.home.config_file import ConfigError
-from sequencer.node.home.home import Home, check_storage, make_gateway_signer
+from sequencer.node.home.config_file import ConfigError, override
+from sequencer.node.home.home import Home, check_storage, make_gateway_signer, read_home
 from sequencer.node.home.identity import check_validator_keys, find_executor_identity, make_network_config
 from sequencer.node.home.key_watcher import watch_key_sets
 from sequencer.node.home.peer_directory import PeerDirectory
+from sequencer.node.home.replica_config import make_replica_config
+from sequencer.node.home.storage import open_store
 from sequencer.node.http.config import RpcConfig
 from sequencer.node.logs import EVENT_LOG_FILE, WIRE_LOG_FILE, WireRecorder, open_log
 from sequencer.node.metrics import NodeCollector
@@ -60,25 +62,20 @@ from sequencer.node.runtime.transaction_journal import MempoolJournal
 from sequencer.node.seat import SeatChecker
 from sequencer.node.state_usage import describe_state_usage, find_state_warnings
 from sequencer.node.stop_record import StopRecord
-from sequencer.node.store.archive import ARCHIVE_FILE
 from sequencer.node.store.disk import Disk, Durability, SyncFile
-from sequencer.node.store.node_store import NodeStore, StoreOptions
+from sequencer.node.store.node_store import NodeStore
+from sequencer.node.upgrade.preparation import prepare_start, reserve_home
+from sequencer.node.upgrade.watcher import UpgradeWatcher
 from sequencer.protocol.chain.genesis import Genesis, ItemRules, Rollup
-from sequencer.protocol.crypto.signatures import verify_ed25519, verify_ed25519_batch
+from sequencer.protocol.crypto.signatures import verify_ed25519_batch
 from sequencer.protocol.ethereum.console import ConsoleOutput
-from sequencer.protocol.primitives import Height, RollupId
+from sequencer.protocol.primitives import Epoch, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
-from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.replica import Replica
-from sequencer.replica.snapshot_schedule import SnapshotLimits
-from sequencer.replica.statistics import ReplicaStatistics
-from sequencer.vm.discovery import load_node_vms
 
 if TYPE_CHECKING:
     from trio_typing import TaskStatus  # libp2p installs outdated trio stubs.
 
-MIN_SNAPSHOTS_PER_RETENTION = 4
-"""Blocks above the second newest snapshot cannot be pruned, so several snapshots must fall within `retain_bytes`."""
 MAINTENANCE_SECONDS = 1.0
 """The interval at which the store indexes recent writes and prunes old ones."""
 
@@ -118,6 +115,8 @@ class NodeHooks:
     """Changes an executor's votes before they are gossiped."""
     describe_stop: Callable[[], str] = lambda: "the node's task was cancelled"
     """Says who has asked the node to stop."""
+    on_restarted: Callable[[], None] = lambda: None
+    """Called once the services are listening again after an upgrade."""
     on_block: Callable[[Genesis, ExecutedBlock], None] = lambda genesis, block: None
     """Receives each new block once it is stored, with a genesis that includes the registered rollups."""
     on_console: Callable[[Genesis, Rollup, str, ConsoleOutput], None] = lambda genesis, rollup, method, output: None
@@ -135,13 +134,39 @@ async def run_node(
 ) -> None:
     """Run a node until cancelled. The task counts as started once all ports accept connections.
 
+    An upgrade restarts all services on the same ports, within this call.
+
     Raises:
         LocalError: The home is in use or inconsistent with the genesis, or a port is busy.
         StoreError: A disk operation failed.
         InvariantViolation: The node detected an internal inconsistency.
     """
-    check_validator_keys(home)
     check_storage(home.path)
+    addresses: NodeAddresses | None = None
+
+    def on_started(bound: NodeAddresses) -> None:
+        nonlocal addresses
+        if addresses is None:
+            task_status.started(bound)
+        else:
+            hooks.on_restarted()
+        addresses = bound
+
+    with reserve_home(home.path):
+        home = await trio.to_thread.run_sync(prepare_start, home)
+        while True:
+            await _run_until_upgrade(home, hooks, on_started)
+            assert addresses is not None
+            # Changes to config.toml wait for a start by the operator, but the home may have gained keys.
+            config = override(home.config, {"rpc.listen": HostPort.parse(addresses.rpc.removeprefix("http://"))})
+            home = await trio.to_thread.run_sync(read_home, home.path, home.passphrase)
+            home = await trio.to_thread.run_sync(prepare_start, replace(home, config=config))
+            home = replace(home, config=config)
+
+
+async def _run_until_upgrade(home: Home, hooks: NodeHooks, on_started: Callable[[NodeAddresses], None]) -> None:
+    """Run a node under one genesis, and return once its upgrade needs the store and the ports to be closed."""
+    check_validator_keys(home)
     check_geth(home)
     rpc = _fit_file_limit(home, is_validator=home.keys.is_validator)
     store = await trio.to_thread.run_sync(open_store, home, hooks.sync_file)
@@ -159,11 +184,26 @@ async def run_node(
         with stops.record(hooks.describe_stop):
             await trio.to_thread.run_sync(store.open_database)
             upstreams = await stack.enter_async_context(open_upstreams(home))
-            replica = await _load_replica(home, store, upstreams.values())
+            upgrades = UpgradeWatcher(home, store, log)
+            replica = await _load_replica(home, store, upstreams.values(), upgrades.last_epoch)
             network_config = make_network_config(home, replica.membership.validators)
+            if store.predecessor is not None and home.genesis.predecessor is not None:
+                previous_hash = home.genesis.predecessor.commitment.genesis_hash
+                network_config = replace(network_config, previous_genesis_hash=previous_hash)
             network = hooks.make_network(replace(network_config, log_warning=log.warning))
             await _run_services(
-                home, rpc, store, replica, upstreams, network, log, recorder, registry, hooks, task_status
+                home,
+                rpc=rpc,
+                store=store,
+                replica=replica,
+                upstreams=upstreams,
+                upgrades=upgrades,
+                network=network,
+                log=log,
+                recorder=recorder,
+                registry=registry,
+                hooks=hooks,
+                on_started=on_started,
             )
 
 
@@ -179,55 +219,12 @@ def _fit_file_limit(home: Home, *, is_validator: bool) -> RpcConfig:
     return replace(rpc, limits=replace(rpc.limits, max_connections=connections))
 
 
-def open_store(home: Home, sync_file: SyncFile | None = None) -> NodeStore:
-    """Lock a home and open its store. Raise `LocalError` if a node is running there."""
-    is_validator = home.keys.is_validator
-    storage = home.config.storage
-    if not storage.archive and (home.path / ARCHIVE_FILE).exists():
-        remedy = f"set it to true, or confirm by deleting {home.path / ARCHIVE_FILE}*"
-        raise ConfigError(
-            "storage.archive", f"is false, so the node would prune its archived history for good; {remedy}"
-        )
-    disk = Disk(Durability(storage.durability), sync_file)
-    options = StoreOptions(
-        retain_heights=storage.retain_heights,
-        retain_empty_heights=storage.retain_empty_heights,
-        retain_seconds=storage.retain_seconds,
-        retain_bytes=storage.retain_bytes,
-        is_archive=storage.archive,
-        state_cache_bytes=storage.state_cache_bytes,
-    )
-    return NodeStore(home.path, disk, is_validator=is_validator, options=options, is_consistent=matches_commitment)
-
-
-def make_replica_config(home: Home, upstreams: Collection[RemoteUpstream] = ()) -> ReplicaConfig:
-    """Return the settings of a home's replica. Raise `LocalError` if a key or a VM does not match the genesis."""
-    last_epoch = home.config.upgrade.last_epoch
-    snapshot_bytes = min(SnapshotLimits().max_bytes, home.config.storage.retain_bytes // MIN_SNAPSHOTS_PER_RETENTION)
-    executor = find_executor_identity(home)
-    return ReplicaConfig(
-        home.genesis,
-        tuple(keys.to_private_keys() for keys in home.keys.key_sets),
-        verify_ed25519,
-        home.config.validator.lane,
-        home.config.p2p.gossip,
-        executor=executor,
-        is_rollback_checked=not home.config.devnet.behaviours,  # Behaviours sign outside the vote log.
-        snapshot_limits=SnapshotLimits(max_bytes=snapshot_bytes),
-        trust=home.config.sync.get_trust(),
-        last_epoch=None if last_epoch < 0 else last_epoch,
-        local_retain_heights=home.config.storage.retain_heights,
-        vms=load_node_vms(home.genesis, () if executor is None else (executor.rollup,), upstreams),
-        is_archive=home.config.storage.archive,
-    )
-
-
-async def _load_replica(home: Home, store: NodeStore, upstreams: Collection[RemoteUpstream]) -> Replica:
+async def _load_replica(
+    home: Home, store: NodeStore, upstreams: Collection[RemoteUpstream], last_epoch: Epoch | None
+) -> Replica:
     """Recover the replica from the store. Blocks are replayed in a thread so that signals can still stop the node."""
-    config = make_replica_config(home, upstreams)
+    config = replace(make_replica_config(home, upstreams), last_epoch=last_epoch)
     replica = await run_abandonable(lambda: Replica(config, store.load()))
-    if config.last_epoch is not None and config.last_epoch < (epoch := replica.committee.epoch):
-        raise ConfigError("upgrade.last_epoch", f"the node is already in epoch {epoch}; choose a later one, or -1")
     if store.archive is not None:
         await trio.to_thread.run_sync(store.archive.flush)
     return replica
@@ -235,19 +232,23 @@ async def _load_replica(home: Home, store: NodeStore, upstreams: Collection[Remo
 
 async def _run_services(
     home: Home,
+    *,
     rpc: RpcConfig,
     store: NodeStore,
     replica: Replica,
     upstreams: Mapping[RollupId, RemoteUpstream],
+    upgrades: UpgradeWatcher,
     network: Network,
     log: FilteringBoundLogger,
     recorder: WireRecorder | None,
     registry: CollectorRegistry,
     hooks: NodeHooks,
-    task_status: TaskStatus[NodeAddresses],
+    on_started: Callable[[NodeAddresses], None],
 ) -> None:
     genesis, config, identity = home.genesis, home.config, find_executor_identity(home)
-    followers = FollowerServer(network, store, replica.get_evidence, frozenset(config.p2p.allowed_peer_ids))
+    followers = FollowerServer(
+        network, store, replica.get_evidence, frozenset(config.p2p.allowed_peer_ids), store.predecessor
+    )
 
     def get_rules() -> ItemRules:
         return replica.engine.genesis.item_rules
@@ -295,9 +296,9 @@ async def _run_services(
         genesis,
         lambda: replica.membership,
         config.health.max_lag_seconds,
-        partial(_observe_progress, replica, publisher, store),
+        lambda: (replica.get_statistics(), publisher.height),
         log,
-        [bridge.check_health, SeatChecker(home, replica).find_problems, loader.find_problems],
+        [bridge.check_health, SeatChecker(home, replica).find_problems, loader.find_problems, upgrades.find_problems],
         lambda: find_state_warnings(describe_state_usage(replica.engine)),
     )
     registry.register(health)
@@ -310,6 +311,7 @@ async def _run_services(
         publisher,
         store.reader,
         health=health,
+        get_upgrade=lambda: upgrades.status,
         durability=config.storage.durability,
         executes=None if identity is None else config.executor.rollup,
         accounts=home.accounts,
@@ -353,7 +355,14 @@ async def _run_services(
             log.warning("observer_mode", reason=replica.observer_reason)
         if (alarm := replica.get_alarm()) is not None:
             publisher.on_alarm(alarm)
-        task_status.started(addresses)
+        on_started(addresses)
+        await upgrades.wait_for_restart(
+            replica,
+            deliver=driver.event_queue.put_nowait,
+            get_stored_height=lambda: publisher.height,
+            save_transactions=journal.rotate,
+        )
+        nursery.cancel_scope.cancel()
 
 
 @asynccontextmanager
@@ -371,18 +380,6 @@ async def _run_executor(
         return
     async with run_geth(home, rollup, driver, log) as client:
         yield replace(role, client=client.geth.call)
-
-
-def _observe_progress(replica: Replica, publisher: Publisher, store: NodeStore) -> tuple[ReplicaStatistics, Height]:
-    """Return the replica's statistics and the stored height.
-
-    The operator stops the node once its last epoch has ended (U1), so the closing block and its proof must be on disk.
-    """
-    statistics = replica.get_statistics()
-    if statistics.has_stopped:
-        is_stored = publisher.height >= replica.engine.height and store.reader.epoch_changes.end > statistics.epoch
-        statistics = replace(statistics, has_stopped=is_stored)
-    return statistics, publisher.height
 
 
 async def _log_disputes(replica: Replica, publisher: Publisher) -> None:

@@ -62,7 +62,7 @@ def run_process(
     def describe_stop() -> str:
         return f"received {received[0]}" if received else "standard input was closed"
 
-    run = partial(run_node, home, replace(hooks, describe_stop=describe_stop))
+    run = partial(run_node, home, replace(hooks, describe_stop=describe_stop, on_restarted=_release_previous_services))
     try:
         trio.run(_run, run, announce, received, (on_input or (lambda data: None)) if is_stdin_watched else None)
     except* (StoreError, InvariantViolation) as failures:
@@ -71,6 +71,13 @@ def run_process(
         reason, return_code = describe_stop(), 0
     print(f"sequencer: {home.config.name} stopped: {reason}", file=sys.stderr, flush=True)
     return return_code
+
+
+def _release_previous_services() -> None:
+    """Free the objects of the services that an upgrade has replaced, which the start had exempted from collection."""
+    gc.unfreeze()
+    gc.collect()
+    gc.freeze()
 
 
 async def _run(

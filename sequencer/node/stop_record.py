@@ -27,6 +27,8 @@ class StopCause(enum.StrEnum):
 
     REQUESTED = enum.auto()
     """A signal, or the end of a watched standard input."""
+    UPGRADE = enum.auto()
+    """The node restarted its own services for an upgrade."""
     CONFIGURATION = enum.auto()
     DISK = enum.auto()
     INVARIANT = enum.auto()
@@ -76,6 +78,8 @@ class StopRecord(Collector):
                 )
             self._write(cause)
             raise
+        self._log.info("stopped", cause=StopCause.UPGRADE.value, reason="the last epoch of the plan has ended")
+        self._write(StopCause.UPGRADE)
 
     def _write(self, cause: StopCause) -> None:
         with suppress(OSError):  # If the disk has failed, the store reports it.

@@ -16,7 +16,9 @@ from msgspec.structs import replace
 from sequencer.api.keys import read_key
 from sequencer.execution.continuation.export import VerifiedExport
 from sequencer.execution.engine.engine import ExecutionEngine
-from sequencer.node.genesis.continuation import Continuation, generate_continuation
+from sequencer.node.genesis.network import make_validator_keys
+from sequencer.node.genesis.recovery import assemble_recovery
+from sequencer.node.home.member import describe_validator
 from sequencer.node.rpc.eth.fees import suggest_tip
 from sequencer.protocol.chain.block import FLAG_CLOSING, BlockHeader
 from sequencer.protocol.chain.genesis import Genesis
@@ -84,6 +86,14 @@ def sign(transaction: Transaction) -> Transaction:
     return sign_transaction(transaction, ETHEREUM_KEYS[transaction.sender])
 
 
+def make_recovery(export: VerifiedExport, parameters: Sequence[str]) -> Genesis:
+    """Return the genesis in which the first validator resumes from an export with new keys."""
+    founder = export.genesis.founders.validators[0]
+    keys = make_validator_keys(export.commitment.digest, founder.name)
+    member = describe_validator(founder.name, None, keys, founder.account)
+    return assemble_recovery(export, [member], parameters=parameters).genesis
+
+
 class InitNetwork:
     """The execution engine of one node, which also executes the external rollups in `executes`."""
 
@@ -149,7 +159,7 @@ class InitNetwork:
         last = self.engine
         original = last.genesis.original
         export = VerifiedExport(original, last.commitment, (), original.committee, last.capture_snapshot())
-        genesis = generate_continuation(Continuation(export, parameters=parameters), ["val0"]).genesis
+        genesis = make_recovery(export, parameters)
         self.engine = ExecutionEngine.restore(genesis, last.take_snapshot(), genesis.header, self._executes)
 
     def run(self, *items: SignedBundle | Transaction | bytes, step_ms: int = 150, closes: bool = False) -> list[str]:

@@ -9,7 +9,6 @@ from typing import Any
 
 from sequencer.execution.continuation.export import VerifiedExport
 from sequencer.execution.engine.engine import ExecutionEngine
-from sequencer.node.genesis.continuation import Continuation, generate_continuation
 from sequencer.protocol.chain.directory import QUOTA_UNIT, RollupRequest, make_executor_key
 from sequencer.protocol.chain.kinds import MIN_GAS_PER_SECOND, Security
 from sequencer.protocol.codec import encode
@@ -21,7 +20,7 @@ from sequencer.protocol.items.attestation import (
 )
 from sequencer.protocol.items.bundle import Argument
 from sequencer.protocol.items.item import SignedBundle
-from tests.support.init_network import HONEST, InitNetwork, make_leg
+from tests.support.init_network import HONEST, InitNetwork, make_leg, make_recovery
 
 ALPHA, BETA, NEW = 1, 2, 6
 STRANGER = Ed25519Signer(b"\x07" * 32)
@@ -55,7 +54,7 @@ class OpenNetwork(InitNetwork):
         """Continue from the snapshot without external states, as a validator exports it."""
         old, snapshot = self.engine, replace(self.engine.capture_snapshot(), external_states=())
         export = VerifiedExport(old.genesis.original, old.commitment, (), old.genesis.committee, snapshot)
-        genesis = generate_continuation(Continuation(export, parameters=parameters), ["val0"]).genesis
+        genesis = make_recovery(export, parameters)
         executes = old.local_rollups - old.genesis.item_rules.embedded_rollups
         self.engine = ExecutionEngine.restore(genesis, old.take_snapshot(), genesis.header, executes)
         self.run()

@@ -59,6 +59,16 @@ class GossipCounts(Struct, frozen=True):
     included: int
 
 
+class UpgradeStatus(Struct, frozen=True):
+    """The upgrade that a node's operator has scheduled (U1)."""
+
+    plan_id: str
+    """It must be the same on all nodes."""
+    last_epoch: U64
+    protocol_version: int
+    """The version that the network has afterwards."""
+
+
 class StatusResponse(Struct, frozen=True):
     """The status of a node at one instant."""
 
@@ -112,3 +122,5 @@ class StatusResponse(Struct, frozen=True):
     gossip: GossipCounts
     revert_count: int = 0
     """How often `evm_revert` or a reset has discarded EVM blocks, which only a development network allows (A44)."""
+    upgrade: UpgradeStatus | None = None
+    """None unless an upgrade is scheduled."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -11,14 +12,15 @@ from typer import Option
 from sequencer.api.keys import read_passphrase
 from sequencer.cli.common import CommandError, JsonFlag, NodeHome, PassphraseFile
 from sequencer.cli.output import print_diagnostic, print_result
-from sequencer.protocol.errors import StoreError, VerificationError
+from sequencer.protocol.errors import VerificationError
 
 if TYPE_CHECKING:
     from sequencer.execution.continuation.export import VerifiedExport
+    from sequencer.protocol.chain.commitment import Commitment
     from sequencer.protocol.chain.genesis import Genesis
     from sequencer.protocol.light.trust import TrustedEpoch
 
-SECTION = "Continuing another network"
+SECTION = "Resuming from an export"
 
 ExportFile = Annotated[
     Path | None,
@@ -57,12 +59,12 @@ def export(
     passphrase_file: PassphraseFile = None,
     as_json: JsonFlag = False,
 ) -> None:
-    """Write a stopped node's state with its proof, so that a new genesis can continue from it.
+    """Write a stopped node's state with its proof, to recover a network that has lost its quorum.
 
     The file holds no secrets. Pass it to `sequencer init --export`.
     """
     from sequencer.node.home.home import read_home
-    from sequencer.node.upgrade import export_home, read_progress
+    from sequencer.node.upgrade.exports import export_home, read_progress
 
     if output.exists():
         raise CommandError(f"--output {output}: the file exists; choose another name")
@@ -89,48 +91,52 @@ def read_export(
     Raises:
         VerificationError: The export is forged, or omits a block that the node in `predecessor` knows to be certified.
     """
-    from sequencer.execution.continuation.export import Export, verify_export
-    from sequencer.node.store.export_file import open_export_file
+    from sequencer.execution.continuation.export import verify_export
+    from sequencer.node.upgrade.exports import read_export_file
     from sequencer.protocol.crypto.signatures import verify_ed25519
 
     if path is None or predecessor is None:
         raise CommandError(
             "a continuation needs --export FILE and --predecessor, the exported network's home or genesis"
         )
-    genesis, trusted, certified_height = _read_predecessor(predecessor, trust, passphrase)
-    if not path.is_file():
-        raise CommandError(f"--export {path}: expected a file from `sequencer node export`")
-    try:
-        data, states = open_export_file(path)
-        exported = Export.from_bytes(data)
-    except (StoreError, VerificationError) as error:
-        raise VerificationError(f"{path} is not an export of this version: {error}", check="export.format") from None
+    exported, states = read_export_file(path)
+    genesis, trusted, certified_height = _read_predecessor(predecessor, exported.commitment, trust, passphrase)
     if (expected := exported.commitment.genesis_hash) != genesis.hash:
         problem = f"--predecessor {predecessor}: the export was made under another genesis, 0x{expected.hex()}"
         raise VerificationError(f"{problem}; pass that one or a home that has it", check="export.genesis_hash")
     if (height := exported.header.height) < certified_height:
         problem = f"the export is of height {height}, but {predecessor} has a certificate for {certified_height}"
         raise VerificationError(f"{problem}; use that node's export, or transactions are lost", check="export.stale")
-    return verify_export(exported, genesis, trusted, verify_ed25519, states)
+    verified = verify_export(exported, genesis, trusted, verify_ed25519, states)
+    return replace(verified, snapshot=replace(verified.snapshot, external_states=()))
 
 
 def _read_predecessor(
-    path: Path, trust: str | None, passphrase: bytes | None
+    path: Path, exported: Commitment, trust: str | None, passphrase: bytes | None
 ) -> tuple[Genesis, TrustedEpoch | None, int]:
     """Return the exported network, an epoch that its history must include, and a height that it has reached."""
     from sequencer.api.genesis_file import read_genesis
     from sequencer.node.home.home import read_home
-    from sequencer.node.upgrade import read_progress
+    from sequencer.node.home.upgrades import read_predecessors
+    from sequencer.node.upgrade.exports import can_run, read_progress
     from sequencer.protocol.light.trust import TrustedEpoch, compute_trust_expiry
 
     if path.is_dir():
-        if trust is not None:
-            raise CommandError("--trust is needed only if --predecessor is a genesis file")
-        home = read_home(path, passphrase)
-        progress = read_progress(home)
-        return home.genesis, progress.trust, progress.certified_height
-    genesis = read_genesis(path)
+        home = read_home(path, passphrase, is_upgrading=True)
+        genesis = home.genesis
+        earlier = read_predecessors(path, genesis)
+        if earlier and genesis.predecessor is not None and genesis.predecessor.commitment == exported:
+            return earlier[0], None, 0  # The node has already resumed from this very block.
+        if can_run(home):
+            if trust is not None:
+                raise CommandError("--trust is needed only if --predecessor is a genesis file")
+            progress = read_progress(home)
+            return genesis, progress.trust, progress.certified_height
+    else:
+        genesis = read_genesis(path, as_predecessor=True)
     if trust is None and compute_trust_expiry(genesis, genesis.first_epoch, lambda epoch: None) <= time.time() * 1_000:
         problem = "is so old that its validators could have forged the export"
-        raise CommandError(f"--predecessor {path} {problem}; pass a node's home instead, or add --trust", "expired")
+        raise CommandError(
+            f"--predecessor {path} {problem}; pass a home of this release instead, or add --trust", "expired"
+        )
     return genesis, None if trust is None else TrustedEpoch.parse(trust), 0

@@ -46,7 +46,7 @@ def approve(
     verified = read_export(export, home, None, passphrase)
     genesis = _read_continuation(genesis_file, verified)
     members = {validator.l1_address for validator in verified.committee.validators}
-    keys = [each for each in read_home(home, passphrase).keys.key_sets if each.l1_address in members]
+    keys = [each for each in read_home(home, passphrase, is_upgrading=True).keys.key_sets if each.l1_address in members]
     if not keys:
         raise CommandError(f"--home {home}: has no key of the committee of epoch {verified.committee.epoch}", "no_seat")
     approval = sign_digest(keys[0].l1, compute_approval_digest(genesis))
@@ -132,5 +132,7 @@ def _read_continuation(path: Path, export: VerifiedExport) -> Genesis:
     if export.genesis.l1 is None:
         raise CommandError("the exported network has no L1, so its continuation needs no approval", "no_l1")
     genesis = read_genesis(path)
+    if genesis.is_upgrade:
+        raise CommandError("a planned upgrade keeps the validators, so it needs no approval", "not_a_recovery")
     verify_continuation(genesis, export)
     return genesis

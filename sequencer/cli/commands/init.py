@@ -16,7 +16,6 @@ from typer import Option
 
 from sequencer.api.keys import read_passphrase
 from sequencer.api.l1_urls import make_absolute
-from sequencer.cli.commands.exports import SECTION as EXPORT_SECTION
 from sequencer.cli.commands.exports import ExportFile, ExportTrust, Predecessor, read_export
 from sequencer.cli.commands.members import (
     FULL_NODE_RPC_PORT,
@@ -58,7 +57,6 @@ from sequencer.protocol.errors import LocalError
 if TYPE_CHECKING:
     from p2p.addresses import HostPort
     from sequencer.execution.continuation.export import VerifiedExport
-    from sequencer.node.genesis.continuation import Continuation
     from sequencer.node.genesis.executors import ExecutorConfig
     from sequencer.node.genesis.network import NetworkConfig, NetworkSpec
     from sequencer.node.home.member import Member
@@ -196,7 +194,8 @@ def init(
         Option(
             metavar="NAME=HOST:PORT",
             rich_help_panel=MEMBERS_SECTION,
-            help="Step 1: generate only one node's keys in DIR, and their public description, DIR/member.json.",
+            help="Step 1: generate only one node's keys in DIR, and their public description, DIR/member.json. "
+            "For a recovery, DIR can be a validator's existing home.",
         ),
     ] = None,
     stake_account: Annotated[
@@ -227,10 +226,6 @@ def init(
     export: ExportFile = None,
     predecessor: Predecessor = None,
     trust: ExportTrust = None,
-    state_quota: Annotated[
-        list[str] | None,
-        Option(metavar="ROLLUP=BYTES", rich_help_panel=EXPORT_SECTION, help="Change a rollup's quota. Repeatable."),
-    ] = None,
     archive: Archive = False,
     retain: Retain = None,
     retain_bytes: RetainBytes = None,
@@ -245,7 +240,8 @@ def init(
     checkpoints. If the deployment's outcome is unclear, the exit code is 3 and repeating the command completes it.
     Only the genesis validators can validate, unless --allow-validator or --open-staking admits others. Nobody can
     register a rollup without --allow-registrant or --open-registration. An EVM rollup
-    gets a random chain id unless --rollups gives it one. With --export, the validators resume from the exported state.
+    gets a random chain id unless --rollups gives it one. With --member and --export, the genesis
+    recovers a network that has lost its quorum.
     """
     try:
         l1 = None if l1 is None else make_absolute(l1)
@@ -276,8 +272,10 @@ def init(
         reject_options(other_mode, executors=executors)
     if mode not in ("validators", "member"):
         choices = {"allow_validator": allow_validator, "open_staking": open_staking or None, "stake": stake}
-        reject_options(other_mode, **new_state, **deployment, **choices, param=param, state_quota=state_quota)
+        reject_options(other_mode, **new_state, **deployment, **choices, param=param)
         reject_options(other_mode, **registration._asdict())
+    if mode == "validators":
+        reject_options("needs --member in a recovery; to upgrade, use `sequencer node plan-upgrade`", **continuing)
     if mode == "keys":
         reject_options(other_mode, **continuing)
     if mode not in ("validators", "member", "full-node"):
@@ -293,7 +291,7 @@ def init(
     if predecessor is not None and predecessor.is_dir():
         from sequencer.node.home.home import read_config
 
-        overrides["p2p.allowed_peer_ids"] = read_config(predecessor)[0].p2p.allowed_peer_ids  # Such as the executors'.
+        overrides["p2p.allowed_peer_ids"] = read_config(predecessor, is_upgrading=True)[0].p2p.allowed_peer_ids
     if keys is not None:
         reject_options("belongs to step 3, which writes the settings", l1=l1, retain=retain, retain_bytes=retain_bytes)
         result = _init_keys(home, keys, stake_account, executes, passphrase)
@@ -305,22 +303,21 @@ def init(
         result = _init_node(home, name, address, genesis, peers, seeds, rpc, overrides, passphrase, executes, exported)
     else:
         staking = _parse_staking_options(allow_validator, open_staking, stake)
-        plan: _NewNetwork | Continuation
         if any(continuing.values()):
-            from sequencer.node.genesis.continuation import Continuation
+            from sequencer.node.genesis.recovery import assemble_recovery
 
-            reject_options(
-                "cannot be used with --export, which determines it", executors=executors, **new_state, **deployment
+            reject_options("cannot be used with --export, which determines it", name=name, **new_state, **deployment)
+            reject_options("cannot be used with --export; change it in a later upgrade", **registration._asdict())
+            members = _read_members(member or ())
+            recovery = assemble_recovery(
+                verify_export(), members, parameters=param or (), allowed=staking.allowed, stake=staking.stake
             )
-            exported = verify_export()
-            rules = registration.make_rules(exported.genesis.registration)
-            plan, deploy = Continuation(exported, name, param or (), state_quota or (), *staking, rules), None
-        else:
-            reject_options("requires --export; a new rollup takes :state_quota=BYTES", state_quota=state_quota)
-            plan = _NewNetwork(
-                name or "network", rollups, alloc or (), genesis_state or (), param or (), staking, registration
-            )
-            deploy = None if l1 is None else _parse_l1_options(l1, l1_key, freeze_delay, recovery_address, as_json)
+            print_result(_write_network(home, recovery, members, overrides, passphrase, None), as_json)
+            return
+        plan = _NewNetwork(
+            name or "network", rollups, alloc or (), genesis_state or (), param or (), staking, registration
+        )
+        deploy = None if l1 is None else _parse_l1_options(l1, l1_key, freeze_delay, recovery_address, as_json)
         if deploy is not None:
             from sequencer.cli.commands.deployment import resume_deployment
 
@@ -378,22 +375,16 @@ def _init_keys(
     return create_member(home, name, address, None if account is None else resolve_address(account), rollup, passphrase)
 
 
-def _generate(
-    plan: _NewNetwork | Continuation, validators: str, executors: str | None
-) -> tuple[NetworkSpec, list[Member]]:
+def _generate(plan: _NewNetwork, validators: str, executors: str | None) -> tuple[NetworkSpec, list[Member]]:
     """Generate the genesis together with the keys of all its nodes."""
-    from sequencer.node.genesis.continuation import generate_continuation
     from sequencer.node.genesis.network import create_network
     from sequencer.node.home.member import describe_validator
 
     addresses = parse_validators(validators)
     configs = None if executors is None else [_parse_executor(entry) for entry in executors.split(",")]
     _check_names("--executors", [*addresses, *(node.name for node in configs or ())])
-    if isinstance(plan, _NewNetwork):
-        network = create_network(plan.make_config(), list(addresses), configs)
-        network = replace(network, genesis=plan.add_stakes(network.genesis))
-    else:
-        network = generate_continuation(plan, list(addresses))
+    network = create_network(plan.make_config(), list(addresses), configs)
+    network = replace(network, genesis=plan.add_stakes(network.genesis))
     pairs = zip(network.genesis.committee.validators, network.keys, strict=True)
     members: list[Member] = [
         describe_validator(each.name, addresses[each.name], keys, each.account) for each, keys in pairs
@@ -401,11 +392,17 @@ def _generate(
     return network, [*members, *(executor.member for executor in network.executors)]
 
 
-def _assemble(plan: _NewNetwork | Continuation, paths: Sequence[Path]) -> tuple[NetworkSpec, list[Member]]:
+def _assemble(plan: _NewNetwork, paths: Sequence[Path]) -> tuple[NetworkSpec, list[Member]]:
     """Assemble the genesis from the members' public keys. It has no accounts but theirs and those of `--alloc`."""
 
-    from sequencer.node.genesis.continuation import assemble_continuation
     from sequencer.node.genesis.network import NetworkSpec, make_genesis
+
+    members = _read_members(paths)
+    genesis = make_genesis(plan.make_config(), members)
+    return NetworkSpec(plan.add_stakes(genesis), (), ()), members
+
+
+def _read_members(paths: Sequence[Path]) -> list[Member]:
     from sequencer.node.home.member import ValidatorMember, read_members
 
     members = read_members(paths)
@@ -413,10 +410,7 @@ def _assemble(plan: _NewNetwork | Continuation, paths: Sequence[Path]) -> tuple[
     if not validators:
         raise CommandError("--member: at least one of the files must describe a validator")
     parse_validators(",".join(validators))
-    if not isinstance(plan, _NewNetwork):
-        return assemble_continuation(plan, members), members
-    genesis = make_genesis(plan.make_config(), members)
-    return NetworkSpec(plan.add_stakes(genesis), (), ()), members
+    return members
 
 
 def _write_network(

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -17,6 +18,7 @@ if TYPE_CHECKING:
     from p2p.addresses import HostPort
     from sequencer.execution.continuation.export import VerifiedExport
     from sequencer.node.home.config import NodeConfig
+    from sequencer.node.home.home import Home, NodeKeys
     from sequencer.node.home.member import Member
     from sequencer.protocol.chain.genesis import Genesis
 
@@ -30,22 +32,58 @@ _LAST_SECOND = 253_402_300_799
 def create_member(
     home: Path, name: str, address: HostPort, account: bytes | None, rollup: str | None, passphrase: bytes | None
 ) -> dict[str, object]:
-    """Generate the keys of an executor of `rollup`, or else of a validator. `account` owns its seat or stake."""
+    """Generate the keys of an executor of `rollup`, or else of a validator. `account` owns its seat or stake.
+
+    The home of a validator that already runs gets a further key set instead, with which it can join a recovery.
+    """
     from sequencer.node.genesis.network import make_validator_keys
+    from sequencer.node.home.config_file import CONFIG_FILE
     from sequencer.node.home.home import MEMBER_FILE, NodeKeys, write_keys
     from sequencer.node.home.member import describe_executor, describe_validator, write_members
 
     member: Member
-    if rollup is not None:
+    if rollup is None and (home / CONFIG_FILE).exists():
+        assert account is not None
+        member = describe_validator(name, address, _add_recovery_keys(home, name, passphrase), account)
+    elif rollup is not None:
         keys = NodeKeys((), None, None, secrets.token_bytes(32), secrets.token_bytes(32))
         member = describe_executor(name, address, keys, rollup, account)
+        write_keys(home, keys, passphrase)
     else:
         assert account is not None
         keys = make_validator_keys(secrets.token_bytes(32), name)
         member = describe_validator(name, address, keys, account)
-    write_keys(home, keys, passphrase)
+        write_keys(home, keys, passphrase)
     write_members(home / MEMBER_FILE, [member])
     return {"home": str(home), "member": str(home / MEMBER_FILE), "public_key": "0x" + member.public_key.hex()}
+
+
+def _add_recovery_keys(path: Path, name: str, passphrase: bytes | None) -> NodeKeys:
+    from sequencer.node.home.home import KEY_DIRECTORY, read_home
+    from sequencer.node.home.key_sets import KeySet, add_key_set
+
+    home = read_home(path, passphrase, is_upgrading=True)
+    if not home.keys.is_validator or home.config.name != name:
+        raise CommandError(f"{path} is already a node home, and not that of validator {name}; choose another directory")
+    key_set = KeySet.generate()
+    add_key_set(path / KEY_DIRECTORY, key_set, passphrase)
+    return replace(home.keys, key_sets=(*home.keys.key_sets, key_set))
+
+
+def check_recovery_member(home: Home, genesis: Genesis) -> None:
+    """Raise `VerificationError` if a recovery lists a validator's name or hosts with other keys or another account."""
+    from sequencer.node.home.home import MEMBER_FILE, compute_peer_ids
+    from sequencer.node.home.member import read_members
+
+    own_host = compute_peer_ids(home.keys)["open"]
+    if not any(founder.name == home.config.name or founder.open == own_host for founder in genesis.validators):
+        return
+    path = home.path / MEMBER_FILE
+    if not path.is_file() or not _is_listed(read_members([path])[0], genesis):
+        problem = f"the genesis must list {home.config.name} exactly as in {path}"
+        raise VerificationError(
+            f"{problem}; send that file from `sequencer init --keys` to the coordinator", check="member.missing"
+        )
 
 
 def make_settings(members: Sequence[Member], overrides: Mapping[str, object]) -> list[NodeConfig]:
@@ -111,8 +149,6 @@ def join_genesis(
 
 
 def _is_listed(member: Member, genesis: Genesis) -> bool:
-    from dataclasses import replace
-
     from sequencer.node.home.member import ValidatorMember
 
     if isinstance(member, ValidatorMember):

@@ -13,6 +13,7 @@ from typer import Argument, Context, Exit, Option, Typer
 from p2p.lazy_imports import defer_imports
 from sequencer.api.keys import read_passphrase
 from sequencer.cli.commands.exports import export
+from sequencer.cli.commands.upgrade import plan_upgrade, upgrade
 from sequencer.cli.common import Archive, CommandError, JsonFlag, NodeHome, PassphraseFile, StopWhenStdinCloses
 from sequencer.cli.output import print_diagnostic, print_json, print_result
 from sequencer.node.signals import handle_node_signals
@@ -23,6 +24,8 @@ if TYPE_CHECKING:
 
 app = Typer(subcommand_metavar="[COMMAND [ARGS]...]")
 config_app = Typer(help="Check, edit and document a node's config.toml.")
+app.command()(plan_upgrade)
+app.command()(upgrade)
 app.command()(export)
 app.add_typer(config_app, name="config")
 
@@ -120,45 +123,6 @@ def permanent_allocations() -> Iterator[None]:
         gc.freeze()
     finally:
         gc.enable()
-
-
-@app.command()
-def upgrade(
-    home: NodeHome,
-    genesis_file: Annotated[Path, Option("--genesis", metavar="FILE", help="The genesis of the continuation.")],
-    output: Annotated[Path, Option(metavar="DIR", help="The home to create.")],
-    peers: Annotated[
-        str | None,
-        Option(metavar="LIST", help="NAME[=HOST:PUBLIC_PORT] of its validators. Defaults to peers.txt beside it."),
-    ] = None,
-    passphrase_file: PassphraseFile = None,
-    as_json: JsonFlag = False,
-) -> None:
-    """Move a stopped executor or full node to a continuation, with its keys, settings and state.
-
-    The old home does not change, and can still serve the earlier blocks.
-    """
-    from sequencer.api.genesis_file import read_genesis
-    from sequencer.cli.commands.init import select_peers
-    from sequencer.node.home.config_file import override
-    from sequencer.node.home.home import read_home
-    from sequencer.node.upgrade import upgrade_home
-
-    old, genesis = read_home(home, read_passphrase(passphrase_file)), read_genesis(genesis_file)
-    if old.keys.is_validator:
-        raise CommandError(f"--home {home}: a validator needs new keys; create its home with `sequencer init --export`")
-    follows = select_peers(peers, genesis_file, [each.name for each in genesis.validators])
-    settings = {"p2p.peers": follows, "p2p.seeds": {}, "sync.trust": "", "upgrade.last_epoch": -1}
-    if secret := old.config.executor.jwt_secret_file:
-        settings["executor.jwt_secret_file"] = str((home / secret).absolute())
-    height = upgrade_home(old, genesis, override(old.config, settings), output)
-    if height < genesis.header.height and old.keys.executor is not None:
-        print_diagnostic(
-            f"warning: this executor is at height {height} of {genesis.header.height}, so it may need the rollup's "
-            "state from executor.peers; if those are behind too, let the old home catch up and repeat this command",
-            "yellow",
-        )
-    print_result({"home": str(output), "genesis_hash": "0x" + genesis.hash.hex(), "height": height}, as_json)
 
 
 @config_app.command()

@@ -1,4 +1,4 @@
-"""The options of `init` that say who may register rollups, and what the validators provide for them."""
+"""The options that say who may register rollups, and what the validators provide for them."""
 
 from __future__ import annotations
 
@@ -14,14 +14,19 @@ from sequencer.protocol.chain.kinds import MAX_CALL_GROUP
 if TYPE_CHECKING:
     from sequencer.protocol.chain.genesis import RegistrationRules
 
-_SECTION = "Rollups that register later"
+REGISTRATION_SECTION = "Rollups that register later"
 
 AllowRegistrant = Annotated[
     list[str] | None,
-    Option(metavar="ACCOUNT", rich_help_panel=_SECTION, help="An account that may register rollups. Repeatable."),
+    Option(
+        metavar="ACCOUNT",
+        rich_help_panel=REGISTRATION_SECTION,
+        help="An account that may register rollups. Repeatable.",
+    ),
 ]
 OpenRegistration = Annotated[
-    bool, Option("--open-registration", rich_help_panel=_SECTION, help="Let every account register rollups.")
+    bool,
+    Option("--open-registration", rich_help_panel=REGISTRATION_SECTION, help="Let every account register rollups."),
 ]
 OpenCallGroup = Annotated[
     list[int] | None,
@@ -29,7 +34,7 @@ OpenCallGroup = Annotated[
         metavar="N",
         min=1,
         max=MAX_CALL_GROUP,
-        rich_help_panel=_SECTION,
+        rich_help_panel=REGISTRATION_SECTION,
         help="A call group that they may join. Repeatable.",
     ),
 ]
@@ -38,8 +43,8 @@ RegisteredGas = Annotated[
     Option(
         metavar="GAS",
         min=0,
-        rich_help_panel=_SECTION,
-        help="Gas per second that validators run for all of them (default 10000000).",
+        rich_help_panel=REGISTRATION_SECTION,
+        help="Gas per second that validators run for all of them (10000000 in a new network).",
     ),
 ]
 RegisteredState = Annotated[
@@ -47,8 +52,8 @@ RegisteredState = Annotated[
     Option(
         metavar="BYTES",
         min=0,
-        rich_help_panel=_SECTION,
-        help="State that validators hold for all of them (default 64 GiB).",
+        rich_help_panel=REGISTRATION_SECTION,
+        help="State that validators hold for all of them (64 GiB in a new network).",
     ),
 ]
 
@@ -62,8 +67,8 @@ class RegistrationOptions(NamedTuple):
     registered_gas: int | None
     registered_state: int | None
 
-    def make_rules(self, previous: RegistrationRules | None = None) -> RegistrationRules:
-        """Return the rules. An upgrade keeps the `previous` limits by default, but no permission."""
+    def make_rules(self) -> RegistrationRules:
+        """Return the rules of a new network."""
         from sequencer.protocol.chain.genesis import RegistrationRules
 
         if self.open_registration:
@@ -72,10 +77,10 @@ class RegistrationOptions(NamedTuple):
             accounts = {resolve_address(account) for account in self.allow_registrant or ()}
         except CommandError as error:
             raise CommandError(f"--allow-registrant: {error}", error.reason) from None
-        previous = previous or RegistrationRules()
+        defaults = RegistrationRules()
         return RegistrationRules(
             None if self.open_registration else tuple(sorted(accounts)),
             tuple(sorted(set(self.open_call_group or ()))),
-            previous.gas_per_second if self.registered_gas is None else self.registered_gas,
-            previous.state_bytes if self.registered_state is None else self.registered_state,
+            defaults.gas_per_second if self.registered_gas is None else self.registered_gas,
+            defaults.state_bytes if self.registered_state is None else self.registered_state,
         )

@@ -157,14 +157,12 @@ class PayloadStore:
             database.execute("DELETE FROM staged")
         self.last_number = last
 
-
-def copy_payloads(source: Path, target: Path, last: int) -> bool:
-    """Copy the blocks up to `last` into a new `PayloadStore`, and return whether the source has later ones."""
-    with closing(PayloadStore(source, b"")) as old, closing(PayloadStore(target, b"")) as new:
-        with new._transaction() as database:
-            database.execute("ATTACH ? AS old", (str(source),))
-            database.execute("INSERT INTO main.payloads SELECT * FROM old.payloads WHERE number <= ?", (last,))
-        return old.last_number > last
+    def delete_above(self, last: int) -> None:
+        """Delete the blocks above a number, and all staged ones."""
+        with self._transaction() as database:
+            database.execute("DELETE FROM payloads WHERE number > ?", (last,))
+            database.execute("DELETE FROM staged")
+        self.last_number = min(self.last_number, last)
 
 
 def read_page(path: Path, first: int, last: int) -> list[bytes]:

@@ -63,7 +63,7 @@ def write_homes(
     all_keys = (*network.keys, *(executor.keys for executor in network.executors))
     for keys, config in zip(all_keys, configs, strict=True):
         path = directory / config.name
-        write_home(path, config, keys, network.genesis, accounts, passphrase=passphrase, snapshot=network.snapshot)
+        write_home(path, config, keys, network.genesis, accounts, passphrase=passphrase)
 
 
 def prepare_directory(directory: Path) -> None:

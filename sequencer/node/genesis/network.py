@@ -10,7 +10,6 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from sequencer.api.results.state import DevAccount
-from sequencer.execution.engine.snapshot import EngineSnapshot
 from sequencer.node.genesis.accounts import make_accounts, make_fee_balances, make_rollup_state, make_stake_accounts
 from sequencer.node.genesis.allocations import allocate
 from sequencer.node.genesis.evm_accounts import make_standard_contracts
@@ -73,8 +72,6 @@ class NetworkSpec:
     """Executors of all external rollups, sorted by name."""
     stake_accounts: tuple[DevAccount, ...] = ()
     """The account that owns each validator's stake, in genesis order."""
-    snapshot: EngineSnapshot | None = None
-    """The state from which a continuation resumes."""
 
 
 def create_network(

@@ -102,16 +102,6 @@ class SyncConfig:
 
 
 @dataclass(frozen=True, slots=True)
-class UpgradeConfig:
-    """The `[upgrade]` table (U1)."""
-
-    last_epoch: Annotated[int, Meta(ge=-1, le=2**63 - 1)] = -1
-    """The epoch at whose end the node stops following the chain, or -1 for none. The chain stops there if validators
-    with at least a third of the power agree on it. The node goes on serving peers and clients.
-    """
-
-
-@dataclass(frozen=True, slots=True)
 class HealthConfig:
     """The `[health]` table."""
 
@@ -279,8 +269,6 @@ class NodeConfig:
     """The HTTP server for JSON-RPC, streams, /health and /metrics."""
     sync: SyncConfig = field(default_factory=SyncConfig)
     """The starting point for catching up."""
-    upgrade: UpgradeConfig = field(default_factory=UpgradeConfig)
-    """A planned stop, after which a new genesis can continue the network."""
     health: HealthConfig = field(default_factory=HealthConfig)
     """The health check, GET /health."""
     storage: StorageConfig = field(default_factory=StorageConfig)

@@ -24,7 +24,7 @@ import hashlib
 import json
 import os
 import stat
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
@@ -41,6 +41,7 @@ from sequencer.execution.engine.snapshot import EngineSnapshot
 from sequencer.node.home.config import NodeConfig, Role
 from sequencer.node.home.config_file import CONFIG_FILE, ConfigError, edit_config, parse_config, render_config
 from sequencer.node.home.key_sets import KeySet, add_key_set, list_key_sets, read_key_set, write_key_set
+from sequencer.node.home.upgrades import CONTINUATION_FILE, UPGRADE_DIRECTORY, has_export, is_switching
 from sequencer.node.store.disk import Disk
 from sequencer.node.store.node_store import NodeStore, initialize_store
 from sequencer.protocol.chain.directory import Listing, amend_genesis, list_entries
@@ -232,7 +233,7 @@ def change_setting(
 
 def _replace_config(home: Path, text: bytes) -> None:
     _load_config(home, text)
-    path = (home / CONFIG_FILE).resolve()
+    path = _get_config_path(home).resolve()
     previous = path.stat()
     Disk().replace(path, text)
     path.chmod(previous.st_mode)
@@ -240,14 +241,14 @@ def _replace_config(home: Path, text: bytes) -> None:
         os.chown(path, previous.st_uid, previous.st_gid)
 
 
-def read_home(path: Path, passphrase: bytes | None = None) -> Home:
-    """Read a home, decrypting its keys with `passphrase` if necessary.
+def read_home(path: Path, passphrase: bytes | None = None, *, is_upgrading: bool = False) -> Home:
+    """Read a home, decrypting its keys with `passphrase` if necessary. `is_upgrading` is as in `read_config`.
 
     Raises:
         KeyFileError: A key is unusable.
         LocalError: Another file is missing or invalid.
     """
-    config, genesis = read_config(path)
+    config, genesis = read_config(path, is_upgrading=is_upgrading)
     return Home(path, config, _read_keys(path, passphrase), genesis, _read_accounts(path / ACCOUNTS_FILE), passphrase)
 
 
@@ -303,14 +304,17 @@ def get_validator_hosts(first: HostPort) -> dict[str, HostPort]:
     return {role: HostPort(first.host, port) for role, port in zip(VALIDATOR_HOSTS, ports, strict=True)}
 
 
-def read_config(home: Path) -> tuple[NodeConfig, Genesis]:
+def read_config(home: Path, *, is_upgrading: bool = False) -> tuple[NodeConfig, Genesis]:
     """Read a home's settings and genesis, and check them against each other.
+
+    The genesis may be of an earlier protocol version if the node has exported its state for this release, or with
+    `is_upgrading`.
 
     Raises:
         ConfigError: A setting is missing, unknown or invalid.
         LocalError: A file is unreadable, the home is of another version, or the genesis is of another network.
     """
-    return _load_config(home, _read_config_file(home))
+    return _load_config(home, _read_config_file(home), is_upgrading=is_upgrading)
 
 
 def _read_config_file(home: Path) -> bytes:
@@ -323,16 +327,47 @@ def _read_config_file(home: Path) -> bytes:
         inner = min((path.parent for path in home.glob(f"*/{CONFIG_FILE}")), default=None)
         remedy = "create one with `sequencer init`" if inner is None else f"choose a home inside it, such as {inner}"
         raise HomeError(home, f"not a node home: {CONFIG_FILE} is missing; {remedy}", "no_home")
-    return _read(home / CONFIG_FILE)
+    return _read(_get_config_path(home))
 
 
-def _load_config(home: Path, text: bytes) -> tuple[NodeConfig, Genesis]:
+def _get_config_path(home: Path) -> Path:
+    """Return the path of the settings. A recovery that was interrupted has them beside its genesis."""
+    staged = home / UPGRADE_DIRECTORY / CONFIG_FILE
+    return staged if is_switching(home) and staged.exists() else home / CONFIG_FILE
+
+
+def write_genesis(home: Path, genesis: Genesis, disk: Disk) -> None:
+    """Replace a home's genesis and its hash. This is a step of a switch, which repeats it after a crash."""
+    disk.replace(home / GENESIS_FILE, genesis.to_bytes())
+    disk.replace(home / GENESIS_HASH_FILE, f"0x{genesis.hash.hex()}\n".encode())
+
+
+def _load_genesis(home: Path, *, is_upgrading: bool) -> Genesis:
+    if is_switching(home):
+        return read_genesis(home / UPGRADE_DIRECTORY / CONTINUATION_FILE)
     with _reading(home / GENESIS_FILE):
-        genesis = read_genesis(home / GENESIS_FILE)
-    found, expected = f"0x{genesis.hash.hex()}", _read(home / GENESIS_HASH_FILE).decode(errors="replace").strip()
+        genesis = read_genesis(home / GENESIS_FILE, as_predecessor=is_upgrading or has_export(home))
+    found = f"0x{genesis.hash.hex()}"
+    expected = _read(home / GENESIS_HASH_FILE).decode(errors="replace").strip()
     if found != expected:
         problem = f"this is the genesis of another network ({found}); restore that of {expected} or create a new home"
         raise HomeError(home / GENESIS_FILE, problem, "foreign_genesis")
+    return genesis
+
+
+def replace_peers(home: Path, genesis: Genesis, peers: Mapping[str, HostPort]) -> bytes:
+    """Return a home's `config.toml` with other `p2p.peers`, or raise `ConfigError` if that does not suit `genesis`."""
+    table = ", ".join(f'"{name}" = "{address}"' for name, address in peers.items())
+    text = edit_config(_read_config_file(home), "p2p.peers", f"{{{table}}}")
+    _check_config(home, text, genesis)
+    return text
+
+
+def _load_config(home: Path, text: bytes, *, is_upgrading: bool = False) -> tuple[NodeConfig, Genesis]:
+    return _check_config(home, text, _load_genesis(home, is_upgrading=is_upgrading))
+
+
+def _check_config(home: Path, text: bytes, genesis: Genesis) -> tuple[NodeConfig, Genesis]:
     if (seat := read_seat_file(home)) is not None:
         genesis = seat.add_rollup(genesis)
     return _parse_config(text, get_role(home), genesis, is_devnet=(home / ACCOUNTS_FILE).exists()), genesis

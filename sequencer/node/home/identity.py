@@ -42,6 +42,8 @@ def check_validator_keys(home: Home) -> None:
         for role, peer_id in peer_ids.items():
             if own_ids.get(role) != peer_id:
                 raise _key_error(home, role, f"expected the key of {peer_id}, this host's peer id in the genesis")
+        if has_key and home.genesis.predecessor is not None:
+            return  # A recovery lists one of the later key sets.
         if path.exists() and key_sets[0].public_key != validator.public_key:
             raise KeyFileError(path, f"the key is not that of {validator.name} in the genesis", "key_mismatch")
         if path.exists() and validator.l1_address not in (b"", key_sets[0].l1_address):

@@ -82,8 +82,9 @@ Member: TypeAlias = ValidatorMember | ExecutorMember
 
 
 def describe_validator(name: str, address: HostPort | None, keys: NodeKeys, account: Address) -> ValidatorMember:
-    """Return the public part of a new validator's keys."""
-    (key_set,), ids = keys.key_sets, compute_peer_ids(keys)
+    """Return the public part of a validator's hosts and of its newest key set."""
+    key_set = keys.key_sets[-1]
+    ids = compute_peer_ids(keys)
     public = (account, key_set.public_key, key_set.l1_address, key_set.encryption_key)
     return ValidatorMember(name, str(address or ""), *public, (ids["votes"], ids["data"], ids["open"]))
 

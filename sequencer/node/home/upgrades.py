@@ -1,10 +1,13 @@
 """The directories in which a home keeps the files of its upgrades.
 
+upgrade.toml              the plan of the next upgrade
 upgrade/                  the upgrade that is in progress
 upgrades/HEIGHT-HASH/     a completed one, named after the exported height and the new genesis hash
     export                the state from which the new genesis resumes, and the start of every replay
     predecessor.bin       the genesis before the upgrade
     genesis.bin           the genesis after it
+    votes                 a validator's vote log before the upgrade, in case the operator undoes it
+    executor-export       the last state of an executor that had not reached the export
 """
 
 from __future__ import annotations
@@ -14,11 +17,24 @@ from pathlib import Path
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.errors import SequencerError
 
+PLAN_FILE = "upgrade.toml"
 UPGRADE_DIRECTORY = "upgrade"
 UPGRADES_DIRECTORY = "upgrades"
 EXPORT_FILE = "export"
 PREDECESSOR_FILE = "predecessor.bin"
 CONTINUATION_FILE = "genesis.bin"
+VOTES_FILE = "votes"
+EXECUTOR_EXPORT_FILE = "executor-export"
+
+
+def has_export(home: Path) -> bool:
+    """Return whether a home holds the export for its next upgrade."""
+    return (home / UPGRADE_DIRECTORY / EXPORT_FILE).exists()
+
+
+def is_switching(home: Path) -> bool:
+    """Return whether a home is committed to its next genesis, but has not been converted completely."""
+    return (home / UPGRADE_DIRECTORY / CONTINUATION_FILE).exists()
 
 
 def get_upgrade_directory(home: Path, genesis: Genesis) -> Path:

@@ -22,6 +22,7 @@ import trio
 
 from p2p.network import Network
 from p2p.rate_limit import TokenBucket
+from sequencer.node.store.chain_view import ChainView
 from sequencer.node.store.interface import Store
 from sequencer.protocol.chain.evidence import Evidence
 from sequencer.protocol.codec import U64_MAX
@@ -33,11 +34,12 @@ from sequencer.protocol.host.peer_messages import (
     GetSnapshotChunk,
     GetStateNodes,
     PeerMessage,
+    SnapshotOffer,
     SyncRequest,
     SyncResponse,
     encode_message,
 )
-from sequencer.protocol.host.stored_data import ServingStore, StoreRequest, load_requested
+from sequencer.protocol.host.stored_data import StoredData, StoreRequest, load_requested
 from sequencer.protocol.primitives import Height
 from sequencer.replica.certification.evidence_pool import MAX_RELAYED_EVIDENCE_BYTES
 from sequencer.replica.sync.recent_chain import MAX_DEFERRAL_MS, RecentChain
@@ -121,7 +123,7 @@ class FollowerServer:
         store: Store,
         get_evidence: Callable[[], Sequence[Evidence]] = tuple,
         allowed: frozenset[str] = frozenset(),
-        predecessor: ServingStore | None = None,
+        predecessor: ChainView | None = None,
     ) -> None:
         """Create a server that gives priority to the peer ids in `allowed`.
 
@@ -267,11 +269,8 @@ class FollowerServer:
 
     async def _serve_outdated(self, key: _RequestKey, pending: _QueuedRequest) -> int:
         """Answer a request about the previous genesis, and return the cost in bytes."""
-        assert self._predecessor is not None
         peer_id = key[0]
-        loaded = await trio.to_thread.run_sync(
-            load_requested, self._predecessor, pending.request, limiter=self._limiter
-        )
+        loaded = await trio.to_thread.run_sync(self._load_outdated, pending.request, limiter=self._limiter)
         if peer_id not in self._outdated_peers:  # It may have upgraded and connected again during the read.
             return MIN_RESPONSE_COST_BYTES
         message = make_response(loaded)
@@ -386,6 +385,19 @@ class FollowerServer:
         if isinstance(request, SyncRequest) and isinstance(message, SyncResponse) and message.blocks:
             self._cached_response = (request.from_height, request.count, height), response
         return response
+
+    def _load_outdated(self, request: StoreRequest) -> StoredData:
+        """Read the previous genesis's data, of which no snapshot remains. This runs in a worker thread."""
+        assert self._predecessor is not None
+        match request:
+            case SyncRequest():
+                return self._predecessor.load_blocks(request)
+            case GetEpochChanges():
+                return self._predecessor.load_epoch_changes(request)
+            case GetBatches():
+                return self._store.load_batches(request)
+            case GetSnapshot() | GetSnapshotChunk() | GetStateNodes():
+                return SnapshotOffer(*self._predecessor.get_stored_heights(), None)
 
     def _load(self, request: StoreRequest) -> PeerMessage:
         """Read the response from the store. This runs in a worker thread."""

@@ -63,7 +63,7 @@ class TransactionJournal:
             async with self._lock:
                 await trio.to_thread.run_sync(self._append, items)
             if self._appended_bytes > MAX_BYTES:
-                await self._rotate()
+                await self.rotate()
         except StoreError as error:
             self._error = error  # The items are admitted nevertheless, and `run` stops the node.
 
@@ -74,12 +74,12 @@ class TransactionJournal:
                 nursery.start_soon(self._replay)
                 while self._error is None:
                     await trio.sleep(ROTATION_SECONDS)
-                    await self._rotate()
+                    await self.rotate()
                 raise self._error
         finally:
             # Otherwise a transaction that was replaced or dropped since the last rotation would return.
             with trio.CancelScope(shield=True), suppress(StoreError):
-                await self._rotate()
+                await self.rotate()
 
     async def _replay(self) -> None:
         delay = RETRY_SECONDS
@@ -91,7 +91,8 @@ class TransactionJournal:
             delay = RETRY_SECONDS if len(self._unsent) < len(items) else min(2 * delay, MAX_RETRY_SECONDS)
             await trio.sleep(delay)
 
-    async def _rotate(self) -> None:
+    async def rotate(self) -> None:
+        """Durably replace the file with the transactions that still wait."""
         async with self._lock:
             await trio.to_thread.run_sync(self._replace, [*self._list_waiting(), *self._unsent])
 

@@ -73,4 +73,13 @@ class EpochChangeStore:
         return tuple(change for change in changes if change is not None)
 
     def _get_path(self, epoch: Epoch) -> Path:
-        return self.directory / f"{epoch:012d}.proof"
+        return _get_path(self.directory, epoch)
+
+
+def has_epoch_change(directory: Path, epoch: Epoch) -> bool:
+    """Return whether a directory has the proof that an epoch has ended. Its node may be running."""
+    return _get_path(directory, epoch).exists()
+
+
+def _get_path(directory: Path, epoch: Epoch) -> Path:
+    return directory / f"{epoch:012d}.proof"

@@ -691,16 +691,23 @@ def lock_home(home: Path) -> int:
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except OSError:
-        holder = os.pread(descriptor, 32, 0).decode(errors="replace").strip()
         os.close(descriptor)
-        message = f"home {home} is in use by process {holder or 'unknown'}; stop that process first"
-        raise LocalError(message, check="home.locked") from None
+        raise make_locked_error(home) from None
     with wrap_os_errors("write", path), ExitStack() as opened:
         opened.callback(os.close, descriptor)
         os.ftruncate(descriptor, 0)
         os.pwrite(descriptor, f"{os.getpid()}\n".encode(), 0)
         opened.pop_all()
     return descriptor
+
+
+def make_locked_error(home: Path) -> LocalError:
+    """Return the error for a home that another process is using."""
+    holder = ""
+    with suppress(OSError):
+        holder = (home / LOCK_FILE).read_text(errors="replace")[:32].strip()
+    message = f"home {home} is in use by process {holder or 'unknown'}; stop that process first"
+    return LocalError(message, check="home.locked")
 
 
 def _get_rank(header: BlockHeader | None) -> tuple[Epoch, View]:

@@ -212,11 +212,21 @@ def restart_vote_log(
     directory: Path, mark: FinalizedMark, records: Sequence[VoteRecord], disk: Disk, *, min_number: int
 ) -> int:
     """Atomically replace a closed log, which may be unusable, with a new file, and return that file's number."""
+    return replace_vote_log(directory, encode_file(mark, records, (), ()), disk, min_number=min_number)
+
+
+def read_newest_file(directory: Path) -> bytes:
+    """Return the contents of a closed log, or raise `UnusableVoteLogError`."""
+    return _read_bytes(_find_newest_file(directory))
+
+
+def replace_vote_log(directory: Path, contents: bytes, disk: Disk, *, min_number: int) -> int:
+    """Atomically make `contents` the only file of a closed log, and return that file's number."""
     with wrap_os_errors("create", directory):
         directory.mkdir(exist_ok=True)
     files = _list_files(directory)
     number = max(min_number, files[-1][0] + 1 if files else 1)
-    disk.replace(get_file_path(directory, number), encode_file(mark, records, (), ()))
+    disk.replace(get_file_path(directory, number), contents)
     for _, older in files:
         remove_file(older)
     return number

@@ -18,7 +18,7 @@ from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.engine.snapshot import NamespaceSnapshot
 from sequencer.execution.engine.stored_size import make_stored_size_key
 from sequencer.node.home.home import Home
-from sequencer.node.node import open_store
+from sequencer.node.home.storage import open_store
 from sequencer.node.store.states import STATE_DIRECTORY
 from sequencer.protocol.host.effects import SaveSnapshot
 from sequencer.protocol.items.assets import make_size_key

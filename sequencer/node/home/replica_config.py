@@ -1,0 +1,42 @@
+"""Derive the settings of a replica from its node's home."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from sequencer.node.home.home import Home
+from sequencer.node.home.identity import find_executor_identity
+from sequencer.protocol.crypto.signatures import verify_ed25519
+from sequencer.protocol.version import PROTOCOL_VERSION, ProtocolVersionError
+from sequencer.replica.config import ReplicaConfig
+from sequencer.replica.snapshot_schedule import SnapshotLimits
+from sequencer.vm.discovery import load_node_vms
+from sequencer.vm.evm.upstream import Upstream
+
+MIN_SNAPSHOTS_PER_RETENTION = 4
+"""Blocks above the second newest snapshot cannot be pruned, so several snapshots must fall within `retain_bytes`."""
+
+
+def make_replica_config(home: Home, upstreams: Collection[Upstream] = ()) -> ReplicaConfig:
+    """Return the settings of a home's replica. Raise `LocalError` if a key or a VM does not match the genesis."""
+    if home.genesis.protocol_version != PROTOCOL_VERSION:
+        raise ProtocolVersionError(home.genesis.protocol_version)
+    trust = home.config.sync.get_trust()
+    if trust is not None and trust.epoch < home.genesis.first_epoch:
+        trust = None  # The setting dates from before an upgrade, and the genesis is more recent.
+    snapshot_bytes = min(SnapshotLimits().max_bytes, home.config.storage.retain_bytes // MIN_SNAPSHOTS_PER_RETENTION)
+    executor = find_executor_identity(home)
+    return ReplicaConfig(
+        home.genesis,
+        tuple(keys.to_private_keys() for keys in home.keys.key_sets),
+        verify_ed25519,
+        home.config.validator.lane,
+        home.config.p2p.gossip,
+        executor=executor,
+        is_rollback_checked=not home.config.devnet.behaviours,  # Behaviours sign outside the vote log.
+        snapshot_limits=SnapshotLimits(max_bytes=snapshot_bytes),
+        trust=trust,
+        local_retain_heights=home.config.storage.retain_heights,
+        vms=load_node_vms(home.genesis, () if executor is None else (executor.rollup,), upstreams),
+        is_archive=home.config.storage.archive,
+    )

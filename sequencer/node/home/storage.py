@@ -1,0 +1,40 @@
+"""Open the store of a home with the home's settings."""
+
+from __future__ import annotations
+
+from sequencer.execution.engine.commitments import matches_commitment
+from sequencer.node.home.config_file import ConfigError
+from sequencer.node.home.home import Home
+from sequencer.node.store.archive import ARCHIVE_FILE
+from sequencer.node.store.disk import Disk, Durability, SyncFile
+from sequencer.node.store.node_store import NodeStore, StoreOptions
+
+
+def open_store(home: Home, sync_file: SyncFile | None = None) -> NodeStore:
+    """Lock a home and open its store. Raise `LocalError` if a node is running there."""
+    disk = Disk(Durability(home.config.storage.durability), sync_file)
+    return NodeStore(
+        home.path,
+        disk,
+        is_validator=home.keys.is_validator,
+        options=make_store_options(home),
+        is_consistent=matches_commitment,
+    )
+
+
+def make_store_options(home: Home) -> StoreOptions:
+    """Return a home's storage settings, or raise `ConfigError` if they would destroy its archive."""
+    storage = home.config.storage
+    if not storage.archive and (home.path / ARCHIVE_FILE).exists():
+        remedy = f"set it to true, or confirm by deleting {home.path / ARCHIVE_FILE}*"
+        raise ConfigError(
+            "storage.archive", f"is false, so the node would prune its archived history for good; {remedy}"
+        )
+    return StoreOptions(
+        retain_heights=storage.retain_heights,
+        retain_empty_heights=storage.retain_empty_heights,
+        retain_seconds=storage.retain_seconds,
+        retain_bytes=storage.retain_bytes,
+        is_archive=storage.archive,
+        state_cache_bytes=storage.state_cache_bytes,
+    )

@@ -1,0 +1,17 @@
+"""Take a node's home from one genesis to the next, in place (specs/continuation.md).
+
+The operators agree on a *plan*, which names the last epoch and the changes, and each puts it into their node's home.
+The end of that epoch is the *halt*. From there the node needs nobody's help:
+
+    upgrade.toml            The node stops following the chain at the halt.           `plan_file`, `watcher`
+    upgrade/export          It writes its state, which is all that the next           `exports`
+                            release needs to read.
+    upgrade/genesis.bin     It derives the next genesis from those two files.         `preparation`
+    upgrades/HEIGHT-HASH/   It converts the home, which is the *switch*.              `switch`
+
+Each step begins from the files of the one before it, so a node that is killed continues at its next start. If the plan
+names another release, the running node stops after the export, and the new release takes the remaining steps.
+
+After the loss of a quorum there is no halt. The operator then supplies the export and the genesis of a *recovery*, and
+the same switch follows.
+"""

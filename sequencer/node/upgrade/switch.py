@@ -1,0 +1,167 @@
+"""Convert a stopped node's home to another genesis, in a way that survives a kill at any point (U4).
+
+`begin_switch` adds the new genesis to the directory `upgrade`, which already holds the export. From then on the switch
+must complete before the node runs. `complete_switch` consists of steps that can be repeated, and the last one renames
+that directory.
+"""
+
+from __future__ import annotations
+
+import shutil
+from contextlib import closing
+from pathlib import Path
+
+from sequencer.api.genesis_file import read_genesis
+from sequencer.execution.continuation.export import VerifiedExport
+from sequencer.execution.engine.snapshot import EngineSnapshot
+from sequencer.node.executor.geth_process import GETH_DIRECTORY
+from sequencer.node.executor.payloads import PAYLOADS_FILE, PayloadStore
+from sequencer.node.home.config_file import CONFIG_FILE
+from sequencer.node.home.home import Home, HomeError, write_genesis
+from sequencer.node.home.identity import find_executor_identity
+from sequencer.node.home.storage import make_store_options
+from sequencer.node.home.upgrades import (
+    CONTINUATION_FILE,
+    EXECUTOR_EXPORT_FILE,
+    EXPORT_FILE,
+    PREDECESSOR_FILE,
+    UPGRADE_DIRECTORY,
+    VOTES_FILE,
+    get_upgrade_directory,
+)
+from sequencer.node.store.continuation import continue_store
+from sequencer.node.store.disk import Disk, Durability, remove_file, wrap_os_errors
+from sequencer.node.store.reversal import read_vote_log_file, reverse_continuation
+from sequencer.node.upgrade.exports import read_export_file, read_own_export
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.errors import LocalError
+from sequencer.vm.discovery import load_node_vms
+from sequencer.vm.geth.blocks import read_cursor
+
+
+def begin_switch(home: Home, predecessor: Genesis, genesis: Genesis, settings: bytes | None = None) -> None:
+    """Commit a home to a genesis.
+
+    Args:
+        home: The home, whose directory `upgrade` holds an export.
+        predecessor: The genesis under which that export was made.
+        genesis: Its continuation, or the predecessor itself in order to undo an upgrade.
+        settings: The new `config.toml`, if it changes.
+
+    Raises:
+        LocalError: The node lacks a VM for that genesis, or is a validator that has already left it.
+    """
+    load_node_vms(genesis)
+    staging = home.path / UPGRADE_DIRECTORY
+    disk = _make_disk(home)
+    is_undo = genesis.hash == predecessor.hash
+    if home.keys.is_validator and not is_undo and get_upgrade_directory(home.path, genesis).exists():
+        problem = f"this validator has left the genesis 0x{genesis.hash.hex()} and forgotten its votes there"
+        raise HomeError(home.path, f"{problem}; use another plan, or move it to a new home and keys", "genesis_left")
+    if home.genesis.hash == predecessor.hash:
+        disk.replace(staging / PREDECESSOR_FILE, predecessor.to_bytes())
+        disk.replace(staging / VOTES_FILE, read_vote_log_file(home.path))
+    if settings is None:
+        remove_file(staging / CONFIG_FILE)
+    else:
+        disk.replace(staging / CONFIG_FILE, settings)
+    disk.sync_directory(staging)
+    disk.sync_directory(home.path)
+    disk.replace(staging / CONTINUATION_FILE, genesis.to_bytes())
+
+
+def complete_switch(home: Home, export: VerifiedExport | None = None) -> None:
+    """Perform or resume a switch that has begun. Passing its `export` saves verifying that file again.
+
+    Raises:
+        LocalError: The validator has voted to finalize a block above the export, and stays on its genesis.
+        StoreError: A disk operation failed. Repeating the call continues the switch.
+    """
+    staging = home.path / UPGRADE_DIRECTORY
+    disk = _make_disk(home)
+    genesis = read_genesis(staging / CONTINUATION_FILE)
+    predecessor = read_genesis(staging / PREDECESSOR_FILE, as_predecessor=True)
+    export = export or read_own_export(staging / EXPORT_FILE, predecessor)
+    if genesis.hash == predecessor.hash:
+        votes = (staging / VOTES_FILE).read_bytes()
+        header = read_export_file(staging / EXPORT_FILE)[0].header
+        reverse_continuation(home.path, disk, export, header=header, votes=votes, options=make_store_options(home))
+        write_genesis(home.path, genesis, disk)
+        _abandon(staging, disk)
+        return
+
+    snapshot = _choose_snapshot(home, export)
+    try:
+        continue_store(
+            home.path,
+            disk,
+            genesis,
+            snapshot,
+            is_validator=home.keys.is_validator,
+            options=make_store_options(home),
+            epoch_changes=export.epoch_changes,
+        )
+    except LocalError as error:
+        if error.check in ("upgrade.finalized", "archive.behind"):  # These refusals precede the first write.
+            _abandon(staging, disk)
+        raise
+    if not genesis.is_upgrade and snapshot is export.snapshot:
+        _roll_back_geth(home, snapshot, disk)
+    write_genesis(home.path, genesis, disk)
+    completed = get_upgrade_directory(home.path, genesis)
+    with wrap_os_errors("rename", staging):
+        if (staging / CONFIG_FILE).exists():
+            disk.replace((home.path / CONFIG_FILE).resolve(), (staging / CONFIG_FILE).read_bytes())
+        completed.parent.mkdir(exist_ok=True)
+        disk.sync_directory(home.path)
+        if completed.exists():  # A node without votes may return to a genesis that it has left.
+            shutil.rmtree(completed)
+        disk.rename(staging, completed)
+    disk.sync_directory(completed.parent)
+    disk.sync_directory(home.path)
+
+
+def _make_disk(home: Home) -> Disk:
+    return Disk(Durability(home.config.storage.durability))
+
+
+def _abandon(staging: Path, disk: Disk) -> None:
+    """End a switch without keeping its files."""
+    remove_file(staging / CONTINUATION_FILE)
+    disk.sync_directory(staging)
+    shutil.rmtree(staging)
+    disk.sync_directory(staging.parent)
+
+
+def _choose_snapshot(home: Home, export: VerifiedExport) -> EngineSnapshot | None:
+    """Return the state from which the node resumes, or None if it must download all of it.
+
+    Another node's export lacks an executor's own rollup. The executor then resumes from its earlier state, so that
+    state sync has to fetch only the changes (A49).
+    """
+    if home.keys.executor is None or export.snapshot.external_states:
+        return export.snapshot
+    identity = find_executor_identity(home)
+    assert identity is not None
+    if all(namespace.entry.namespace != identity.rollup for namespace in export.snapshot.namespaces):
+        return export.snapshot  # Its rollup has registered, but has not started yet.
+    earlier = home.path / UPGRADE_DIRECTORY / EXECUTOR_EXPORT_FILE
+    return read_own_export(earlier, export.genesis).snapshot if earlier.exists() else None
+
+
+def _roll_back_geth(home: Home, snapshot: EngineSnapshot, disk: Disk) -> None:
+    """Delete the blocks that a geth rollup has sealed above the export. Geth then imports the others again (A37)."""
+    if not (home.path / PAYLOADS_FILE).exists():
+        return
+    for external in snapshot.external_states:
+        if external.state is None:
+            continue
+        last_number = read_cursor(external.state).sealed
+        with closing(PayloadStore(home.path / PAYLOADS_FILE, b"")) as payloads:
+            if payloads.last_number <= last_number:
+                continue
+            # The later payloads go last, because they are what makes a repeated call delete geth's data.
+            if (home.path / GETH_DIRECTORY).exists():
+                shutil.rmtree(home.path / GETH_DIRECTORY)
+            disk.sync_directory(home.path)
+            payloads.delete_above(last_number)

@@ -1,0 +1,145 @@
+"""Make a running node follow the plan in its home: stop at the halt, write the export, and ask for the switch (U1)."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterator
+
+import trio
+from structlog.typing import FilteringBoundLogger
+
+from sequencer.api.results.status import UpgradeStatus
+from sequencer.node.health import Problem
+from sequencer.node.home.home import Home, HomeError
+from sequencer.node.home.upgrades import PLAN_FILE, has_export
+from sequencer.node.store.node_store import NodeStore
+from sequencer.node.upgrade.exports import export_at_halt
+from sequencer.node.upgrade.plan_file import PlanError, PlanFile, compute_plan_id, read_plan_bytes
+from sequencer.node.upgrade.preparation import discard_export, find_missing_release, parse_pending_plan
+from sequencer.protocol.host.events import LastEpochChanged
+from sequencer.protocol.primitives import Epoch, Height
+from sequencer.replica.replica import Replica
+
+POLL_SECONDS = 1.0
+LAST_EPOCH_POLL_SECONDS = 0.1
+"""The interval during the last epoch, when it adds to the network's downtime."""
+
+
+class UpgradeWatcher:
+    """Polls a home's plan, and compares it with the progress of the replica."""
+
+    def __init__(self, home: Home, store: NodeStore, log: FilteringBoundLogger) -> None:
+        """Read the plan, because the replica must know its last epoch before it starts."""
+        self._home = home
+        self._store = store
+        self._log = log
+        self._file_contents: bytes | None = b""
+        self._plan: PlanFile | None = None
+        self._file_error: str | None = None
+        self._halt_error: str | None = None
+        self._missing_release: str | None = None
+        self.status: UpgradeStatus | None = None
+        """The pending upgrade, for `seq_status`."""
+        self._read_plan()
+
+    @property
+    def last_epoch(self) -> Epoch | None:
+        """The epoch after which the node stops, or None without a plan."""
+        return None if self._plan is None else self._plan.last_epoch
+
+    def find_problems(self) -> Iterator[tuple[Problem, str]]:
+        """Yield the health problems that concern the upgrade."""
+        if error := self._file_error or self._halt_error:
+            yield Problem.UPGRADE_BLOCKED, error
+        if self._missing_release is not None:
+            yield (
+                Problem.LAST_EPOCH_ENDED,
+                f"epoch {self.last_epoch} has ended and is exported; {self._missing_release}",
+            )
+
+    async def wait_for_restart(
+        self,
+        replica: Replica,
+        *,
+        deliver: Callable[[LastEpochChanged], None],
+        get_stored_height: Callable[[], Height],
+        save_transactions: Callable[[], Awaitable[None]],
+    ) -> None:
+        """Follow the plan, and return once the node must restart its services in order to go on with it.
+
+        Args:
+            replica: The node's replica, which was started with `last_epoch`.
+            deliver: Passes a change of the last epoch to the replica.
+            get_stored_height: Returns the height of the newest block on disk.
+            save_transactions: Durably saves the accepted transactions that no block has ordered.
+        """
+        while True:
+            is_last_epoch = replica.committee.epoch == self.last_epoch
+            await trio.sleep(LAST_EPOCH_POLL_SECONDS if is_last_epoch else POLL_SECONDS)
+            previous_epoch = self.last_epoch
+            self._read_plan()
+            if self.last_epoch != previous_epoch:
+                # The export permits the switch, so it must be gone before the validator can vote again.
+                await trio.to_thread.run_sync(discard_export, self._home.path)
+                deliver(LastEpochChanged(self.last_epoch))
+            plan = self._plan
+            if (
+                plan is None
+                or self._halt_error
+                or self._missing_release
+                or replica.config.last_epoch != plan.last_epoch
+            ):
+                continue
+            if replica.engine.header.epoch > plan.last_epoch:
+                self._halt_error = f"the chain has continued after epoch {plan.last_epoch}; choose a later last epoch"
+            elif replica.committee.epoch > plan.last_epoch:
+                return  # The plan came late. A replica that starts with it does not enter the next epoch again.
+            elif self._is_at_halt(replica, get_stored_height()):
+                await save_transactions()
+                if await self._export(replica, plan):
+                    return
+
+    def _read_plan(self) -> None:
+        """Adopt the file's plan if it has changed. An unusable file leaves the previous plan in force."""
+        try:
+            contents = read_plan_bytes(self._home.path / PLAN_FILE)
+        except PlanError as error:
+            self._file_contents = None
+            self._file_error = str(error)
+            return
+        if contents == self._file_contents:
+            return
+        self._file_contents = contents
+        try:
+            plan = parse_pending_plan(contents, self._home.genesis, PLAN_FILE)
+        except PlanError as error:
+            self._file_error = str(error)
+            return
+        self._file_error = None
+        self._halt_error = None
+        self._missing_release = None
+        if plan is not None:
+            self.status = UpgradeStatus(compute_plan_id(contents), plan.last_epoch, plan.protocol_version)
+            self._log.info("upgrade_scheduled", plan_id=self.status.plan_id, last_epoch=plan.last_epoch)
+        elif self._plan is not None:
+            self.status = None
+            self._log.info("upgrade_cancelled")
+        self._plan = plan
+
+    def _is_at_halt(self, replica: Replica, stored_height: Height) -> bool:
+        """Return whether the closing block of the last epoch and its proof are both on disk."""
+        has_proof = self._store.reader.epoch_changes.end > replica.committee.epoch
+        return replica.has_stopped and stored_height >= replica.engine.height and has_proof
+
+    async def _export(self, replica: Replica, plan: PlanFile) -> bool:
+        """Write the export unless it exists, and return whether this program can perform the switch."""
+        if not has_export(self._home.path):
+            try:
+                await trio.to_thread.run_sync(
+                    export_at_halt, self._home, self._store, replica.engine, replica.get_alarm()
+                )
+            except HomeError as error:
+                self._halt_error = str(error)
+                return False
+            self._log.info("upgrade_exported", height=replica.engine.height)
+        self._missing_release = find_missing_release(self._home, plan)
+        return self._missing_release is None

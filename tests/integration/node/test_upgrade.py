@@ -1,0 +1,253 @@
+"""Running nodes follow a plan through an upgrade, also if they are late, alone, mistaken or killed (U1-U4)."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from contextlib import suppress
+from itertools import count
+from pathlib import Path
+
+import pytest
+import trio
+
+from sequencer.api import methods
+from sequencer.api.errors import ErrorCode
+from sequencer.api.transactions import RawTransaction
+from sequencer.node.genesis.accounts import USER_BALANCE
+from sequencer.node.home.home import read_home
+from sequencer.node.home.upgrades import get_upgrade_directory
+from sequencer.node.node import make_libp2p_network
+from sequencer.node.store.node_store import STORE_FORMAT
+from sequencer.node.upgrade.preparation import prepare_start
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.version import PROTOCOL_VERSION
+from sequencer.sdk.errors import ResponseError
+from tests.support.node_cluster import NAMES, NodeCluster
+from tests.support.upgrades import Operators, commit_transfer
+
+Capture = pytest.CaptureFixture[str]
+
+
+async def plan_next_release(operators: Operators, last_epoch: int) -> Path:
+    """Return a plan of a later release, with a parameter and a field that this one does not know."""
+    plan = await operators.plan(last_epoch)
+    text = plan.read_text().replace(f"version = {PROTOCOL_VERSION}", f"version = {PROTOCOL_VERSION + 1}")
+    plan.write_text(text + "new_field = 1\n[parameters]\nnew_limit = 7\n")
+    return plan
+
+
+async def test_U1_every_role_upgrades_twice_in_place_and_keeps_its_settings_and_blocks(
+    tmp_path: Path, nursery: trio.Nursery, capsys: Capture
+) -> None:
+    cluster = NodeCluster(tmp_path, nursery, NAMES[:2], rollups="alpha:executors=1", epoch_ms=500)
+    operators = Operators(cluster, capsys)
+    names = (*cluster.names, "alpha-0", "archive")
+    await cluster.start(*names[:-1])
+    await cluster.start_full_node("archive", {"storage.archive": True})
+    settings = {name: (tmp_path / name / "config.toml").read_text() for name in names}
+    await commit_transfer(cluster, 5)
+    height = await cluster.get_height("val0")
+    commitments = await cluster.get_commitments("val0", height)
+
+    for idle_ms in (50, 40):
+        await operators.upgrade_all(names, "--param", f"idle_ms={idle_ms}")
+        assert cluster.genesis.parameters.idle_ms == idle_ms
+        await commit_transfer(cluster, 1)
+
+    assert await cluster.get_gold("alpha-0", "bob") == USER_BALANCE + 7
+    await cluster.wait_for_height(await cluster.get_height("val0"), *names)
+    for name in names:
+        assert (tmp_path / name / "config.toml").read_text() == settings[name]
+        assert await cluster.get_commitments(name, height) == commitments
+    assert (await operators.upgrade("val0", "--plan", tmp_path / "val0" / "upgrade.toml"))["status"] == "applied"
+    assert (await operators.upgrade("val0", "--cancel", code=2))["error"] == "already_upgraded"
+    await cluster.kill(*names)
+    assert (await operators.upgrade("val0", "--undo", code=2))["error"] == "chain_continued"
+
+
+async def test_U1_node_that_waits_for_a_release_serves_reads_and_resumes_when_the_plan_is_cancelled(
+    tmp_path: Path, nursery: trio.Nursery, capsys: Capture
+) -> None:
+    cluster = NodeCluster(tmp_path, nursery, NAMES[:1], epoch_ms=500)
+    operators = Operators(cluster, capsys)
+    plan = await plan_next_release(operators, 0)
+    scheduled = await operators.upgrade("val0", "--plan", plan)
+    export = tmp_path / "val0" / "upgrade" / "export"
+    for _ in range(2):
+        await cluster.start()
+        description = await operators.wait_for_problem("last_epoch_ended", "val0")
+        assert export.exists()
+        assert f"protocol version {PROTOCOL_VERSION + 1} and store format {STORE_FORMAT}" in description
+        await cluster.kill()
+    await cluster.start()
+    assert await cluster.get_gold("val0", "bob") == USER_BALANCE
+    async with cluster.nodes["val0"].client as client:
+        upgrade = (await client.get_status()).upgrade
+        with pytest.raises(ResponseError) as refusal:
+            await client.endpoint.request(methods.SEND_TRANSACTION, methods.SendParams(RawTransaction(b"any item")))
+    assert refusal.value.code == ErrorCode.UNAVAILABLE
+    assert upgrade is not None
+    assert upgrade.plan_id == scheduled["plan_id"]
+
+    (tmp_path / "val0" / "upgrade.toml").write_text("last_epoch = ")
+    assert "plan-upgrade" in await operators.wait_for_problem("upgrade_blocked", "val0")
+    assert export.exists()
+    await operators.upgrade("val0", "--cancel")
+    await operators.wait_for_status("val0", lambda status: status.epoch > 2)
+    assert not export.exists()
+
+    assert "later last epoch" in (await operators.upgrade("val0", "--plan", plan, code=2))["message"]
+    shutil.copy(plan, tmp_path / "val0" / "upgrade.toml")
+    assert "later last epoch" in await operators.wait_for_problem("upgrade_blocked", "val0")
+    assert (await cluster.transfer("val0", 1)).status is Status.COMMIT
+
+
+async def test_U1_validator_that_gets_the_plan_after_the_halt_follows_with_the_transaction_that_it_accepted(
+    tmp_path: Path, nursery: trio.Nursery, capsys: Capture
+) -> None:
+    cluster = NodeCluster(tmp_path, nursery, NAMES[:2], epoch_ms=500)
+    operators = Operators(cluster, capsys)
+    plan = await operators.plan(0)
+    await operators.schedule(plan, "val0")
+    await cluster.start()
+    await operators.wait_for_status("val1", lambda status: status.epoch == 1)
+    transfer = await cluster.sign_transfer("val1", 3)
+    await operators.wait_for_upgrade("val0")
+    async with cluster.nodes["val1"].client as client:
+        await client.send(transfer)
+
+    await operators.schedule(plan, "val1")
+    await operators.wait_for_upgrade("val1")
+    async with cluster.nodes["val0"].client as client:
+        assert (await client.wait_for_final(transfer.id, 90)).status is Status.COMMIT
+
+
+@pytest.mark.slow
+async def test_U4_nodes_that_were_offline_reach_the_halt_over_libp2p_from_peers_that_have_upgraded(
+    tmp_path: Path, nursery: trio.Nursery, capsys: Capture
+) -> None:
+    cluster = NodeCluster(
+        tmp_path, nursery, make_network=make_libp2p_network, rollups="alpha:executors=1", epoch_ms=500
+    )
+    operators = Operators(cluster, capsys)
+    late = ("val3", "alpha-0")
+    await operators.schedule(await operators.plan(1), *NAMES, "alpha-0")
+    await cluster.start(*NAMES[:3])
+    await operators.wait_for_upgrade(*NAMES[:3])
+    await cluster.wait_for_height(cluster.genesis.header.height + 3, *NAMES[:3])
+
+    await cluster.start(*late)
+    await operators.wait_for_upgrade(*late)
+    await operators.wait_for_status("val3", lambda status: not status.problems)
+    await cluster.kill("val2")  # The quorum now needs the late validator.
+    await commit_transfer(cluster, 1)
+    assert not [
+        entry for name in (*NAMES, *late) for entry in cluster.read_log(name) if entry["event"] == "peer_banned"
+    ]
+
+
+async def test_U4_executor_that_is_behind_upgrades_with_the_export_of_another_node(
+    tmp_path: Path, nursery: trio.Nursery, capsys: Capture
+) -> None:
+    cluster = NodeCluster(tmp_path, nursery, NAMES[:1], rollups="alpha:executors=1", epoch_ms=500)
+    operators = Operators(cluster, capsys)
+    await cluster.start("val0", "alpha-0")
+    await commit_transfer(cluster, 5)
+    await cluster.wait_for_height(await cluster.get_height("val0") + 30, "alpha-0")
+    await cluster.kill("alpha-0")
+    await operators.upgrade_all(("val0",))
+
+    export = get_upgrade_directory(tmp_path / "val0", cluster.genesis) / "export"
+    for _ in range(2):
+        result = await operators.upgrade("alpha-0", "--plan", tmp_path / "val0" / "upgrade.toml", "--export", export)
+        assert result["genesis_hash"] == "0x" + cluster.genesis.hash.hex()
+    await cluster.start("alpha-0")
+    await cluster.wait_for_height(await cluster.get_height("val0") + 3, "alpha-0")
+    await commit_transfer(cluster, 1)
+    assert await cluster.get_gold("alpha-0", "bob") == USER_BALANCE + 6
+
+
+async def test_U4_validator_with_a_mistaken_plan_takes_the_right_one_and_never_returns(
+    tmp_path: Path, nursery: trio.Nursery, capsys: Capture
+) -> None:
+    cluster = NodeCluster(tmp_path, nursery, NAMES[:2], epoch_ms=500)
+    operators = Operators(cluster, capsys)
+    right = await operators.plan(0, "--param", "idle_ms=50")
+    mistaken = await operators.plan(0, "--param", "idle_ms=500")
+    await operators.schedule(right, "val0")
+    await operators.schedule(mistaken, "val1")
+    await cluster.start()
+    await operators.wait_for_upgrade("val1", "val0")
+
+    assert "stop that process" in (await operators.upgrade("val1", "--plan", right, code=2))["message"]
+    await cluster.kill("val1")
+    await operators.schedule(right, "val1")
+    assert (await operators.upgrade("val1", "--plan", mistaken, code=2))["error"] == "genesis_left"
+    await cluster.start("val1")
+    assert (await cluster.transfer("val1", 1)).status is Status.COMMIT
+
+
+async def test_U4_validator_that_upgraded_alone_returns_to_its_network_with_its_votes(
+    tmp_path: Path, nursery: trio.Nursery, capsys: Capture
+) -> None:
+    cluster = NodeCluster(tmp_path, nursery, NAMES[:2], epoch_ms=500)
+    operators = Operators(cluster, capsys)
+    for _ in range(2):
+        genesis = cluster.genesis
+        await operators.schedule(await operators.plan(operators.find_next_epoch(*cluster.names)), "val1")
+        await cluster.start()
+        await operators.wait_for_upgrade("val1")
+        await cluster.kill("val1")
+        assert (await operators.upgrade("val1", "--undo"))["genesis_hash"] == "0x" + genesis.hash.hex()
+        assert cluster.genesis.first_epoch - 1 in {vote.epoch for vote in cluster.read_votes("val1")}
+        cluster.genesis = genesis
+        await cluster.start("val1")
+        assert (await cluster.transfer("val1", 1)).status is Status.COMMIT
+        await operators.upgrade_all(cluster.names)
+        await cluster.kill()
+
+
+class Killed(BaseException):
+    """Stands for the end of the process."""
+
+
+@pytest.mark.slow
+async def test_U4_switch_that_is_killed_before_any_rename_completes_at_the_next_start(
+    tmp_path: Path, nursery: trio.Nursery, capsys: Capture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster = NodeCluster(tmp_path, nursery, NAMES[:1], epoch_ms=500)
+    operators = Operators(cluster, capsys)
+    home = tmp_path / "val0"
+    await operators.schedule(await plan_next_release(operators, 1), "val0")
+    await cluster.start()
+    await operators.wait_for_problem("last_epoch_ended", "val0")
+    height = await cluster.get_height("val0")
+    commitments = await cluster.get_commitments("val0", height)
+    await cluster.kill()
+    await operators.schedule(await operators.plan(1), "val0")
+    home.rename(tmp_path / "halted")
+    rename = os.replace
+    renames_left = 0
+
+    def rename_or_die(source: Path, target: Path) -> None:
+        nonlocal renames_left
+        renames_left -= 1
+        if renames_left < 0:
+            raise Killed
+        rename(source, target)
+
+    for renames in count():
+        renames_left = renames
+        shutil.copytree(tmp_path / "halted", home)
+        with monkeypatch.context() as patch, suppress(Killed):
+            patch.setattr(os, "replace", rename_or_die)
+            prepare_start(read_home(home))
+            break
+        await cluster.start()
+        status = await operators.wait_for_status("val0", lambda status: status.height > height)
+        assert status.genesis_hash != cluster.genesis.hash
+        assert await cluster.get_commitments("val0", height) == commitments
+        await cluster.kill()
+        shutil.rmtree(home)
+    assert renames > 8
