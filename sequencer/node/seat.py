@@ -40,7 +40,7 @@ class SeatChecker:
                 if each.public_key in own_keys or not (has_hosts or each.name == self._name):
                     continue
                 remedy = (
-                    f"copy its key set, which no other node may use, into a numbered directory of {KEY_DIRECTORY}/"
+                    f"copy its key set, which no other node may use, into a new numbered directory of {KEY_DIRECTORY}/"
                     if has_hosts
                     else "it has other hosts, so keep their node running until this home's registration serves"
                 )

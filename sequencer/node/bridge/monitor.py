@@ -118,7 +118,7 @@ class BridgeMonitor:
         elif reader is not None and reader.error is not None:
             cause = "this node cannot read the L1, so it may have missed the checkpoint"
         else:
-            cause = "check the relayers, or set l1.relayer_key_file"
+            cause = "check the relayers, or set l1.relayer_key_file and restart"
         return f"epoch {anchored} has waited {_format_duration(waited)} for a finalized checkpoint; {cause}"
 
 

@@ -140,15 +140,19 @@ class ExecutionClient:
         except UnreachableError as error:
             if error.check != "http.401":
                 raise
-            remedy = "set executor.jwt_secret_file to the file of its --authrpc.jwtsecret, and compare the clocks"
+            geth.reload_secret()  # geth may have restarted with a new one, which the next attempt then uses.
+            remedy = "put the secret with which geth has started into executor.jwt_secret_file, and compare the clocks"
             raise LocalError(f"geth refuses the JWT secret; {remedy}") from None
         except ResponseError:
-            raise LocalError("executor.engine_url has no Engine API; set it to geth's --authrpc.port") from None
+            remedy = "set it to geth's --authrpc.port and restart the node"
+            raise LocalError(f"executor.engine_url has no Engine API; {remedy}") from None
         if client["code"] != "GE":
             raise LocalError(f"executor.engine_url leads to {client['name']}; only geth is supported")
         if (version := client["version"].partition("-")[0]) != geth.version:
             remedy = f"run `{make_install_command(geth.version)}`, or set executor.geth_version to {version}"
-            raise LocalError(f"geth has the version {version}, not {geth.version}; {remedy}")
+            raise LocalError(
+                f"geth has the version {version}, not {geth.version}; {remedy}, and restart geth and the node"
+            )
         (expected,) = await trio.to_thread.run_sync(self._store.list_hashes, 0, 0)
         for endpoint in (geth.engine, geth.rpc):
             calls = [("eth_getBlockByNumber", ["0x0", False]), ("eth_config", list[Any]())]

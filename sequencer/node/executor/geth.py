@@ -5,8 +5,7 @@ from __future__ import annotations
 import hmac
 import time
 from base64 import urlsafe_b64encode
-from collections.abc import Iterable, Sequence
-from functools import partial
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
 from sequencer.api.encoding import to_hex
@@ -59,18 +58,27 @@ class Geth(RpcCaller):
         self.version = version
         """The only version that the executor accepts, so that an unplanned update cannot change its results."""
         self._endpoints: tuple[Endpoint, ...] = ()
+        self._read_secret: Callable[[], bytes] = bytes
+        self._secret = b""
 
-    async def connect(self, rpc_url: str, engine_url: str, secret: bytes) -> None:
-        """Send all further calls to these URLs."""
+    async def connect(self, rpc_url: str, engine_url: str, read_secret: Callable[[], bytes]) -> None:
+        """Send all further calls to these URLs. `read_secret` returns the current JWT secret of the Engine API."""
+        self._read_secret = read_secret
+        self.reload_secret()
         await self.aclose()
         limit, seconds = RESPONSE_BYTES_PER_GAS * self.gas_limit, BLOCK_TIMEOUT_SECONDS
         self._endpoints = (
             Endpoint(rpc_url, name="geth"),
             Endpoint(rpc_url, limit, name="geth", timeout_seconds=seconds),
-            Endpoint(
-                engine_url, name="geth's Engine API", timeout_seconds=seconds, make_token=partial(_sign_token, secret)
-            ),
+            Endpoint(engine_url, name="geth's Engine API", timeout_seconds=seconds, make_token=self._make_token),
         )
+
+    def reload_secret(self) -> None:
+        """Read the JWT secret again. geth reads its own copy only when it starts, so call this only after a refusal."""
+        self._secret = self._read_secret()
+
+    def _make_token(self) -> bytes:
+        return _sign_token(self._secret)
 
     async def aclose(self) -> None:
         endpoints, self._endpoints = self._endpoints, ()

@@ -88,7 +88,7 @@ class GethProcess:
                     output = output[-_KEPT_OUTPUT_BYTES:] + chunk
                     urls |= {has_auth: f"http://{address.decode()}" for address, has_auth in _LISTENING.findall(output)}
                 secret = bytes.fromhex((directory / "jwt.hex").read_text())
-                await self._geth.connect(urls[b"false"], urls[b"true"], secret)
+                await self._geth.connect(urls[b"false"], urls[b"true"], lambda: secret)
                 self._is_running, self._scope = True, trio.CancelScope()
                 task_status.started()
                 with self._scope:

@@ -80,7 +80,7 @@ async def run_geth(home: Home, rollup: Rollup, driver: Driver, log: FilteringBou
         async with Geth(get_block_gas_limit(rollup), version) as geth, trio.open_nursery() as nursery:
             process = None
             if settings.rpc_url:
-                await geth.connect(settings.rpc_url, settings.engine_url, _read_secret(home))
+                await geth.connect(settings.rpc_url, settings.engine_url, partial(_read_secret, home))
             else:
                 process = GethProcess(nursery, home.path / GETH_DIRECTORY, genesis, geth)
 

@@ -227,5 +227,18 @@ async def test_A37_wrong_genesis_version_or_secret_is_named(tmp_path: Path, monk
         assert "sequencer rollup genesis" in await client.get_error(api.OpenGeth())
         monkeypatch.setattr(client.geth, "version", "1.0.0")
         assert "geth@v1.0.0`, or set executor.geth_version" in await client.get_error(api.OpenGeth())
-        await client.geth.connect(client.geth.rpc._base, client.geth.engine._base, bytes(32))
+        await client.geth.connect(client.geth.rpc._base, client.geth.engine._base, lambda: bytes(32))
         assert "executor.jwt_secret_file" in await client.get_error(api.OpenGeth())
+
+
+async def test_A37_secret_is_read_again_only_after_geth_has_refused_it(tmp_path: Path) -> None:
+    async with run_geth(tmp_path / "a") as client:
+        await client.ask(api.OpenGeth())
+        secret_file = tmp_path / "secret"
+        secret_file.write_bytes(bytes(32))
+        await client.geth.connect(client.geth.rpc._base, client.geth.engine._base, secret_file.read_bytes)
+        secret_file.write_bytes(bytes.fromhex((client.path / "jwt.hex").read_text()))
+        assert "refuses the JWT secret" in await client.get_error(api.OpenGeth())
+        await client.ask(api.OpenGeth())
+        secret_file.write_bytes(bytes(32))
+        await client.ask(api.OpenGeth())
