@@ -140,21 +140,29 @@ def check(home: NodeHome, as_json: JsonFlag = False) -> None:
 
 
 @config_app.command("set", context_settings={"ignore_unknown_options": True})
-def set_value(
-    setting: Annotated[str, Argument(metavar="SETTING", help="A dotted path, such as p2p.listen.")],
-    value: Annotated[str, Argument(metavar="VALUE", help="A TOML value. A string needs no quotes.")],
+def set_values(
+    pairs: Annotated[
+        list[str],
+        Argument(
+            metavar="SETTING VALUE...",
+            help="Pairs of a dotted path, such as p2p.listen, and a TOML value. A string needs no quotes.",
+        ),
+    ],
     home: NodeHome,
     as_json: JsonFlag = False,
 ) -> None:
-    """Change one setting, unless the result is invalid.
+    """Change one or more settings. If the result is invalid, none is changed.
 
     Comments are preserved. The change takes effect when the node next starts.
     """
     from sequencer.api.l1_urls import redact_urls
-    from sequencer.node.home.home import change_setting
+    from sequencer.node.home.home import change_settings
 
-    change_setting(home, setting, value, _check_behaviours)
-    print_result({setting: redact_urls(value)}, as_json)
+    if len(pairs) % 2:
+        raise LocalError(f"{redact_urls(pairs[-1])} has no value; pass pairs of a setting and its value")
+    values = dict(zip(pairs[::2], pairs[1::2], strict=True))
+    change_settings(home, values, _check_behaviours)
+    print_result({setting: redact_urls(value) for setting, value in values.items()}, as_json)
 
 
 @config_app.command()

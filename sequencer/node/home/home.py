@@ -225,8 +225,15 @@ def write_config(home: Path, config: NodeConfig) -> None:
 def change_setting(
     home: Path, setting: str, value: str, check: Callable[[NodeConfig], None] = lambda config: None
 ) -> None:
-    """Atomically change one setting in `config.toml`, unless it is invalid (`ConfigError`) or `check` raises."""
-    text = edit_config(_read_config_file(home), setting, value)
+    """Change one setting, as `change_settings` does."""
+    change_settings(home, {setting: value}, check)
+
+
+def change_settings(home: Path, values: Mapping[str, str], check: Callable[[NodeConfig], None]) -> None:
+    """Change settings in `config.toml` all at once, unless the result is invalid (`ConfigError`) or `check` raises."""
+    text = _read_config_file(home)
+    for setting, value in values.items():
+        text = edit_config(text, setting, value)
     check(_load_config(home, text)[0])
     _replace_config(home, text)
 

@@ -109,6 +109,18 @@ def test_set_changes_only_its_value_and_refuses_invalid_ones(home: Path) -> None
     assert read_config(home)[0].p2p.peers == {"b": HostPort("::1", 7)}
 
 
+def test_set_changes_several_settings_together_or_none_of_them(home: Path) -> None:
+    command = ["node", "config", "set", "--home", str(home), "log.level", "debug", "rpc.listen"]
+    before = (home / "config.toml").read_text()
+    assert main(command) == 2
+    assert main([*command, "-1"]) == 2
+    assert (home / "config.toml").read_text() == before
+    assert main([*command, "0.0.0.0:7"]) == 0
+    config, _ = read_config(home)
+    assert config.log.level == "debug"
+    assert config.rpc.listen == HostPort("0.0.0.0", 7)
+
+
 @pytest.mark.parametrize("setting", ["p2p.listen", "rpc.listen"])
 @pytest.mark.parametrize(("host", "reason"), [("127.0.0.1", "port_busy"), ("203.0.113.7", "address_unavailable")])
 async def test_failed_bind_names_its_setting(home: Path, setting: str, host: str, reason: str) -> None:
