@@ -30,6 +30,13 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} lacks the key with which the current or next committee lists it."
+      - alert: SequencerNotWatching
+        expr: sequencer_health_problem{problem="not_watching"} == 1
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} does not protect its optimistic rollup; /health names the cause."
       - alert: SequencerJailed
         expr: sequencer_health_problem{problem="jailed"} == 1
         for: 0m
@@ -135,3 +142,16 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} reports that the bridge has stopped: {{ $labels.problem }}."
+      # This rule covers every problem that no rule above names, including those of later releases.
+      - alert: SequencerUnhealthy
+        expr: |
+          sequencer_health_problem{
+            problem!~"alarm|not_signing|wrong_key|frozen|missing_key|not_watching|jailed|no_peers|no_quorum",
+            problem!~"stalled|last_epoch_ended|catching_up|execution_lagging|certificates_lagging|inbox_stuck",
+            problem!~"checkpoints_stuck|freeze_near|bridge_frozen|l1_finality_violated",
+          } == 1
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} reports {{ $labels.problem }}; /health names the cause."

@@ -1,4 +1,4 @@
-"""Decide whether a node is in step with the chain, for `/health`, `seq_status`, the metrics and the log.
+"""Decide whether a node is in step with the chain, for `/health`, `/ready`, `seq_status`, the metrics and the log.
 
 Leaders propose blocks even when idle, so a healthy node's heights always grow. Progress is measured on the monotonic
 clock and never against block timestamps, so a wrong wall clock does not distort the result.
@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import enum
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 import trio
@@ -57,6 +57,35 @@ class Problem(enum.StrEnum):
 
 _KEY_PROBLEMS = (Problem.WRONG_KEY, Problem.MISSING_KEY, Problem.JAILED)
 """These deserve a warning even while the node is starting."""
+
+_SHARED_PROBLEMS = frozenset(
+    {
+        Problem.STALLED,
+        Problem.LAST_EPOCH_ENDED,
+        Problem.CERTIFICATES_LAGGING,
+        Problem.UPSTREAM_UNAVAILABLE,
+        Problem.NOT_WATCHING,
+        Problem.L1_FINALITY_VIOLATED,
+        Problem.INBOX_STUCK,
+        Problem.CHECKPOINTS_STUCK,
+        Problem.FREEZE_NEAR,
+        Problem.BRIDGE_FROZEN,
+    }
+)
+"""One cause can give these to all nodes at once, and none of them means that another node has newer blocks."""
+
+
+def is_ready(problems: Collection[str], height: Height) -> bool:
+    """Return whether a node with these health problems and this stored height should receive requests.
+
+    A load balancer would drop every node for a problem that all of them share, so those do not count. A node that
+    stalls while the chain goes on also reports that it is catching up or has lost its peers.
+    """
+    own_problems = set(problems) - _SHARED_PROBLEMS
+    if Problem.LAST_EPOCH_ENDED in problems:
+        # The node has the last block, and its peers disappear while they restart with the next release.
+        own_problems -= {Problem.NO_PEERS, Problem.NO_QUORUM}
+    return height > 0 and not own_problems
 
 
 class _Sample(NamedTuple):

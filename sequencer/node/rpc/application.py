@@ -1,4 +1,4 @@
-"""The routes: `POST /` (JSON-RPC), `GET /events`, `/health`, `/live` and `/metrics`, two WebSockets, and `/evm/*`.
+"""The routes: `POST /` (JSON-RPC), `GET /events`, the health checks, `/metrics`, two WebSockets, and `/evm/*`.
 
 `GET /` and `/dashboard` serve web pages. Every request passes the guard and CORS handling. This module also
 enforces the per-address rate limit and the limits on body size and concurrency.
@@ -23,8 +23,10 @@ from wsproto.utilities import RemoteProtocolError
 
 from p2p.rate_limit import RateLimiter
 from sequencer.api.errors import ErrorCode, RpcError
+from sequencer.api.results.status import StatusResponse
 from sequencer.api.stream import BLOCKS_PATH, MAX_REQUEST_BYTES, SUBMIT_PATH, ErrorMessage
 from sequencer.api.websocket import DisconnectedError, WebSocket
+from sequencer.node.health import is_ready
 from sequencer.node.http.config import RpcConfig
 from sequencer.node.http.connections import HttpConnection
 from sequencer.node.http.guard import EVM_PATH_PREFIX, HttpError, RequestGuard, check_json_content
@@ -80,6 +82,7 @@ class RpcApplication:
             "/": {"POST": partial(self._handle_rpc, RpcDispatcher(backend, handlers, limits, metrics))},
             "/events": dict.fromkeys(("GET", "HEAD"), self._handle_events),
             "/health": dict.fromkeys(("GET", "HEAD"), self._handle_health),
+            "/ready": dict.fromkeys(("GET", "HEAD"), self._handle_ready),
             "/live": dict.fromkeys(("GET", "HEAD"), self._handle_live),
             "/metrics": dict.fromkeys(("GET", "HEAD"), self._handle_metrics),
             SUBMIT_PATH: {"GET": self._handle_websocket},
@@ -233,12 +236,15 @@ class RpcApplication:
         self._charge(request["connection"].client, 1)
         return file.to_response()
 
-    async def _handle_health(self, request: Request, send: Send) -> Response:
-        """Return 200 if the node is in step with the chain, and otherwise 503 with the reasons."""
+    async def _get_status(self) -> StatusResponse:
         try:
-            status = await self._backend.get_status()
+            return await self._backend.get_status()
         except UnavailableError as error:
             raise HttpError(503, str(error), ErrorCode.UNAVAILABLE) from None
+
+    async def _handle_health(self, request: Request, send: Send) -> Response:
+        """Return 200 if the node is in step with the chain, and otherwise 503 with the reasons."""
+        status = await self._get_status()
         body = {
             "healthy": not status.problems,
             "height": status.height,
@@ -246,6 +252,13 @@ class RpcApplication:
             "warnings": status.warnings,
         }
         return JSONResponse(body, 503 if status.problems else 200, _NO_STORE)
+
+    async def _handle_ready(self, request: Request, send: Send) -> Response:
+        """Return 200 unless the node has a problem of its own, even if the whole chain has halted."""
+        status = await self._get_status()
+        ready = is_ready(status.problems, int(status.height))
+        body = {"ready": ready, "height": status.height, "problems": status.problems}
+        return JSONResponse(body, 200 if ready else 503, _NO_STORE)
 
     async def _handle_live(self, request: Request, send: Send) -> Response:
         """Any response proves that the event loop runs, because a failed task would have stopped the whole node."""

@@ -12,6 +12,7 @@ import httpx
 import pytest
 import trio
 
+from sequencer.node.health import Problem
 from sequencer.node.state_usage import FULL_PERCENT, WARNING_PERCENT
 from tests.support.node_cluster import NodeCluster
 
@@ -51,6 +52,32 @@ async def test_health_follows_the_loss_and_return_of_peers(tmp_path: Path, nurse
         await wait_for_health(full, "no_peers")
 
 
+async def wait_for_readiness(cluster: NodeCluster, name: str, status_code: int, problem: str) -> None:
+    async with connect(cluster, name) as http:
+        with trio.fail_after(40):
+            while True:
+                response = await http.get("/ready")
+                if response.status_code == status_code and problem in response.json()["problems"]:
+                    return
+                await trio.sleep(0.05)
+
+
+@pytest.mark.slow
+async def test_full_node_is_ready_during_a_halt_until_it_is_cut_off(tmp_path: Path, nursery: trio.Nursery) -> None:
+    cluster = NodeCluster(tmp_path, nursery, ("val0", "val1"))
+    await cluster.start()
+    await cluster.start_full_node("full", {"health.max_lag_seconds": 1})
+    async with connect(cluster, "full") as full:
+        await wait_for_health(full, None)
+    await cluster.kill("val1")
+    await wait_for_readiness(cluster, "full", 200, "stalled")
+    await cluster.kill("full")
+    await cluster.start("full")
+    await wait_for_readiness(cluster, "full", 200, "stalled")
+    await cluster.kill("val0")
+    await wait_for_readiness(cluster, "full", 503, "no_peers")
+
+
 async def test_dashboard_and_alerts_use_only_exported_series(tmp_path: Path, nursery: trio.Nursery) -> None:
     cluster = NodeCluster(tmp_path, nursery, ("val0",))
     await cluster.start()
@@ -85,7 +112,21 @@ def test_state_alerts_fire_at_the_thresholds_of_the_warnings(tmp_path: Path) -> 
         for metric, value in (("state_bytes", size), ("state_quota_bytes", 100))
     ]
     firing = [{"labels": '{namespace="filling"}', "value": 1}, {"labels": '{namespace="full"}', "value": 2}]
-    query = {"expr": 'count by (namespace) (ALERTS{alertstate="firing"})', "eval_time": "9m", "exp_samples": firing}
+    check_firing_alerts(tmp_path, series, "namespace", firing)
+
+
+@pytest.mark.skipif(shutil.which("promtool") is None, reason="needs promtool")
+@pytest.mark.parametrize("is_present", [True, False])
+def test_each_health_problem_fires_exactly_one_alert_while_it_is_present(tmp_path: Path, is_present: bool) -> None:
+    labels = [f'{{problem="{problem}"}}' for problem in (*Problem, "of_a_later_release")]
+    series = [{"series": f"sequencer_health_problem{label}", "values": f"{is_present:d}+0x10"} for label in labels]
+    firing = [{"labels": label, "value": 1} for label in labels if is_present]
+    check_firing_alerts(tmp_path, series, "problem", firing)
+
+
+def check_firing_alerts(directory: Path, series: object, label: str, counts: object) -> None:
+    """Let promtool compare the number of alerts for each value of `label` after nine minutes of the input series."""
+    query = {"expr": f'count by ({label}) (ALERTS{{alertstate="firing"}})', "eval_time": "9m", "exp_samples": counts}
     case = {"interval": "1m", "input_series": series, "promql_expr_test": [query]}
-    (tmp_path / "test.yml").write_text(json.dumps({"rule_files": [str(ALERTS)], "tests": [case]}))
-    subprocess.run(["promtool", "test", "rules", tmp_path / "test.yml"], check=True, timeout=60)
+    (directory / "test.yml").write_text(json.dumps({"rule_files": [str(ALERTS)], "tests": [case]}))
+    subprocess.run(["promtool", "test", "rules", directory / "test.yml"], check=True, timeout=60)

@@ -12,7 +12,7 @@ import trio
 from trio.testing import MockClock
 
 from sequencer.api.results.status import StateUsage
-from sequencer.node.health import HealthMonitor
+from sequencer.node.health import HealthMonitor, is_ready
 from sequencer.node.state_usage import find_state_warnings
 from sequencer.protocol.chain.epoch_change import Membership
 from sequencer.replica.attestation.attester import ExecutorStatus
@@ -76,6 +76,26 @@ async def test_problem_is_reported_and_logged_until_the_node_recovers(
     assert set(log.warning.call_args.kwargs["problems"]) == expected
     assert not await advance(range(60, 62), {})
     assert [call.args[0] for call in log.info.call_args_list] == ["healthy", "healthy"]
+
+
+@pytest.mark.parametrize(
+    ("problems", "height", "expected"),
+    [
+        ("", 9, True),
+        ("stalled certificates_lagging", 9, True),
+        ("inbox_stuck checkpoints_stuck freeze_near", 9, True),
+        ("last_epoch_ended no_peers no_quorum", 9, True),
+        ("last_epoch_ended alarm", 9, False),
+        ("stalled", 0, False),
+        ("stalled catching_up", 9, False),
+        ("stalled no_peers", 9, False),
+        ("starting", 9, False),
+        ("not_signing", 9, False),
+        ("geth_unavailable", 9, False),
+    ],
+)
+def test_node_is_ready_unless_it_has_a_problem_of_its_own(problems: str, height: int, expected: bool) -> None:
+    assert is_ready(problems.split(), height) == expected
 
 
 async def test_blocks_that_need_no_certificate_are_healthy(nursery: trio.Nursery, autojump_clock: MockClock) -> None:
