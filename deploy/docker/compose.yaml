@@ -9,14 +9,15 @@ x-image: &image
 x-validator: &validator
   <<: *image
   init: true
-  restart: on-failure
+  restart: unless-stopped
   depends_on:
     init: {condition: service_completed_successfully}
   ulimits: {nofile: 8192}
   healthcheck:
     test: [CMD, python, -c, "from urllib.request import urlopen; urlopen('http://127.0.0.1:21003/health')"]
     interval: 10s
-    start_period: 30s
+    # A node replays blocks before it listens. The first success ends this period.
+    start_period: 10m
 
 services:
   init:
@@ -27,8 +28,8 @@ services:
         test -e net/genesis.bin || sequencer init --home net --validators a=a:21000,b=b:21000,c=c:21000,d=d:21000 \
           --alloc 0xf39Fd6e51aad88F6F4ce6aB8827279cffFb92266
         for name in a b c d; do
-          sequencer node config set --home net/$$name rpc.listen 0.0.0.0:21003
-          sequencer node config set --home net/$$name rpc.allowed_hosts "['$$name', 'host.docker.internal']"
+          sequencer node config set --home net/$$name rpc.listen 0.0.0.0:21003 \
+            rpc.allowed_hosts "['$$name', 'host.docker.internal']"
         done
   a:
     <<: *validator
@@ -45,6 +46,7 @@ services:
     command: node --home net/d
   prometheus:
     image: docker.io/prom/prometheus:v2.53.4
+    restart: unless-stopped
     command: --config.file=/etc/prometheus/prometheus.yml --storage.tsdb.path=/prometheus
     volumes:
       - ./prometheus.yml:/etc/prometheus/prometheus.yml:ro

@@ -3,6 +3,10 @@ image: ""
 # Executors copy geth from this image. They accept no other version.
 gethImage: docker.io/ethereum/client-go:v1.17.10
 
+# The text of an upgrade plan, as in `--set-file upgradePlan=upgrade.toml`. A change restarts no pod.
+# With null, Helm keeps the plan that the cluster has. An empty string cancels it.
+upgradePlan: null
+
 # The validators, by name. `power` is a validator's voting power relative to the others, and defaults to 1.
 #   a: {power: 2}
 validators: {}
@@ -22,6 +26,11 @@ defaults:
   storageClass: ""
   resources:
     requests: {cpu: "1", memory: 2Gi}
-  nodeSelector: {}
+  # Merged into the pod template. A list replaces the chart's list of the same name.
+  #   spec: {imagePullSecrets: [{name: registry}], nodeSelector: {disk: ssd}, tolerations: [{operator: Exists}]}
+  pod: {}
+  # Merged into the Service in the same way.
+  #   spec: {type: LoadBalancer}
+  service: {}
   # Written to config.toml at each start, as in `storage.archive: true`. A setting that you remove keeps its last value.
   settings: {}

@@ -2,6 +2,7 @@
 umask 077
 trap 'exit 1' TERM  # A container's first process would otherwise ignore the signal.
 if [ "$ROLE" = rpc ]; then
+  # Only a new home reads the ConfigMap. An upgrade replaces the genesis inside the home.
   if [ ! -d /data/home ]; then
     rm -rf /data/new
     sequencer init --full-node --genesis /genesis/genesis.bin --home /data/new
@@ -12,15 +13,13 @@ else
   [ -d /data/home ] || echo 'waiting for /data/home; see "Kubernetes" in docs/operations.md'
   until [ -d /data/home ]; do sleep 1; done
   # The pod's group can read the files of a Secret, whereas only the node's user can read these copies in memory.
-  cp -f /secret/*.pem /keys
+  # A Secret has no directories, so its entry 1.consensus.pem stands for the file consensus.pem of key set 1.
+  for file in /secret/*.pem; do
+    install -D -m 600 "$file" "/keys/$(basename "$file" | sed -E 's,^([0-9]+)\.,\1/,')"
+  done
   ln -sfT /keys /data/home/keys
-  if [ -e /data/stop ]; then
-    echo 'waiting until /data/stop is removed; see "On Kubernetes" in docs/guides/upgrades.md'
-    while [ -e /data/stop ]; do sleep 1; done
-    ln -sfT /keys /data/home/keys  # The home may have been replaced.
-  fi
 fi
-while [ $# -gt 0 ]; do
-  sequencer node config set --home /data/home "$1" "$2"
-  shift 2
-done
+[ ! -e /data/stop ] || echo 'waiting until /data/stop is removed; see "On Kubernetes" in docs/guides/upgrades.md'
+while [ -e /data/stop ]; do sleep 1; done
+ln -sfT /plan/upgrade.toml /data/home/upgrade.toml
+sequencer node config set --home /data/home "$@"

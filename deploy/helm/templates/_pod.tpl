@@ -1,0 +1,108 @@
+{{- /* A node's pod template, before the value `pod` is merged into it. */}}
+{{- define "sequencer.pod" }}
+{{- $release := .root.Release }}
+{{- $name := .fullName }}
+{{- $node := .node }}
+{{- $isRpc := eq .role "rpc" }}
+{{- $image := required "image: build deploy/docker/Dockerfile, push it, and set this value to its name" .root.Values.image }}
+{{- $host := printf "%s.%s" $name $release.Namespace }}
+{{- $hosts := list $name $host (printf "%s.svc" $host) (printf "%s.svc.cluster.local" $host) }}
+{{- $executors := list }}
+{{- range $other, $values := .root.Values.executors }}
+  {{- if ne $values.rollup ($node.rollup | default "") }}
+    {{- $executors = append $executors (printf "%s=http://%s-%s:21003" $values.rollup $release.Name $other) }}
+  {{- end }}
+{{- end }}
+{{- $settings := mergeOverwrite (dict "rpc.executors" $executors) $node.settings }}
+{{- $_ := set $settings "rpc.allowed_hosts" (concat $hosts (get $settings "rpc.allowed_hosts" | default list)) }}
+{{- $_ := set $settings "rpc.listen" "0.0.0.0:21003" }}
+metadata:
+  labels: {{- include "sequencer.nodeLabels" . | nindent 4 }}
+spec:
+  automountServiceAccountToken: false
+  enableServiceLinks: false
+  securityContext:
+    runAsNonRoot: true
+    runAsUser: 999
+    runAsGroup: 999
+    fsGroup: 999
+    fsGroupChangePolicy: OnRootMismatch
+    seccompProfile: {type: RuntimeDefault}
+  topologySpreadConstraints:
+    - topologyKey: kubernetes.io/hostname
+      maxSkew: 1
+      whenUnsatisfiable: DoNotSchedule
+      nodeTaintsPolicy: Honor
+      labelSelector:
+        matchLabels: {{- include "sequencer.roleLabels" . | nindent 10 }}
+  initContainers:
+    {{- if $node.geth }}
+    - name: geth
+      image: {{ .root.Values.gethImage | quote }}
+      command: [cp, /usr/local/bin/geth, /geth/geth]
+      {{ include "sequencer.securityContext" . }}
+      volumeMounts:
+        - {name: geth, mountPath: /geth}
+    {{- end }}
+    - name: prepare
+      image: {{ $image | quote }}
+      command:
+        - sh
+        - -euc
+        - | {{- .root.Files.Get "files/prepare.sh" | trim | nindent 10 }}
+        - prepare
+      args:
+        {{- range $setting, $value := $settings }}
+        - {{ $setting | quote }}
+        - {{ kindIs "string" $value | ternary $value (toJson $value) | quote }}
+        {{- end }}
+      env:
+        - {name: ROLE, value: {{ .role }}}
+      {{ include "sequencer.securityContext" . }}
+      volumeMounts:
+        - {name: data, mountPath: /data}
+        - {name: tmp, mountPath: /tmp}
+        - {name: plan, mountPath: /plan, readOnly: true}
+        {{- if $isRpc }}
+        - {name: genesis, mountPath: /genesis, readOnly: true}
+        {{- else }}
+        - {name: secret, mountPath: /secret, readOnly: true}
+        - {name: keys, mountPath: /keys}
+        {{- end }}
+  containers:
+    - name: node
+      image: {{ $image | quote }}
+      command: [sequencer, node, --home, /data/home]
+      envFrom:
+        - secretRef: {name: {{ $name }}-env, optional: true}
+      ports:
+        - {name: rpc, containerPort: 21003}
+      # A node replays blocks before it listens. /health must not restart it, since the cause is often another node.
+      startupProbe: {httpGet: {path: /live, port: rpc}, periodSeconds: 5, timeoutSeconds: 5, failureThreshold: 720}
+      livenessProbe: {httpGet: {path: /live, port: rpc}, periodSeconds: 10, timeoutSeconds: 10, failureThreshold: 6}
+      readinessProbe: {httpGet: {path: /ready, port: rpc}, periodSeconds: 5, timeoutSeconds: 5}
+      resources: {{ toJson $node.resources }}
+      {{ include "sequencer.securityContext" . }}
+      volumeMounts:
+        - {name: data, mountPath: /data}
+        - {name: tmp, mountPath: /tmp}
+        - {name: plan, mountPath: /plan, readOnly: true}
+        {{- if not $isRpc }}
+        - {name: keys, mountPath: /keys, readOnly: true}
+        {{- end }}
+        {{- if $node.geth }}
+        - {name: geth, mountPath: /usr/local/sbin, readOnly: true}
+        {{- end }}
+  volumes:
+    - {name: tmp, emptyDir: {}}
+    - {name: plan, configMap: {name: {{ $release.Name }}-upgrade-plan}}
+    {{- if $isRpc }}
+    - {name: genesis, configMap: {name: {{ $release.Name }}-genesis}}
+    {{- else }}
+    - {name: secret, secret: {secretName: {{ $name }}-keys, defaultMode: 0440}}
+    - {name: keys, emptyDir: {medium: Memory}}
+    {{- end }}
+    {{- if $node.geth }}
+    - {name: geth, emptyDir: {}}
+    {{- end }}
+{{- end }}
