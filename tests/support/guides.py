@@ -13,14 +13,17 @@ from tests.unit.specs.markdown import get_section, read_fenced, split_sections
 GUIDES = {path.stem: path for path in (*sorted(ROOT.glob("docs/guides/*.md")), ROOT / "docs/operations.md")}
 DOCUMENTS = GUIDES | {"README": ROOT / "README.md"}
 
+_NEEDS_CLUSTER = "It needs a cluster. See scripts/check_deployment."
 EXEMPTIONS = {
     ("benchmarking", "The interpreter"): "It downloads a Python and replaces the environment, as .ci/run does.",
     ("data-rollups", "go install"): "It downloads and compiles abci-cli, as .ci/run does.",
     ("external-executors", "go install"): "It downloads geth and compiles it for minutes, as .ci/run does.",
-    ("operations", "Running as a service"): "It needs root and systemd, and changes the machine.",
-    ("operations", "Containers"): "It needs a Docker engine and Docker Hub. See scripts/check_containers.py.",
-    ("operations", "Kubernetes"): "It needs a cluster. See scripts/check_chart.",
-    ("upgrades", "On Kubernetes"): "It needs a cluster.",
+    ("operations", "Running as a service"): "It needs root and systemd. See scripts/check_deployment.",
+    ("operations", "Containers"): "It needs a Docker engine. See scripts/check_deployment.",
+    ("operations", "Kubernetes"): _NEEDS_CLUSTER,
+    ("operations", "Growing a volume"): _NEEDS_CLUSTER,
+    ("upgrades", "kubectl "): _NEEDS_CLUSTER,
+    ("upgrades", "helm "): _NEEDS_CLUSTER,
 }
 """Why no test runs a part of a guide."""
 
