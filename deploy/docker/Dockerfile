@@ -34,6 +34,6 @@ COPY --from=build /opt/sequencer /opt/sequencer
 ENV PATH=/opt/sequencer/bin:$PATH
 USER sequencer
 WORKDIR /data
-EXPOSE 21000-21003
+EXPOSE 21000 21001 21002 21003
 ENTRYPOINT ["sequencer"]
 CMD ["--help"]
