@@ -62,6 +62,7 @@ _SHARED_PROBLEMS = frozenset(
     {
         Problem.STALLED,
         Problem.LAST_EPOCH_ENDED,
+        Problem.UPGRADE_BLOCKED,
         Problem.CERTIFICATES_LAGGING,
         Problem.UPSTREAM_UNAVAILABLE,
         Problem.NOT_WATCHING,
