@@ -14,7 +14,7 @@ from typing import NamedTuple
 import msgspec
 
 from sequencer.api.stream import BlockMessage
-from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate
+from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate, describe_foreign_commitment
 from sequencer.protocol.codec import U64, decode, encode
 from sequencer.protocol.crypto.merkle import compute_root
 from sequencer.protocol.errors import DecodeError, PeerError, VerificationError
@@ -165,7 +165,7 @@ class FinalityVerifier:
                 f"block height is {commitment.height}, expected {self.next_height}", check="chain.height"
             )
         if commitment.genesis_hash != self._genesis.hash:
-            raise VerificationError(f"block {commitment.height} belongs to another network", check="chain.genesis_hash")
+            raise VerificationError(describe_foreign_commitment(commitment), check="chain.genesis_hash")
         if (commitment.epoch, commitment.validators_hash) != (committee.epoch, committee.digest):
             raise VerificationError(f"block {commitment.height} has another committee", check="chain.committee")
         if self._parent is not None and commitment.parent != self._parent.digest:

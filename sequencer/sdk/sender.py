@@ -75,7 +75,7 @@ async def _find_start_height(client: Client) -> Height:
         except (ClientError, DecodeError) as error:
             errors.append(str(error))
         else:
-            heights.append(max(status.certified_height + 1, status.oldest_height))
+            heights.append(max(status.certified_height + 1, status.oldest_height, client.genesis.header.height + 1))
             scope.deadline = min(scope.deadline, anyio.current_time() + client.failover_seconds)
 
     with anyio.move_on_after(RESPONSE_TIMEOUT_SECONDS) as scope:

@@ -17,6 +17,7 @@ from msgspec import Meta
 from sequencer.api.encoding import read_hex, to_hex
 from sequencer.node.executor.geth import ZERO_ADDRESS, ZERO_HASH
 from sequencer.node.executor.geth_genesis import compute_cancun_hash
+from sequencer.node.store.schema_version import check_schema_version, create_schema
 from sequencer.protocol.codec import U64, WireStruct, decode, encode
 from sequencer.protocol.errors import StoreError
 from sequencer.protocol.ethereum.block import BLOOM_BYTES, Header
@@ -26,6 +27,14 @@ from sequencer.protocol.primitives import Digest
 PAYLOADS_FILE = "payloads.sqlite"
 MAX_PAGE_BYTES, MAX_PAGE_PAYLOADS = 1 << 20, 256
 _COLUMNS = "(number INTEGER PRIMARY KEY, hash BLOB NOT NULL, payload BLOB NOT NULL)"
+_SCHEMA = f"CREATE TABLE IF NOT EXISTS payloads {_COLUMNS}; CREATE TABLE IF NOT EXISTS staged {_COLUMNS};"
+SCHEMA_VERSION = 1
+"""No export holds these blocks, so a release that raises this version must convert the file."""
+
+
+def check_payloads_format(home: Path) -> None:
+    """Raise `LocalError` if the home has the blocks of a geth rollup in another format. Change nothing."""
+    check_schema_version(home / PAYLOADS_FILE, SCHEMA_VERSION, "run that version")
 
 
 class Payload(WireStruct, frozen=True):
@@ -109,8 +118,7 @@ class PayloadStore:
         with self._transaction() as database:
             database.execute("PRAGMA journal_mode = WAL")
             database.execute("PRAGMA synchronous = FULL")
-            for table in ("payloads", "staged"):
-                database.execute(f"CREATE TABLE IF NOT EXISTS {table} {_COLUMNS}")
+            create_schema(database, _SCHEMA, SCHEMA_VERSION)
             self.last_number: int = database.execute("SELECT max(number) FROM payloads").fetchone()[0] or 0
 
     def close(self) -> None:

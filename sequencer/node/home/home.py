@@ -25,8 +25,8 @@ import json
 import os
 import stat
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import closing, contextmanager
-from dataclasses import asdict, dataclass, field, replace
+from contextlib import contextmanager
+from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Annotated
 
@@ -42,15 +42,15 @@ from sequencer.node.home.config import NodeConfig, Role
 from sequencer.node.home.config_file import CONFIG_FILE, ConfigError, edit_config, parse_config, render_config
 from sequencer.node.home.key_sets import KeySet, add_key_set, list_key_sets, read_key_set, write_key_set
 from sequencer.node.home.upgrades import CONTINUATION_FILE, UPGRADE_DIRECTORY, has_export, is_switching
+from sequencer.node.store.continuation import continue_store
 from sequencer.node.store.disk import Disk
-from sequencer.node.store.node_store import NodeStore, initialize_store
+from sequencer.node.store.node_store import StoreOptions, initialize_store
 from sequencer.protocol.chain.directory import Listing, amend_genesis, list_entries
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.kinds import MAX_EXECUTORS
 from sequencer.protocol.codec import WireStruct, decode, encode
 from sequencer.protocol.crypto.signatures import Ed25519Signer
 from sequencer.protocol.errors import DecodeError, LocalError
-from sequencer.protocol.host.effects import SaveSnapshot
 from sequencer.protocol.primitives import RollupId
 
 GENESIS_HASH_FILE = "genesis_hash"
@@ -187,10 +187,8 @@ def complete_home(
     if (path / GENESIS_HASH_FILE).exists():
         raise LocalError(f"{path} already belongs to a network; generate new keys in another directory")
     Disk().replace(path / GENESIS_FILE, genesis.to_bytes())
-    if snapshot is not None:
-        last = snapshot.decided[-1].commitment
-        with closing(NodeStore(path, Disk(), is_validator=False)) as store:
-            store.save_snapshot(SaveSnapshot(replace(genesis.header, height=last.height), snapshot, last))
+    if genesis.predecessor is not None:
+        continue_store(path, Disk(), genesis, snapshot, is_validator=False, options=StoreOptions())
     Disk().replace(path / GENESIS_HASH_FILE, f"0x{genesis.hash.hex()}\n".encode())
     if accounts is not None:
         _write_json(path / ACCOUNTS_FILE, [{"name": account.name, "seed": account.seed.hex()} for account in accounts])

@@ -12,8 +12,10 @@ upgrades/HEIGHT-HASH/     a completed one, named after the exported height and t
 
 from __future__ import annotations
 
+import shutil
 from pathlib import Path
 
+from sequencer.node.store.disk import Disk, wrap_os_errors
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.errors import SequencerError
 
@@ -56,3 +58,19 @@ def read_predecessors(home: Path, genesis: Genesis) -> list[Genesis]:
         predecessors.append(predecessor)
         genesis = predecessor
     return predecessors
+
+
+def keep_export(home: Path, genesis: Genesis, predecessor: Genesis, export: Path) -> None:
+    """Give a new home of a continuation the files that an upgrade in place would have left in it."""
+    disk = Disk()
+    directory = get_upgrade_directory(home, genesis)
+    with wrap_os_errors("write", directory):
+        directory.mkdir(parents=True, exist_ok=True)
+        with export.open("rb") as source, (directory / EXPORT_FILE).open("wb") as target:
+            shutil.copyfileobj(source, target)
+            target.flush()
+            disk.sync(target.fileno(), directory / EXPORT_FILE)
+    disk.replace(directory / PREDECESSOR_FILE, predecessor.to_bytes())
+    disk.replace(directory / CONTINUATION_FILE, genesis.to_bytes())
+    disk.sync_directory(directory.parent)
+    disk.sync_directory(home)

@@ -19,6 +19,7 @@ from sequencer.execution.proofs import build_data_proof, list_decisions
 from sequencer.node.http.cpu_budget import as_subscription, run_metered, run_metered_thread
 from sequencer.node.http.limits import MESSAGE_UNITS, READ_ITEM_UNITS, Throttle
 from sequencer.node.rpc.backend import RpcBackend, check_alarm
+from sequencer.node.rpc.genesis_history import skip_missing
 from sequencer.node.rpc.shared_results import SharedResults
 from sequencer.node.runtime.recent_blocks import BlockRecord
 from sequencer.protocol.codec import encode
@@ -41,7 +42,7 @@ class BlockFeed:
 
     async def serve(self, socket: WebSocket, throttle: Throttle, start: Height, namespace: RollupId) -> None:
         """Send blocks from `start` until the client disconnects. A pruned height raises `RpcError`."""
-        await self._check_retained(start)
+        await self._check_retained(start, is_missing=False)
         async with trio.open_nursery() as nursery:
             with as_subscription():
                 nursery.start_soon(run_metered, self._push, socket, throttle, start, namespace)
@@ -62,14 +63,17 @@ class BlockFeed:
                     await socket.send(message)
                     height += 1
                     continue
-                await self._check_retained(height)
+                await self._check_retained(height, is_missing=True)
+            elif 0 < height <= self._backend.genesis.header.height:
+                await self._check_retained(height, is_missing=True)
             update_count = await self._backend.wait_for_update(update_count)
 
-    async def _check_retained(self, height: Height) -> None:
+    async def _check_retained(self, height: Height, *, is_missing: bool) -> None:
         status = await self._backend.get_status()
-        if height < status.oldest_height:
-            message = f"from: height {height} is pruned; start at {status.oldest_height} or use another node"
-            data = {"reason": "pruned", "oldest_height": status.oldest_height, "height": status.height}
+        oldest = skip_missing(self._backend.genesis, status, height) if is_missing else status.oldest_height
+        if height < oldest:
+            message = f"from: height {height} is pruned; start at {oldest} or use another node"
+            data = {"reason": "pruned", "oldest_height": oldest, "height": status.height}
             raise RpcError(ErrorCode.NOT_FOUND, message, data)
 
     async def _encode(self, throttle: Throttle, height: Height, namespace: RollupId) -> bytes | None:

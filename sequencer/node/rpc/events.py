@@ -20,6 +20,7 @@ from sequencer.node.http.cpu_budget import as_subscription, run_metered
 from sequencer.node.http.guard import HttpError
 from sequencer.node.http.limits import EVENT_BYTES_PER_UNIT, MESSAGE_UNITS, READ_ITEM_UNITS, Throttle
 from sequencer.node.rpc.backend import RpcBackend, UnavailableError, check_alarm
+from sequencer.node.rpc.genesis_history import skip_missing
 from sequencer.node.rpc.methods.blocks import BLOCKS_PER_READ, encode_block, make_certificate_info
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.primitives import Height
@@ -86,9 +87,9 @@ async def _follow_chain(backend: RpcBackend, throttle: Throttle, start: Height) 
             yield event
         height += len(records)
         status = await backend.get_status()
-        if not records and status.oldest_height > height:
-            yield _format("pruned", PrunedEvent(height, status.oldest_height))
-            height = status.oldest_height
+        if not records and (available := skip_missing(backend.genesis, status, height)) > height:
+            yield _format("pruned", PrunedEvent(height, available))
+            height = available
             continue
         if certified < status.certified_height < height:
             certificate = await backend.get_certificate(status.certified_height)

@@ -8,15 +8,16 @@ diagnostics.
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from sequencer.api.results.traces import GossipObservation
 from sequencer.execution.atomicity.evm_bundles import recover_failure
 from sequencer.node.rpc.bundle_trace import BundleTrace, OrderedCertificate
+from sequencer.node.rpc.genesis_history import find_genesis
 from sequencer.node.store.block_reader import BlockReader, TransactionRow
 from sequencer.protocol.chain.batch import BatchHeader, decode_payload
 from sequencer.protocol.chain.block import FinalizedBlock
-from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.chain.genesis import Genesis, ItemRules
 from sequencer.protocol.codec import decode
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum.transaction import (
@@ -46,14 +47,16 @@ MAX_SEARCH_HEIGHTS = 64
 """The number of blocks before a bundle's decision that are searched for its verdict certificates."""
 
 
-def read_bundle_trace(reader: BlockReader, genesis: Genesis, bundle_id: Digest) -> BundleTrace | None:
+def read_bundle_trace(
+    reader: BlockReader, genesis: Genesis, bundle_id: Digest, predecessors: Sequence[Genesis] = ()
+) -> BundleTrace | None:
     """Return the stored trace of a bundle, or None if it has not been ordered or has been pruned."""
     row = reader.get_transaction(bundle_id)
     if row is None:
         return None
     bundle_id, block = row.result.item_id, reader.get_block(row.height)
     encoded = None if block is None else reader.list_items(block)[row.result.index]
-    item = None if encoded is None else _check_item(encoded, genesis)
+    item = None if encoded is None else _check_item(encoded, _find_rules(genesis, predecessors, row.height))
     bundle = item.bundle if isinstance(item, SignedBundle) else None
     evm_bundle = item if isinstance(item, EvmBundle) else None
     decided = None if row.decided_height is None else reader.get_executed(row.decided_height)
@@ -162,7 +165,7 @@ def _read_certificates(
         return
     items = reader.list_items(block)
     for index in indices:
-        checked = _check_item(items[index], genesis)
+        checked = _check_item(items[index], genesis.item_rules)
         if isinstance(checked, ExecutorCertificate) and _is_verdict_on(checked, bundle_id):
             result = executed.results[index]
             yield OrderedCertificate(height, index, result.item_id, checked, result)
@@ -186,11 +189,22 @@ def _get_kind(leaf: bytes) -> int:
         return 0
 
 
-def _check_item(item: bytes, genesis: Genesis) -> CheckedItem:
+def _find_rules(genesis: Genesis, predecessors: Sequence[Genesis], height: Height) -> ItemRules:
+    """Return the rules with the limits that applied at a height, which an upgrade may have tightened since."""
+    old = (find_genesis(genesis, predecessors, height) or genesis).item_rules
+    return dataclasses.replace(
+        genesis.item_rules,
+        genesis_hash=old.genesis_hash,
+        min_decide_within=old.min_decide_within,
+        max_item_gas=old.max_item_gas,
+    )
+
+
+def _check_item(item: bytes, rules: ItemRules) -> CheckedItem:
     """Decode an item of the log. Its signatures and its payer marker are not verified again."""
     if len(item) > MAX_ITEM_BYTES:
-        return check_mined_item(item, genesis.item_rules)
-    return check_item(item, genesis.item_rules, _accept_any_signature, _read_marker(item))
+        return check_mined_item(item, rules)
+    return check_item(item, rules, _accept_any_signature, _read_marker(item))
 
 
 def _accept_any_signature(public_key: bytes, message: bytes, signature: bytes) -> bool:

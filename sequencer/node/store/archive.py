@@ -25,6 +25,8 @@ from typing import Any, NoReturn
 import msgspec
 
 from sequencer.node.store.disk import Durability
+from sequencer.node.store.index import is_corruption
+from sequencer.node.store.schema_version import check_schema_version, create_schema
 from sequencer.protocol.chain.commitment import Commitment
 from sequencer.protocol.errors import InvariantViolation, StoreError
 from sequencer.protocol.ethereum.block_inputs import BlockInputs
@@ -63,7 +65,10 @@ GROUP BY key ORDER BY key
 """
 """SQLite takes `value` from the row with the greatest height. Keys are printable ASCII."""
 _FIND_EXTERNAL_BLOCK = "SELECT first, inputs FROM external_blocks WHERE rollup = ? AND number = ?"
-_REMEDY = f"stop the node and delete {ARCHIVE_FILE}* to rebuild it from the blocks"
+_REMEDY = (
+    f"stop the node and delete {ARCHIVE_FILE}* to rebuild it from the blocks; "
+    "states from before an upgrade cannot be rebuilt, so to keep those, put an intact copy of the file in its place"
+)
 _encode, _decode = msgspec.msgpack.Encoder().encode, msgspec.msgpack.Decoder(int | bytes).decode
 
 
@@ -72,8 +77,16 @@ def _wrap_errors(action: str) -> Iterator[None]:
     try:
         yield
     except (sqlite3.Error, msgspec.DecodeError) as error:
-        message = f"cannot {action} {ARCHIVE_FILE}: {error}; if it is damaged, {_REMEDY}"
+        is_damaged = not isinstance(error, sqlite3.Error) or is_corruption(error)
+        remedy = _REMEDY if is_damaged else "check the disk's free space and the file's permissions"
+        message = f"cannot {action} {ARCHIVE_FILE}: {error}; {remedy}"
         raise StoreError(message, check=f"archive.{action}") from error
+
+
+def check_archive_format(home: Path) -> None:
+    """Raise `LocalError` if the home has an archive of another version. Change nothing."""
+    remedy = f"run that version, or delete {ARCHIVE_FILE}* to rebuild the history since the last upgrade"
+    check_schema_version(home / ARCHIVE_FILE, SCHEMA_VERSION, remedy)
 
 
 class ArchivedState(StateTree):
@@ -127,12 +140,7 @@ class Archive:
             self._db.execute(f"PRAGMA journal_size_limit = {MAX_BACKLOG_BYTES}")
             self._db.execute(f"PRAGMA synchronous = {'FULL' if durability is Durability.FSYNC else 'NORMAL'}")
             self._db.execute("PRAGMA fullfsync = ON")
-            (version,) = self._db.execute("PRAGMA user_version").fetchone()
-            if version == 0:
-                self._db.executescript(f"BEGIN; {_SCHEMA} PRAGMA user_version = {SCHEMA_VERSION}; COMMIT;")
-            elif version != SCHEMA_VERSION:
-                message = f"{ARCHIVE_FILE} was written by another version of sequencer; {_REMEDY}"
-                raise StoreError(message, check="archive.format")
+            create_schema(self._db, _SCHEMA, SCHEMA_VERSION)
             self._reader = opened.enter_context(closing(self.connect()))
             newest = self._db.execute("SELECT * FROM periods ORDER BY first DESC LIMIT 1").fetchone()
             self._opened = opened.pop_all()

@@ -242,6 +242,10 @@ class BlockReader:
                     return block
         return None
 
+    def find_evm_height(self, rollup: RollupId, number: int) -> Height | None:
+        """Return the height that sealed a rollup's block, if it is stored."""
+        return next((height for (height,) in self._query(evm_index.FIND_EVM_HEIGHT, rollup, number)), None)
+
     def find_first_sealed(self, rollup: RollupId, after: Height) -> int | None:
         """Return the lowest number of the blocks that a rollup has sealed after a height, if there are any."""
         return next((number for (number,) in self._query(evm_index.FIND_FIRST_SEALED, rollup, after)), None)

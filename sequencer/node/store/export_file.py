@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import sqlite3
 import weakref
+from collections import deque
 from collections.abc import Iterable, Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
@@ -17,6 +18,7 @@ from sequencer.node.store.database import Record
 from sequencer.node.store.states import StateStore
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.errors import StoreError
+from sequencer.protocol.state.state_tree import StateTree, iterate_new_nodes
 from sequencer.protocol.state.storage import StateList
 
 _EXPORT_KEY = b"export"
@@ -47,14 +49,17 @@ def open_export_file(path: Path) -> tuple[bytes, StateStore]:
 
 
 def read_exported_state(path: Path, genesis: Genesis) -> EngineSnapshot:
-    """Return the state from which the continuation `genesis` resumes. Its large states are read on demand.
+    """Return the state from which the continuation `genesis` resumes. Its large states stay in the file.
 
     Raises:
         StoreError: The file is damaged, or its state does not match the commitment in the genesis.
         VerificationError: The file is no export.
     """
     data, states = open_export_file(path)
-    return read_snapshot(Export.from_bytes(data).snapshot, genesis.header, genesis.original, states)
+    snapshot = read_snapshot(Export.from_bytes(data).snapshot, genesis.header, genesis.original, states)
+    for _, state in snapshot.split(states.max_inline_bytes).states:
+        deque(iterate_new_nodes(StateTree(), state), maxlen=0)  # Loading a node verifies it.
+    return snapshot
 
 
 class _Table:

@@ -104,11 +104,12 @@ def wrap_sqlite_errors(action: str) -> Iterator[None]:
     try:
         yield
     except sqlite3.Error as error:
-        kind = CorruptIndexError if _is_corruption(error) else StoreError
+        kind = CorruptIndexError if is_corruption(error) else StoreError
         raise kind(f"cannot {action} the block index: {error}", check=f"index.{action}") from error
 
 
-def _is_corruption(error: sqlite3.Error) -> bool:
+def is_corruption(error: sqlite3.Error) -> bool:
+    """Return whether an error indicates a damaged file, and not a full disk, a lock or a missing permission."""
     code: int = getattr(error, "sqlite_errorcode", sqlite3.SQLITE_CORRUPT)
     if code & 0xFF == sqlite3.SQLITE_IOERR:
         return code in _READ_ERRORS

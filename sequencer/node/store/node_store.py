@@ -22,7 +22,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from sequencer.execution.engine.snapshot import ExternalSnapshot, extract_external_state
-from sequencer.node.store.archive import Archive
+from sequencer.node.store.archive import Archive, check_archive_format
 from sequencer.node.store.block_reader import BlockReader
 from sequencer.node.store.block_store import BLOCK_DIRECTORY, BlockStore, StoredValue
 from sequencer.node.store.chain_view import ChainView, is_own_finalization
@@ -38,7 +38,7 @@ from sequencer.node.store.index import BlockIndex
 from sequencer.node.store.interface import PersistEffect, StoreEffect
 from sequencer.node.store.lineage import GenesisStart, Lineage, extend_lineage, read_lineage
 from sequencer.node.store.snapshots import SnapshotStore, StoredSnapshot, find_provable_snapshot, make_stored_snapshot
-from sequencer.node.store.states import DEFAULT_CACHE_BYTES, REMEDY, STATE_DIRECTORY, StateStore
+from sequencer.node.store.states import DEFAULT_CACHE_BYTES, STATE_DIRECTORY, StateStore, explain_database_error
 from sequencer.node.store.vote_log import (
     MAX_FILE_RECORDS,
     VIEW_KINDS,
@@ -54,7 +54,7 @@ from sequencer.protocol.chain.block import BlockHeader, FinalizedBlock
 from sequencer.protocol.chain.commitment import Commitment
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.vote import Certificate
-from sequencer.protocol.errors import InvariantViolation, LocalError, StoreError
+from sequencer.protocol.errors import InvariantViolation, LocalError, StoreError, VerificationError
 from sequencer.protocol.host.effects import (
     InstallSnapshot,
     PersistBatch,
@@ -289,8 +289,7 @@ class NodeStore:
         try:
             self._database.open()
         except StoreError as error:
-            message = f"{error}; if this recurs although the disk has free space, {REMEDY}"
-            raise StoreError(message, check=error.check) from error
+            raise StoreError(explain_database_error(error), check=error.check) from error
 
     def load(self) -> RecoveredState:
         """Return the newest valid snapshot, the unbroken run of blocks above it, and the logged votes (R1)."""
@@ -382,13 +381,23 @@ class NodeStore:
 
     def _import_export(self) -> StoredSnapshot | None:
         """Return the first state of a continuation, if the home has its export, and store its large states."""
-        if self._genesis is None or self._export is None or not self._export.exists():
+        if self._genesis is None or self._genesis.predecessor is None or self._export is None:
             return None
-        snapshot = read_exported_state(self._export, self._genesis)
+        remedy = "copy that file from another node's home"
+        if not self._export.exists():
+            if self.archive is None:
+                return None
+            problem = f"{self._export} is missing, and an archive node without a snapshot must replay from it"
+            raise LocalError(f"{problem}; {remedy}", check="export.missing")
+        try:
+            snapshot = read_exported_state(self._export, self._genesis)
+        except (StoreError, VerificationError) as error:
+            problem = f"{self._export} is unreadable, or is not the export that the genesis continues"
+            otherwise = ", or delete it to fetch the state from peers" if self.archive is None else ""
+            raise LocalError(f"{problem}; {remedy}{otherwise}", check="export.damaged") from error
         data, states = snapshot.split(self.states.max_inline_bytes)
-        return make_stored_snapshot(
-            self._genesis.header, snapshot.decided[-1].commitment, data, self.states.save(states)
-        )
+        commitment = snapshot.decided[-1].commitment
+        return make_stored_snapshot(self._genesis.header, commitment, data, self.states.save(states))
 
     def _read_alarm(self) -> str | None:
         path = self.home / ALARM_FILE
@@ -664,6 +673,7 @@ def check_store_format(home: Path) -> None:
             f"run that version{until}",
             check="store.format",
         )
+    check_archive_format(home)
 
 
 def _mark_format(home: Path, disk: Disk) -> None:
@@ -683,16 +693,26 @@ def _find_lineage(home: Path, genesis: Genesis | None) -> Lineage | None:
     return lineage
 
 
-def lock_home(home: Path) -> int:
-    """Lock the home directory and return the lock's descriptor. Raise `LocalError` if it is already locked."""
+def lock_home(home: Path, *, read_only: bool = False) -> int:
+    """Lock the home directory and return the lock's descriptor. Raise `LocalError` if it is already locked.
+
+    Several readers can share the lock. They need its file to exist, and do not write their process id to it.
+    """
     path = home / LOCK_FILE
     with wrap_os_errors("open", path):
-        descriptor = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
+        descriptor = os.open(path, os.O_RDONLY if read_only else os.O_RDWR | os.O_CREAT, 0o600)
     try:
-        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        fcntl.flock(descriptor, (fcntl.LOCK_SH if read_only else fcntl.LOCK_EX) | fcntl.LOCK_NB)
     except OSError:
+        error = make_locked_error(home)
+        with suppress(OSError):  # If only readers hold the lock, the process id is that of an earlier run.
+            fcntl.flock(descriptor, fcntl.LOCK_SH | fcntl.LOCK_NB)
+            message = f"home {home} is being read by a command such as `sequencer node export`; wait until it ends"
+            error = LocalError(message, check="home.locked")
         os.close(descriptor)
-        raise make_locked_error(home) from None
+        raise error from None
+    if read_only:
+        return descriptor
     with wrap_os_errors("write", path), ExitStack() as opened:
         opened.callback(os.close, descriptor)
         os.ftruncate(descriptor, 0)

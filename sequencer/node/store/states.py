@@ -9,6 +9,8 @@ Whatever a crash leaves behind is therefore reachable from a listed root, and is
 
 from __future__ import annotations
 
+import errno
+import os
 import threading
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
@@ -42,8 +44,11 @@ RECORDS_PER_WRITE = 256
 """Writing this many holds the GIL for about a millisecond."""
 REMEDY = (
     "check the disk, move the directories state and snapshots out of the home, and start the node again; "
-    "it then replays its blocks, or fetches the state from peers if it has pruned them"
+    "it then replays its blocks from the genesis or from the export of the last upgrade, "
+    "or fetches the state from peers if it lacks any of them"
 )
+_ENVIRONMENT_ERRORS = (errno.ENOSPC, errno.EDQUOT, errno.EACCES, errno.EROFS, errno.EMFILE, errno.ENOMEM)
+"""The failures that discarding the database would not cure."""
 _CACHE_ENTRY_BYTES = 250
 """The average memory of a cached node in addition to its preimage."""
 ROOTS_KEY = b"roots"
@@ -216,7 +221,7 @@ class StateStore:
         try:
             return self._database.read(key)
         except StoreError as error:
-            raise self._fail(f"{error}; if this recurs although the disk has free space, {REMEDY}") from error
+            raise self._fail(explain_database_error(error)) from error
 
     def _write(self, records: Iterable[Record]) -> None:
         try:
@@ -256,6 +261,13 @@ class _Import:
 
     def read(self, node: NodeId) -> bytes | None:
         return self.store.read(self.namespace, *node)
+
+
+def explain_database_error(error: StoreError) -> str:
+    """Return the error's message, and advise discarding the database only if it may be damaged."""
+    if any(os.strerror(code) in str(error) for code in _ENVIRONMENT_ERRORS):  # RocksDB reports only the text.
+        return f"{error}; correct that and start the node again"
+    return f"{error}; if this recurs, {REMEDY}"
 
 
 def _make_key(namespace: RollupId, path: bytes, digest: Digest) -> bytes:

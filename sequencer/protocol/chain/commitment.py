@@ -69,6 +69,14 @@ class Commitment(WireStruct, frozen=True, dict=True):
         return hash_tagged(Tag.COMMITMENT, encode(self))
 
 
+def describe_foreign_commitment(commitment: Commitment) -> str:
+    """Return the problem and the remedy for a commitment that was made under another genesis than the verifier's."""
+    return (
+        f"commitment {commitment.height} belongs to another network, or to this one before or after an upgrade; "
+        f"it verifies only against the genesis of its time, 0x{commitment.genesis_hash.hex()}"
+    )
+
+
 def is_at_signed_height(parent: BlockHeader, header: BlockHeader, has_outcomes: bool, interval_ms: int) -> bool:
     """Return whether validators sign the block's commitment (E2).
 
@@ -133,7 +141,7 @@ class CertifiedChain(WireStruct, frozen=True):
         """
         for commitment in self.commitments:
             if commitment.genesis_hash != genesis_hash:
-                message = f"chain: commitment {commitment.height} belongs to another network"
+                message = f"chain: {describe_foreign_commitment(commitment)}"
                 raise VerificationError(message, check="chain.genesis_hash")
             is_earlier = commitment.epoch < committee.epoch and commitment is not self.commitments[-1]
             if not is_earlier and (commitment.epoch, commitment.validators_hash) != (committee.epoch, committee.digest):

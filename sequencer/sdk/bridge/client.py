@@ -359,15 +359,19 @@ class Bridge:
 
     async def _fetch_claims(self, epoch: Epoch, payee: bytes) -> list[ClaimProof]:
         """Ask the first node that has the epoch. It need not reach any validator."""
-        if epoch < self.client.genesis.first_epoch:
-            if await self.contract.read("isFrozen()(bool)"):
-                raise ClientError(f"the contract pays the claims of epoch {epoch}; ask a node from before the upgrade")
-            return []  # Withdrawals resume with the continuation's first checkpoint.
         for _ in self.client.endpoints[1:]:
             with suppress(ResponseError):
                 return await self.client.get_claims(payee, epoch)
             self.client.switch_endpoint()
-        return await self.client.get_claims(payee, epoch)
+        try:
+            return await self.client.get_claims(payee, epoch)
+        except ResponseError as error:
+            if epoch >= self.client.genesis.first_epoch:
+                raise
+            if await self.contract.read("isFrozen()(bool)"):
+                problem = f"the contract pays the claims of epoch {epoch}"
+                raise ClientError(f"{problem}; ask a node that already ran before the upgrade") from error
+            return []  # Withdrawals resume with the continuation's first checkpoint.
 
     def _get_rollup(self, name: str) -> Rollup:
         rollup = self.client.genesis.get_rollup_by_name(name)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Set
+from collections.abc import Callable, Iterator, Mapping, Sequence, Set
 from functools import partial
 from itertools import chain
 
@@ -14,6 +14,7 @@ from sequencer.node.fork.loader import RemoteUpstream
 from sequencer.node.http.cpu_budget import cpu_checkpoint, run_metered_thread
 from sequencer.node.rpc.backend import UnavailableError
 from sequencer.node.rpc.eth.scheduling import ExecutionSlots
+from sequencer.node.rpc.genesis_history import find_genesis
 from sequencer.node.rpc.node_backend import READ_THREADS
 from sequencer.node.rpc.shared_results import SharedResults
 from sequencer.node.runtime.publisher import Publisher
@@ -45,7 +46,9 @@ class EvmBackend:
         get_time_ns: Callable[[], int],
         on_console: Callable[[Genesis, Rollup, str, ConsoleOutput], None],
         upstreams: Mapping[RollupId, RemoteUpstream],
+        predecessors: Sequence[Genesis] = (),
     ) -> None:
+        self._predecessors = predecessors
         self.upstreams = upstreams
         """Those of the forked rollups."""
         self._on_console = on_console
@@ -125,6 +128,17 @@ class EvmBackend:
         if height is not None or self._archive is None:
             return height
         return await run_metered_thread(partial(self._archive.get_evm_height, rollup, number), self._limiter)
+
+    async def find_genesis(self, rollup: RollupId, number: int) -> Genesis | None:
+        """Return the genesis under which a block with a retained state was sealed, or None if the node lacks it."""
+        genesis = self._replica.engine.genesis
+        if genesis.predecessor is None:
+            return genesis
+        if number == 0:
+            return find_genesis(genesis, self._predecessors, genesis.get_first_height(rollup))
+        height = await run_metered_thread(partial(self._reader.find_evm_height, rollup, number), self._limiter)
+        height = height or await self.find_height(rollup, number)
+        return genesis if height is None else find_genesis(genesis, self._predecessors, height)
 
     async def read_state_at(self, rollup: RollupId, height: Height) -> StateTree | None:
         """Like `read_state`, for the state after one of the sequencer's heights."""

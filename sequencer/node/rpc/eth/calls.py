@@ -97,7 +97,8 @@ class CallState:
         """The lowest maximum fee that a call may have, unless it has none."""
         self.quotas: SimulatedQuotas | None = None
         """None if the state may grow without a limit."""
-        self._chain = chain
+        self.chain = chain
+        """In a block from before an upgrade, it has the parameters of that time."""
         self._peer_states = peer_states
         self._peer_vms: dict[int, EvmVM] = {}
         """The chains that have been called so far."""
@@ -120,7 +121,7 @@ class CallState:
         """Return another chain in the same kind of block as this one, sealed or next, and at this one's time."""
         if chain_id not in self._peer_states:
             return None
-        peer = self._chain.peers[chain_id]
+        peer = self.chain.peers[chain_id]
         if (state := self._peer_states[chain_id]) is None:
             self._missing = peer
             return None
@@ -149,7 +150,7 @@ class CallState:
         self, accounts: api.Overrides | None, path: str = "$.overrides", block: api.BlockOverrides | None = None
     ) -> None:
         """Apply overrides, which may replace `vm`. Raise `DecodeError` if they are invalid."""
-        self.vm = override_accounts(self._chain, self.vm, accounts, path)
+        self.vm = override_accounts(self.chain, self.vm, accounts, path)
         self.environment = override_block(self.environment, block)
         self.min_fee = min(self.min_fee, self.environment.base_fee)
         if block is not None and block.time is not None:
@@ -165,7 +166,7 @@ class CallState:
 
     def check(self, transaction: Transaction, gas: int) -> None:
         """Raise `RpcError` unless the transaction is valid and can pay for `gas`. Without fees, it is free."""
-        if transaction.chain_id not in (None, chain_id := self._chain.rollup.chain_id):
+        if transaction.chain_id not in (None, chain_id := self.chain.rollup.chain_id):
             raise AdmissionError(
                 "WRONG_CHAIN", f"chainId does not match node's (have={transaction.chain_id}, want={chain_id})"
             )
@@ -220,6 +221,8 @@ async def open_state(
         state.quotas = None  # Clients also read through calls that write, and a full chain must stay readable.
         return state
     head = layout.read_head(tree := await chain.get_state(block))
+    if block not in _PRESENT and head.number < chain.head.number:
+        chain = await chain.with_rules_of(head.number)
     peers = await chain.read_peer_states(head.number)
     state = CallState(chain, tree, peers, Environment.from_header(chain.rollup.chain_id, head), head.base_fee_per_gas)
     if head.number == chain.first_number:
@@ -252,6 +255,7 @@ async def open_next_block(
     parent = layout.read_head(tree)
     is_old = parent.number + 1 != environment.number
     if is_old:
+        chain = await chain.with_rules_of(parent.number)
         environment = chain.make_vm(tree).get_environment(BlockContext(0, 1_000 * (parent.timestamp + 1)))
         quotas = None
     # On a development network, the present states of the other chains are those that the head sees.
@@ -289,7 +293,7 @@ async def estimate_gas(chain: Chain, params: api.CallParams) -> str:
     async with chain.backend.slots.hold():
         block = "pending" if params.block is None else params.block
         state = await open_next_block(chain, block, params.overrides, params.block_overrides)
-        transaction = state.read(params.transaction, chain.max_gas)
+        transaction = state.read(params.transaction, state.chain.max_gas)
         execution = await state.try_gas(transaction, transaction.gas)
         if execution.console and execution.error:  # The client will not send it, so no block repeats this output.
             chain.backend.report_console(chain.rollup, "eth_estimateGas", execution.console)

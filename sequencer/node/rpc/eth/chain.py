@@ -23,6 +23,7 @@ from sequencer.protocol.ethereum.chain_settings import ChainSettings, read_chain
 from sequencer.protocol.ethereum.state import State, read_head
 from sequencer.protocol.ethereum.transaction import InvalidTransactionError
 from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS
+from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import Digest, Height
 from sequencer.protocol.state.state_tree import StateTree, build_tree
 from sequencer.vm.evm.engine import RESPONSIVE_WAIT_SECONDS, Engine
@@ -82,7 +83,7 @@ def make_missing_peer_error(peer: Chain) -> RpcError:
 def _name_remedy(genesis: Genesis) -> str:
     if genesis.predecessor is None:
         return "ask an archive node that has this block"
-    return "ask an archive node, or for a block from before the last upgrade, a node of that time"
+    return "ask an archive node that has this block, and has kept its history through the upgrades since"
 
 
 def _accept_all(bloom: int) -> bool:
@@ -108,15 +109,20 @@ class Chain:
         limits: RpcLimits,
         pool: Pool | None = None,
         open_pending: Callable[[], Awaitable[EvmRunner]] | None = None,
+        parameters: Parameters | None = None,
     ) -> None:
-        """The `pool` defaults to the node's mempool. Without `open_pending`, the tag `pending` means the head."""
+        """The `pool` defaults to the node's mempool. Without `open_pending`, the tag `pending` means the head.
+
+        `parameters` replace those of the genesis, in this chain and in its peers.
+        """
+        self._network_parameters = parameters
         self.backend = backend
         self._get_genesis, genesis = get_genesis, get_genesis()
         self._peers: tuple[Genesis, dict[int, Chain]] | None = None
         self.rollup = rollup
         self.limits = limits
         self.pool = pool or MempoolView(backend, rollup)
-        self.parameters = rollup.apply_gas_rate(genesis.parameters)
+        self.parameters = rollup.apply_gas_rate(parameters or genesis.parameters)
         self.has_controls = genesis.has_controls(rollup)
         self.upstream = backend.upstreams.get(rollup.id)
         self.first_number = 0 if self.upstream is None else self.upstream.pin.number
@@ -166,13 +172,37 @@ class Chain:
         """The other chains of this one's call group, by chain id."""
         if self._peers is None or self._peers[0] is not self.genesis:
             others = filter(self.rollup.can_call, self.genesis.rollups)
-            chains = {each.chain_id: Chain(self.backend, self._get_genesis, each, self.limits) for each in others}
+            chains = {
+                each.chain_id: Chain(
+                    self.backend, self._get_genesis, each, self.limits, parameters=self._network_parameters
+                )
+                for each in others
+            }
             self._peers = self.genesis, chains
         return self._peers[1]
 
     @cached_property
     def _genesis_state(self) -> StateTree:
         return seal_genesis(build_tree(self.rollup.state), self.rollup, self.genesis)
+
+    async def with_rules_of(self, number: int) -> Chain:
+        """Return this chain with the parameters under which a block was sealed, in order to run code in that block.
+
+        Raises:
+            RpcError: The block was sealed under another protocol version, whose rules this program does not have.
+        """
+        genesis = await self.backend.find_genesis(self.rollup.id, number)
+        if genesis is None:
+            problem = f"block {number} precedes an upgrade, and this node lacks the genesis of that time"
+            raise make_error(f"{problem}; ask an archive node that took part in the upgrade")
+        if genesis.protocol_version != self.genesis.protocol_version:
+            problem = f"block {number} was executed under protocol version {genesis.protocol_version}"
+            raise make_error(f"{problem}, so this release cannot run code in it; ask a node of that version")
+        if genesis.parameters == self.genesis.parameters:
+            return self
+        return Chain(
+            self.backend, self._get_genesis, self.rollup, self.limits, self.pool, parameters=genesis.parameters
+        )
 
     def make_vm(self, state: StateTree) -> EvmVM:
         """Return a VM for a client, whose slices do not wait long for an expensive precompile."""

@@ -31,6 +31,7 @@ from sequencer.api.transactions import get_rollup_name
 from sequencer.node.http.cpu_budget import run_metered_thread
 from sequencer.node.rpc.backend import RpcBackend
 from sequencer.node.rpc.dispatch import CallContext, handles
+from sequencer.node.rpc.genesis_history import skip_missing
 from sequencer.node.runtime.recent_blocks import BlockRecord
 from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate
 from sequencer.protocol.chain.genesis import Genesis
@@ -73,7 +74,8 @@ async def get_blocks(call: CallContext, params: BlocksParams) -> Raw:
     until = page_end if params.until is None else min(params.until, page_end)
     blocks = await _read_page(call, params.start, until, with_items=bool(params.items))
     status = await call.backend.get_status()
-    if not blocks and status.oldest_height > params.start:
+    oldest = skip_missing(call.backend.genesis, status, params.start) if params.start < until else status.oldest_height
+    if not blocks and oldest > params.start:
         await raise_not_found(call, params.start)
     certificate = await call.backend.get_certificate(status.certified_height) if status.certified_height else None
     page = encode_json(BlocksResponse((), params.start + len(blocks), make_certificate_info(certificate)))
@@ -128,9 +130,11 @@ def _estimate_json_bytes(block: ExecutedBlock) -> int:
 async def raise_not_found(call: CallContext, height: Height) -> NoReturn:
     """Raise `NOT_FOUND` for a height that the node does not have, with the reason `pruned` or `future`."""
     status = await call.backend.get_status()
-    pruned = f"has been pruned; the oldest height kept is {status.oldest_height}"
+    available = skip_missing(call.backend.genesis, status, height)
+    oldest = available if available > height else status.oldest_height
+    pruned = f"has been pruned; the oldest height kept is {oldest}"
     reason, problem = ("future", "does not exist yet") if height > status.height else ("pruned", pruned)
-    data = {"reason": reason, "oldest_height": status.oldest_height, "height": status.height}
+    data = {"reason": reason, "oldest_height": oldest, "height": status.height}
     raise RpcError(ErrorCode.NOT_FOUND, f"height {height} {problem}", data)
 
 

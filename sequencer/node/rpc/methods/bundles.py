@@ -58,7 +58,7 @@ async def _name_batch_author(call: CallContext, trace: BundleTrace) -> str | Non
     if trace.batch is None:
         return None
     try:
-        committee = await call.backend.get_committee(trace.batch.epoch)
+        committee = await call.backend.get_committee(trace.batch.epoch, trace.height)
     except UnknownEpochError:
         return None
     return committee.validators[trace.batch.lane].name

@@ -26,7 +26,7 @@ async def create_access_list(chain: Chain, params: api.CallParams) -> Json:
     tracer = Tracer(False, '{"tracer":"prestateTracer"}', chain.limits.max_trace_bytes)
     async with chain.backend.slots.hold():
         state = await open_next_block(chain, params.block, params.overrides, params.block_overrides)
-        transaction = state.read(params.transaction, chain.max_gas)
+        transaction = state.read(params.transaction, state.chain.max_gas)
         for _ in range(MAX_ROUNDS):
             savepoint = state.savepoint()
             execution = await Recorder(chain).trace_call(state, transaction, tracer)

@@ -98,7 +98,7 @@ class _Simulation:
         self._next = environment._replace(
             number=header.number + 1,
             timestamp=min(header.timestamp + 1, U64_MAX),
-            base_fee=state.vm.settings.compute_base_fee(header, self._chain.parameters),
+            base_fee=state.vm.settings.compute_base_fee(header, state.chain.parameters),
             prev_randao=keccak(header.hash),
         )
 
@@ -138,7 +138,7 @@ class _Simulation:
         """Return a block's header, whose state root is zero, and its result."""
         included = [_make_receipt(*call) for call in calls]
         gas_used = sum(each.gas_used for each in included)
-        excess = predict_excess(parent, gas_used, environment.timestamp, self._chain.parameters)
+        excess = predict_excess(parent, gas_used, environment.timestamp, self._state.chain.parameters)
         header = Header(
             parent_hash=layout.read_head_hash(self._state.vm.state),
             coinbase=environment.coinbase,

@@ -153,6 +153,7 @@ class Recorder:
             raise make_error("the pending block cannot be traced; mine it, or use debug_traceCall")
         if (inputs := await chain.backend.read_inputs(chain.rollup.id, number)) is None:
             raise make_missing_state_error(number - 1, chain.genesis)
+        chain = await chain.with_rules_of(number)
         environment = Environment.from_header(chain.rollup.chain_id, block.header)
         parts = [
             ReplayedChain(chain.make_vm(await chain.get_state(number - 1)), environment, block.transactions, inputs)
