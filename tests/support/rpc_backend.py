@@ -346,7 +346,7 @@ class InMemoryBackend:
             address, self.engine.height, Amount(self.engine.get_fee_balance(address)), sequences, pending, {}
         )
 
-    async def get_committee(self, epoch: int | None) -> Committee:
+    async def get_committee(self, epoch: int | None, height: int | None = None) -> Committee:
         return self._genesis.get_committee(epoch or 0)
 
     async def get_epoch_changes(self, first: int, count: int, max_bytes: int) -> tuple[EpochChange, ...]:

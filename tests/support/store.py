@@ -6,6 +6,7 @@ import os
 import sqlite3
 from contextlib import closing
 from dataclasses import dataclass, field
+from hashlib import sha256
 from pathlib import Path
 from typing import Any
 
@@ -161,3 +162,11 @@ def corrupt_frame(home: Path, table: str, height: int) -> None:
 def get_executed_heights(reader: BlockReader) -> tuple[int, ...]:
     """Return the lowest and highest heights with an execution result."""
     return reader._query("SELECT MIN(height), MAX(height) FROM executed")[0]
+
+
+def hash_tree(root: Path) -> dict[Path, tuple[int, bytes]]:
+    """Return the modification time and the content's hash of a directory and of everything in it."""
+    return {
+        path: (path.stat().st_mtime_ns, sha256(path.read_bytes()).digest() if path.is_file() else b"")
+        for path in (root, *root.rglob("*"))
+    }

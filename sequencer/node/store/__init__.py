@@ -13,6 +13,10 @@ snapshots      Execution states for restarts and state sync.
 archive        The history of the state on an archive node.
 epoch_changes  The proofs of epoch changes.
 evidence_log   Evidence against Byzantine validators.
+continuation   The conversion of a store to a new genesis, in place.
+lineage        The record of where each genesis took over.
+chain_view     The data of one genesis, for the replica and its peers.
+scratch_copy   A temporary copy for commands that only read.
 encoding       The checksummed record format.
 disk           File operations and fsync.
 """

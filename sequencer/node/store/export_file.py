@@ -11,6 +11,7 @@ from collections import deque
 from collections.abc import Iterable, Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
+from typing import NamedTuple
 
 from sequencer.execution.continuation.export import Export
 from sequencer.execution.engine.snapshot import EngineSnapshot, read_snapshot
@@ -18,10 +19,24 @@ from sequencer.node.store.database import Record
 from sequencer.node.store.states import StateStore
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.errors import StoreError
+from sequencer.protocol.primitives import RollupId
 from sequencer.protocol.state.state_tree import StateTree, iterate_new_nodes
 from sequencer.protocol.state.storage import StateList
 
 _EXPORT_KEY = b"export"
+
+
+class HomeExport(NamedTuple):
+    """The export that a home keeps as the start of every replay."""
+
+    path: Path
+    external_rollup: RollupId | None = None
+    """The rollup that the node executes. Another node's export lacks its state, and cannot start a replay."""
+
+    def is_sufficient(self, snapshot: EngineSnapshot) -> bool:
+        """Return whether the exported state has all that the node executes."""
+        omitted = {namespace.entry.namespace for namespace in snapshot.namespaces if namespace.state is None}
+        return self.external_rollup not in omitted - {external.rollup for external in snapshot.external_states}
 
 
 def write_export_file(path: Path, export: bytes, states: StateList) -> None:

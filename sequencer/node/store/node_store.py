@@ -32,7 +32,7 @@ from sequencer.node.store.disk import Disk, remove_file, wrap_os_errors
 from sequencer.node.store.encoding import ContinuationRecord, VoteLogPosition
 from sequencer.node.store.epoch_changes import EpochChangeStore
 from sequencer.node.store.evidence_log import EvidenceLog
-from sequencer.node.store.export_file import read_exported_state
+from sequencer.node.store.export_file import HomeExport, read_exported_state
 from sequencer.node.store.files import MAX_FILE_BYTES
 from sequencer.node.store.index import BlockIndex
 from sequencer.node.store.interface import PersistEffect, StoreEffect
@@ -177,7 +177,7 @@ class NodeStore:
         is_consistent: Callable[[ExecutedBlock], bool] = lambda _: True,
         database: Database | None = None,
         genesis: Genesis | None = None,
-        export: Path | None = None,
+        export: HomeExport | None = None,
         is_locked: bool = False,
     ) -> None:
         """Open the store. Queries withhold the execution results that `is_consistent` rejects.
@@ -328,7 +328,7 @@ class NodeStore:
     def _load(self, index: BlockIndex) -> RecoveredState:
         snapshot = self._snapshots.load_newest()
         if snapshot is None or self._can_complete_archive(snapshot.metadata.header.height):
-            snapshot = self._import_export()
+            snapshot = (self._import_export() or snapshot) if self.chain.genesis_height else None
         base = 0 if snapshot is None else snapshot.metadata.header.height
         self.states.set_newest(base, () if snapshot is None else snapshot.metadata.roots)
         # A state below the export cannot advance, because the blocks above it were executed under other rules (U4).
@@ -375,7 +375,7 @@ class NodeStore:
         if self.archive is None or height < self.archive.heights.stop:
             return False
         start = self.chain.genesis_height
-        if start and (height == start or self._export is None or not self._export.exists()):
+        if start and (height == start or self._export is None or not self._export.path.exists()):
             return False
         return sum(1 for _ in self.reader.iterate_blocks(start + 1, height + 1)) == height - start
 
@@ -383,18 +383,21 @@ class NodeStore:
         """Return the first state of a continuation, if the home has its export, and store its large states."""
         if self._genesis is None or self._genesis.predecessor is None or self._export is None:
             return None
-        remedy = "copy that file from another node's home"
-        if not self._export.exists():
+        source = "node" if self._export.external_rollup is None else "executor of this rollup"
+        remedy = f"copy that file from the home of another {source}"
+        if not self._export.path.exists():
             if self.archive is None:
                 return None
-            problem = f"{self._export} is missing, and an archive node without a snapshot must replay from it"
+            problem = f"{self._export.path} is missing, and an archive node without a snapshot must replay from it"
             raise LocalError(f"{problem}; {remedy}", check="export.missing")
         try:
-            snapshot = read_exported_state(self._export, self._genesis)
+            snapshot = read_exported_state(self._export.path, self._genesis)
         except (StoreError, VerificationError) as error:
-            problem = f"{self._export} is unreadable, or is not the export that the genesis continues"
+            problem = f"{self._export.path} is unreadable, or is not the export that the genesis continues"
             otherwise = ", or delete it to fetch the state from peers" if self.archive is None else ""
             raise LocalError(f"{problem}; {remedy}{otherwise}", check="export.damaged") from error
+        if not self._export.is_sufficient(snapshot):
+            return None
         data, states = snapshot.split(self.states.max_inline_bytes)
         commitment = snapshot.decided[-1].commitment
         return make_stored_snapshot(self._genesis.header, commitment, data, self.states.save(states))

@@ -19,6 +19,7 @@ from sequencer.node.store.block_store import BLOCK_DIRECTORY, DAMAGE_MARKER_FILE
 from sequencer.node.store.claims import CLAIMS_DIRECTORY
 from sequencer.node.store.database import Database, Record, RocksDatabase
 from sequencer.node.store.disk import Disk, Durability
+from sequencer.node.store.export_file import HomeExport
 from sequencer.node.store.files import get_file_path, list_files
 from sequencer.node.store.lineage import LINEAGE_FILE
 from sequencer.node.store.node_store import NodeStore, check_store_format, lock_home
@@ -47,7 +48,7 @@ _LINKED = (
 class ScratchCopy(NodeStore):
     """A store without an archive, whose changes are discarded. No node can start in the home until `close`."""
 
-    def __init__(self, home: Path, *, is_validator: bool, genesis: Genesis | None, export: Path | None) -> None:
+    def __init__(self, home: Path, *, is_validator: bool, genesis: Genesis | None, export: HomeExport | None) -> None:
         """Raise `LocalError` if the node is running, its store is of another format, or the copy fails."""
         check_store_format(home)
         disk = Disk(Durability.OS)

@@ -17,13 +17,27 @@ function describeChange(before, after) {
   return changes.join(", ") || "no change";
 }
 
-/** Returns the oldest recent committee that the node knows. It knows none from before an upgrade. */
-async function findOldest(current) {
-  for (let epoch = Math.max(0, current.epoch - RECENT_EPOCHS); epoch < current.epoch; epoch++) {
-    const found = await call("seq_validators", { epoch }).catch(() => null);
-    if (found) return found;
+/** Returns the recent committees that the node knows, oldest first. It may know none from before an upgrade. */
+async function listCommittees(current) {
+  const committees = [current];
+  while (committees[0].epoch > Math.max(0, current.epoch - RECENT_EPOCHS)) {
+    const found = await call("seq_validators", { epoch: committees[0].epoch - 1 }).catch(() => null);
+    if (!found) break;
+    committees.unshift(found);
   }
-  return current;
+  return committees;
+}
+
+/** Returns the stored ends of the epochs from `first` up to, but not including, `current`. An upgrade ends a page. */
+async function listEnds(first, current) {
+  const ends = [];
+  while (first + ends.length < current) {
+    const from = first + ends.length;
+    const page = await call("seq_getEpochChanges", { from, limit: current - from });
+    if (page.length === 0) break;
+    ends.push(...page);
+  }
+  return ends;
 }
 
 let shownEpoch;
@@ -32,17 +46,15 @@ let shownEpoch;
 export async function updateEpochs({ committee }) {
   if (!committee || committee.epoch === shownEpoch) return;
   const { epoch, validators } = committee;
-  const oldest = await findOldest(committee);
-  const [next, ends] = await Promise.all([
-    call("seq_validators", { epoch: epoch + 1 }),
-    call("seq_getEpochChanges", { from: oldest.epoch, limit: RECENT_EPOCHS }),
-  ]);
+  const committees = await listCommittees(committee);
+  const [oldest] = committees;
+  const [next, ends] = await Promise.all([call("seq_validators", { epoch: epoch + 1 }), listEnds(oldest.epoch, epoch)]);
   render("next-epoch", `Committee of the next epoch: ${describeChange(validators, next.validators)}.`);
   const rows = ends.map((end, index) => [
     formatNumber(end.epoch + 1),
     heightLink(end.height + 1),
     new Date(end.time_ms).toLocaleTimeString(),
-    describeChange(ends[index - 1]?.next_validators ?? oldest.validators, end.next_validators),
+    describeChange(committees[index].validators, committees[index + 1].validators),
   ]);
   renderCard("epochs", rows.length, table(["Epoch", "First block", "Began", "Committee"], rows.reverse()));
   // The node may not have stored the newest change yet.

@@ -93,7 +93,11 @@ async function findHash(chain, chains, hash) {
 
 async function describeBlock(height) {
   const block = await call("seq_getBlock", { height });
-  const { validators, leader_schedule: schedule } = await call("seq_validators", { epoch: block.epoch });
+  // The node may not know a committee from before an upgrade, and a recovery can replace one within its epoch.
+  const committee = await call("seq_validators", { epoch: block.epoch }).catch(() => null);
+  const isKnown = committee?.validators_hash === block.commitment.validators_hash;
+  const getName = (index) => (isKnown ? committee.validators[index].name : `validator ${index}`);
+  const leader = isKnown && getName(committee.leader_schedule[block.view % committee.leader_schedule.length]);
   const { transactions } = readTransactions(block);
   for (const pending of transactions.slice(0, MAX_LISTED_TRANSACTIONS).filter(({ status }) => status === "pending")) {
     const { status, reason } = await call("seq_getBundleReceipt", { id: pending.id }); // A later block may have decided it.
@@ -109,9 +113,9 @@ async function describeBlock(height) {
   const fields = listFields({
     Hash: code(block.digest),
     Time: new Date(block.time_ms).toISOString(),
-    View: `${block.view}, led by ${validators[schedule[block.view % schedule.length]].name}`,
+    View: leader ? `${block.view}, led by ${leader}` : `${block.view}`,
     Commitment: code(block.commitment.digest),
-    "Signed by": block.certificate?.signers.map((index) => validators[index].name).join(", "),
+    "Signed by": block.certificate?.signers.map(getName).join(", "),
     Transactions: formatNumber(transactions.length),
   });
   return [`Sequencer block ${height}`, fields, transactions.length > 0 && listTransactions(transactions.slice(0, MAX_LISTED_TRANSACTIONS))];

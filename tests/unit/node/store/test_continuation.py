@@ -1,0 +1,325 @@
+"""Tests that a store is continued in place, whatever it holds and wherever the process is killed (U4)."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from collections.abc import Callable
+from contextlib import closing
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from sequencer.execution.atomicity.decisions import DecidedHeight
+from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.node.store.continuation import continue_store, get_previous_store_directory
+from sequencer.node.store.disk import Disk, Durability
+from sequencer.node.store.encoding import scan_frames
+from sequencer.node.store.lineage import LINEAGE_FILE
+from sequencer.node.store.node_store import ALARM_FILE, FORMAT_FILE, JOURNAL_FILE, STORE_FORMAT, NodeStore, StoreOptions
+from sequencer.node.store.scratch_copy import ScratchCopy
+from sequencer.protocol.chain.batch import decode_payload
+from sequencer.protocol.chain.block import FinalizedBlock
+from sequencer.protocol.chain.commitment import Commitment
+from sequencer.protocol.chain.genesis import Genesis, Predecessor
+from sequencer.protocol.errors import LocalError
+from sequencer.protocol.host import effects
+from sequencer.protocol.host.executed_states import ExecutedStates
+from sequencer.protocol.host.peer_messages import GetEpochChanges, SyncRequest
+from sequencer.protocol.host.recovery import RecordKind, VoteRecord
+from sequencer.protocol.items.outcome import ItemResult, Status
+from sequencer.protocol.state.state_tree import build_tree
+from tests.support.core.execution import make_genesis
+from tests.support.store import (
+    NETWORK_ID,
+    ChainBuilder,
+    hash_tree,
+    make_batch,
+    make_commitment_certificate,
+    make_digest,
+    make_epoch_change,
+    make_executed,
+    make_home,
+    make_snapshot,
+)
+
+DISK = Disk(Durability.OS)
+OPTIONS = StoreOptions(is_archive=True)
+FIRST = make_genesis()
+CHAIN = ChainBuilder()
+for _ in range(2):
+    CHAIN.grow(2)
+    CHAIN.grow(is_closing=True)
+UNORDERED = make_batch(1, 1, epoch=2)
+ROLLBACK = VoteRecord(RecordKind.ROLLBACK, 0, 0, make_digest(9))
+
+
+def make_commitment(block: FinalizedBlock) -> Commitment:
+    return replace(make_executed(block).commitment, claims_root=make_digest(block.header.is_closing))
+
+
+def make_continuation(height: int, *, is_recovery: bool, name: str = "next") -> Genesis:
+    committees = (FIRST.committee.validators, FIRST.committee.validators)
+    commitment = make_commitment(CHAIN.blocks[height - 1])
+    return replace(
+        FIRST,
+        name=name,
+        predecessor=Predecessor(commitment, committees, 0, NETWORK_ID, 0, FIRST.parameters, is_recovery),
+    )
+
+
+UPGRADE = make_continuation(6, is_recovery=False)
+RECOVERY = make_continuation(4, is_recovery=True)
+
+
+def open_store(home: Path, genesis: Genesis | None = None) -> closing[NodeStore]:
+    return closing(NodeStore(home, DISK, options=OPTIONS, genesis=genesis))
+
+
+def add_block(store: NodeStore, block: FinalizedBlock, genesis_hash: bytes = NETWORK_ID) -> None:
+    header = block.header
+    commitment = make_commitment(block)
+    result = ItemResult(0, header.digest, Status.COMMIT, "", 1)
+    states = ExecutedStates(commitment, (), {0: build_tree([("block", header.digest)])}, {}, {}, genesis_hash)
+    store.perform(
+        [
+            effects.PersistBlock(block),
+            effects.StoreExecution(replace(make_executed(block, result), commitment=commitment)),
+            effects.StoreCommitmentCertificate(make_commitment_certificate(header.height, header.epoch)),
+            effects.StoreStates(states),
+        ]
+    )
+    if header.is_closing:
+        store.perform([effects.PersistEpochChange(make_epoch_change(block)), effects.PersistEpoch(header.epoch + 1)])
+
+
+@pytest.fixture
+def home(tmp_path: Path) -> Path:
+    """The store of a validator that has closed two epochs, and has already signed in the third."""
+    home = make_home(tmp_path, DISK)
+    with open_store(home) as store:
+        for block in CHAIN.blocks:
+            add_block(store, block)
+            store.save_snapshot(make_snapshot(block))
+        own_batch = VoteRecord(RecordKind.OWN_BATCH, 2, 1, UNORDERED.digest)
+        votes = (ROLLBACK, own_batch, VoteRecord(RecordKind.NOTARIZE, 2, 1, make_digest(1)))
+        store.perform([effects.PersistBatch(UNORDERED), *map(effects.PersistVote, votes)])
+    return home
+
+
+def proceed(
+    home: Path, genesis: Genesis, commitment: Commitment | None = None, options: StoreOptions = OPTIONS
+) -> None:
+    """Continue the store from a snapshot with this commitment, by default the exported one."""
+    assert genesis.predecessor is not None
+    snapshot = ExecutionEngine(FIRST).capture_snapshot()
+    snapshot = replace(snapshot, decided=(DecidedHeight(commitment or genesis.predecessor.commitment, ()),))
+    continue_store(home, DISK, genesis, snapshot, is_validator=True, options=options)
+
+
+def make_unreadable(home: Path) -> None:
+    """Give the store an earlier format, whose files this program would reject or truncate."""
+    (home / FORMAT_FILE).write_text(f"{STORE_FORMAT - 1}\n")
+    for pattern in ("blocks/*", "snapshots/*", "*.sqlite"):
+        for path in home.glob(pattern):
+            path.write_bytes(b"an earlier format")
+
+
+def check_continued(home: Path, genesis: Genesis, *, has_history: bool = True) -> None:
+    height = genesis.header.height
+    with open_store(home, genesis) as store:
+        loaded = store.load()
+        assert (loaded.snapshot_header, store.snapshot_heights) == (genesis.header, (height,))
+        assert (loaded.votes, loaded.observer_reason) == ((ROLLBACK,), None)
+        assert not any(
+            (list(loaded.blocks), loaded.batches, loaded.epoch_changes, loaded.commitment, loaded.finalization)
+        )
+        assert store.load_blocks(SyncRequest(1, 10)).blocks == ()
+        assert store.load_epoch_changes(GetEpochChanges(0)).changes == ()
+        assert len(store.reader.epoch_changes.get_range(0, 10, 1 << 20)) == genesis.first_epoch
+        assert store.archive is not None
+        for block in CHAIN.blocks:
+            header = block.header
+            found = (
+                store.reader.get_block(header.height),
+                store.reader.get_transaction(header.digest),
+                store.reader.get_certificate(header.height),
+                store.archive.get_state(0, header.height),
+            )
+            assert {value is not None for value in found} == {has_history and header.height <= height}
+    if has_history:
+        journal = scan_frames((home / JOURNAL_FILE).read_bytes())
+        assert [frame.body for frame in journal] == list(decode_payload(UNORDERED.payload))
+
+
+@pytest.mark.parametrize("genesis", [UPGRADE, RECOVERY], ids=["upgrade", "recovery"])
+def test_U4_history_up_to_the_export_stays_and_the_rest_does_not_return_after_damage(
+    home: Path, genesis: Genesis
+) -> None:
+    proceed(home, genesis)
+    check_continued(home, genesis)
+
+    (home / "index.sqlite").unlink()
+    (home / LINEAGE_FILE).write_bytes(b"damaged")
+    max(home.glob("blocks/*")).write_bytes(b"damaged")
+    check_continued(home, genesis)
+
+
+def test_U4_blocks_of_a_recovery_replace_those_that_it_undid_and_a_repeated_call_keeps_them(home: Path) -> None:
+    proceed(home, RECOVERY)
+    (block,) = ChainBuilder(CHAIN.blocks[3].header).grow(payload=b"other")
+    with open_store(home) as store:
+        add_block(store, block, RECOVERY.hash)
+
+    proceed(home, RECOVERY)
+    (home / "index.sqlite").unlink()
+
+    with open_store(home) as store:
+        assert list(store.load().blocks) == [block]
+        assert store.archive is not None
+        state = store.archive.get_state(0, 5)
+        assert state is not None
+        assert state.get("block") == block.header.digest
+
+
+def test_U4_predecessor_answers_as_at_the_halt_after_a_mistaken_continuation_and_new_blocks(home: Path) -> None:
+    def ask(source: Any) -> list[object]:
+        blocks = [source.load_blocks(SyncRequest(height, 10)) for height in range(1, 9)]
+        return blocks + [source.load_epoch_changes(GetEpochChanges(epoch)) for epoch in range(4)]
+
+    with open_store(home) as store:
+        expected = ask(store)
+    proceed(home, make_continuation(6, is_recovery=False, name="mistake"))
+    with open_store(home) as store:
+        store.perform([effects.PersistEpoch(2), effects.PersistVote(VoteRecord(RecordKind.NULLIFY, 2, 1, bytes(32)))])
+
+    proceed(home, UPGRADE)
+
+    check_continued(home, UPGRADE)
+    with open_store(home) as store:
+        add_block(store, ChainBuilder(CHAIN.header).grow(is_closing=True)[0], UPGRADE.hash)
+        assert ask(store.predecessor) == expected
+        assert store.chain.get_stored_heights() == (7, 7)
+
+
+@pytest.mark.parametrize("has_snapshot", [False, True])
+def test_U4_state_below_the_export_replays_no_block_of_the_predecessor(home: Path, has_snapshot: bool) -> None:
+    if has_snapshot:
+        proceed(home, UPGRADE, make_commitment(CHAIN.blocks[1]), StoreOptions())
+    else:
+        continue_store(home, DISK, UPGRADE, None, is_validator=True, options=StoreOptions())
+
+    with closing(NodeStore(home, DISK)) as store:
+        assert list(store.load().blocks) == list(store.load_until(6).blocks) == []
+        assert store.reader.get_block_heights() == (1, 6)
+
+
+@pytest.mark.parametrize("is_readable", [True, False])
+def test_U4_validator_that_voted_to_finalize_above_the_export_stays_on_its_genesis(
+    home: Path, is_readable: bool
+) -> None:
+    with open_store(home) as store:
+        assert not store.has_voted_to_finalize(2)
+        store.perform([effects.PersistVote(VoteRecord(RecordKind.FINALIZE, 2, 1, make_digest(1)))])
+        assert store.has_voted_to_finalize(2)
+    if not is_readable:
+        make_unreadable(home)
+
+    with pytest.raises(LocalError, match="must stay on its genesis"):
+        proceed(home, UPGRADE)
+
+    assert not (home / LINEAGE_FILE).exists()
+
+
+@pytest.mark.parametrize("genesis", [UPGRADE, RECOVERY], ids=["upgrade", "recovery"])
+@pytest.mark.parametrize("is_readable", [True, False])
+def test_D1_outdated_vote_log_is_replaced_only_by_a_recovery(home: Path, genesis: Genesis, is_readable: bool) -> None:
+    shutil.rmtree(home / "votes")
+    make_home(home.parent, DISK)
+    with open_store(home) as store:
+        assert store.load().observer_reason is not None
+    if not is_readable:
+        make_unreadable(home)
+
+    proceed(home, genesis)
+
+    with open_store(home) as store:
+        assert (store.load().observer_reason is None) == (genesis is RECOVERY)
+
+
+def test_D1_vote_log_from_before_an_upgrade_makes_an_observer(home: Path) -> None:
+    backup = shutil.copytree(home / "votes", home.parent / "backup")
+    proceed(home, UPGRADE)
+    shutil.rmtree(home / "votes")
+    backup.rename(home / "votes")
+
+    with open_store(home) as store:
+        assert store.load().observer_reason is not None
+
+
+def test_U4_store_that_has_moved_on_refuses_its_old_genesis(home: Path) -> None:
+    proceed(home, UPGRADE)
+
+    with open_store(home, FIRST) as store, pytest.raises(LocalError, match="cannot return"):
+        store.load()
+
+
+@pytest.mark.parametrize("case", ["upgrade", "recovery", "earlier format", "diverged"])
+@pytest.mark.slow
+def test_U4_continuation_resumes_after_a_kill_at_every_write(home: Path, case: str) -> None:
+    genesis = UPGRADE if case in ("upgrade", "earlier format") else RECOVERY
+    if case == "earlier format":
+        make_unreadable(home)
+    if case == "diverged":
+        with open_store(home) as store:
+            wrong = replace(make_executed(CHAIN.blocks[3]), commitment=make_commitment(CHAIN.blocks[0]))
+            store.perform([effects.StoreExecution(wrong), effects.RaiseAlarm("wrong result")])
+    has_history = case in ("upgrade", "recovery")
+    copies: list[Path] = []
+
+    def copy_before(operation: Callable[..., object]) -> Callable[..., object]:
+        def perform(*arguments: object, **options: object) -> object:
+            copies.append(shutil.copytree(home, home.parent / f"killed-{len(copies)}"))
+            return operation(*arguments, **options)
+
+        return perform
+
+    with pytest.MonkeyPatch.context() as patch:
+        for name in ("write", "replace", "unlink", "ftruncate"):
+            patch.setattr(os, name, copy_before(getattr(os, name)))
+        proceed(home, genesis)
+
+    assert len(copies) > 20
+    for copy in (*copies, home):
+        proceed(copy, genesis)
+        check_continued(copy, genesis, has_history=has_history)
+        assert not (copy / ALARM_FILE).exists()
+        aside = get_previous_store_directory(copy, genesis)
+        assert aside.exists() != has_history
+        if case == "earlier format":
+            assert (aside / "blocks" / "00000001.seg").read_bytes() == b"an earlier format"
+
+
+@pytest.mark.parametrize("has_index", [True, False])
+def test_reading_a_crashed_store_changes_no_file_and_keeps_the_node_out(home: Path, has_index: bool) -> None:
+    with open_store(home) as store:
+        store.open_database()
+        add_block(store, ChainBuilder(CHAIN.header).grow()[0])
+        crashed = shutil.copytree(home, home.parent / "crashed")
+    for path in (*crashed.glob("blocks/*"), *crashed.glob("votes/*"), crashed / "evidence.log"):
+        path.write_bytes(path.read_bytes() + b"torn")
+    (crashed / "snapshots" / "unfinished.tmp").touch()
+    if not has_index:
+        (crashed / "index.sqlite").unlink()
+    before = hash_tree(crashed)
+
+    with closing(ScratchCopy(crashed, is_validator=True, genesis=None, export=None)) as copy:
+        assert [block.header.height for block in copy.load().blocks] == [7]
+        copy.states.save([(1, build_tree([("key", 1)]))])
+        with pytest.raises(LocalError, match="is being read"):
+            open_store(crashed)
+
+    assert hash_tree(crashed) == before
+    assert not copy.home.exists()
