@@ -5,6 +5,7 @@ from __future__ import annotations
 import threading
 from collections.abc import Iterable
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Protocol, TypeAlias, cast
 
 from sequencer.node.store.disk import Disk, Durability
@@ -113,5 +114,11 @@ def _open_rocksdb(directory: Path, is_read_only: bool) -> Rdict:
     options.set_target_file_size_base(256 << 20)  # With few open files, smaller ones would often be reopened.
     options.set_max_log_file_size(_LOG_BYTES)
     options.set_keep_log_file_num(2)
-    access = AccessType.read_only() if is_read_only else AccessType.read_write()
-    return Rdict(str(directory), options, {"default": options}, access)
+    if not is_read_only:
+        return Rdict(str(directory), options, {"default": options}, AccessType.read_write())
+    # Even a reader would rewrite rocksdict's own settings. It opens all files at once, so it needs the links only here.
+    with TemporaryDirectory(prefix="sequencer-state-") as links:
+        for path in directory.absolute().iterdir():
+            if path.name != "rocksdict-config.json":
+                Path(links, path.name).symlink_to(path)
+        return Rdict(links, options, {"default": options}, AccessType.read_only())
