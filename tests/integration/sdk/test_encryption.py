@@ -42,7 +42,7 @@ Requests = list[tuple[str, str]]
 
 
 class KeySubstitutingNode(InMemoryBackend):
-    async def get_committee(self, epoch: int | None) -> Committee:
+    async def get_committee(self, epoch: int | None, height: int | None = None) -> Committee:
         key, committee = derive_public_key(b"\7" * 32), await super().get_committee(epoch)
         validators = tuple(structs.replace(each, encryption_key=key) for each in committee.validators)
         return make_committee(self.genesis.network_id, committee.epoch, validators)
