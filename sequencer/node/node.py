@@ -42,7 +42,8 @@ from sequencer.node.home.identity import check_validator_keys, find_executor_ide
 from sequencer.node.home.key_watcher import watch_key_sets
 from sequencer.node.home.peer_directory import PeerDirectory
 from sequencer.node.home.replica_config import make_replica_config
-from sequencer.node.home.storage import open_store
+from sequencer.node.home.storage import check_formats, open_store
+from sequencer.node.home.upgrades import read_predecessors
 from sequencer.node.http.config import RpcConfig
 from sequencer.node.logs import EVENT_LOG_FILE, WIRE_LOG_FILE, WireRecorder, open_log
 from sequencer.node.metrics import NodeCollector
@@ -153,6 +154,7 @@ async def run_node(
         addresses = bound
 
     with reserve_home(home.path):
+        check_formats(home.path)
         home = await trio.to_thread.run_sync(prepare_start, home)
         while True:
             await _run_until_upgrade(home, hooks, on_started)
@@ -304,6 +306,7 @@ async def _run_services(
     registry.register(health)
     disk = Disk(Durability(config.storage.durability), hooks.sync_file)
     journal = await trio.to_thread.run_sync(MempoolJournal, home.path, disk, driver, replica.list_waiting)
+    predecessors = await trio.to_thread.run_sync(read_predecessors, home.path, genesis)
     backend = NodeBackend(
         config.name,
         replica,
@@ -320,10 +323,20 @@ async def _run_services(
         locate=directory.locate,
         get_peer_name=router.get_name,
         archive=store.archive,
+        predecessors=predecessors,
         read_geth_blocks=partial(read_page, home.path / PAYLOADS_FILE),
         state_server=None if identity is None else StateServer(genesis.hash, identity, store),
     )
-    evm = EvmBackend(replica, publisher, store.reader, store.archive, hooks.get_time_ns, hooks.on_console, upstreams)
+    evm = EvmBackend(
+        replica,
+        publisher,
+        store.reader,
+        store.archive,
+        hooks.get_time_ns,
+        hooks.on_console,
+        upstreams,
+        predecessors=predecessors,
+    )
     journal.prefetch = partial(prefetch_items, evm) if upstreams else None
     async with _run_executor(home, disk, driver, log) as executor, trio.open_nursery() as nursery:
         with _listening_on("p2p.listen"):

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from functools import partial
+from functools import cache, partial
 from itertools import combinations
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, NamedTuple
@@ -287,7 +287,7 @@ def init(
     if mode not in ("keys", "full-node"):
         reject_options("requires --keys or --full-node", executes=executes)
 
-    verify_export = partial(read_export, export, predecessor, trust, passphrase)
+    verify_export = cache(partial(read_export, export, predecessor, trust, passphrase))
     if predecessor is not None and predecessor.is_dir():
         from sequencer.node.home.home import read_config
 
@@ -326,6 +326,11 @@ def init(
                 return
         network, members = _generate(plan, validators, executors) if validators else _assemble(plan, member or ())
         result = _write_network(home, network, members, overrides, passphrase, deploy)
+    if genesis is not None and export is not None:
+        from sequencer.node.home.home import read_config
+        from sequencer.node.home.upgrades import keep_export
+
+        keep_export(home, read_config(home)[1], verify_export().genesis, export)
     print_result(result, as_json)
 
 

@@ -51,7 +51,9 @@ def node(
     else:
         if archive:  # It is saved, because one later start without the option must not cost the history.
             from sequencer.node.home.home import change_setting
+            from sequencer.node.home.storage import check_formats
 
+            check_formats(home)
             change_setting(home, "storage.archive", "true", _check_behaviours)
         run_node(home, passphrase_file, stop_when_stdin_closes, as_json=as_json, is_supervised=False)
 

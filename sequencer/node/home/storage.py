@@ -2,16 +2,37 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 from sequencer.execution.engine.commitments import matches_commitment
+from sequencer.node.executor.payloads import check_payloads_format
 from sequencer.node.home.config_file import ConfigError
 from sequencer.node.home.home import Home
+from sequencer.node.home.upgrades import EXPORT_FILE, get_upgrade_directory, has_export
 from sequencer.node.store.archive import ARCHIVE_FILE
 from sequencer.node.store.disk import Disk, Durability, SyncFile
-from sequencer.node.store.node_store import NodeStore, StoreOptions
+from sequencer.node.store.export_file import HomeExport
+from sequencer.node.store.node_store import STORE_FORMAT, NodeStore, StoreOptions, check_store_format, read_store_format
+from sequencer.node.store.scratch_copy import ScratchCopy
 
 
-def open_store(home: Home, sync_file: SyncFile | None = None) -> NodeStore:
-    """Lock a home and open its store. Raise `LocalError` if a node is running there."""
+def check_formats(home: Path) -> None:
+    """Raise `LocalError` if this program can neither use a home's data nor upgrade it. Change nothing."""
+    if not (has_export(home) and read_store_format(home) < STORE_FORMAT):
+        check_store_format(home)
+    check_payloads_format(home)
+
+
+def open_store(home: Home, sync_file: SyncFile | None = None, *, read_only: bool = False) -> NodeStore:
+    """Lock a home and open its store. With `read_only`, no file changes, and the store has no archive.
+
+    Raises:
+        LocalError: A node is running there, or the store is of another format.
+    """
+    rollup = None if home.keys.executor is None else home.genesis.get_rollup_by_name(home.config.executor.rollup).id
+    export = HomeExport(get_upgrade_directory(home.path, home.genesis) / EXPORT_FILE, rollup)
+    if read_only:
+        return ScratchCopy(home.path, is_validator=home.keys.is_validator, genesis=home.genesis, export=export)
     disk = Disk(Durability(home.config.storage.durability), sync_file)
     return NodeStore(
         home.path,
@@ -19,6 +40,8 @@ def open_store(home: Home, sync_file: SyncFile | None = None) -> NodeStore:
         is_validator=home.keys.is_validator,
         options=make_store_options(home),
         is_consistent=matches_commitment,
+        genesis=home.genesis,
+        export=export,
     )
 
 

@@ -10,6 +10,7 @@ import weakref
 from collections import deque
 from collections.abc import Iterable, Iterator
 from contextlib import closing, contextmanager
+from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
@@ -33,10 +34,11 @@ class HomeExport(NamedTuple):
     external_rollup: RollupId | None = None
     """The rollup that the node executes. Another node's export lacks its state, and cannot start a replay."""
 
-    def is_sufficient(self, snapshot: EngineSnapshot) -> bool:
-        """Return whether the exported state has all that the node executes."""
+    def select_states(self, snapshot: EngineSnapshot) -> EngineSnapshot | None:
+        """Return the snapshot without the states of other executors, or None if it lacks the node's own."""
+        own = tuple(external for external in snapshot.external_states if external.rollup == self.external_rollup)
         omitted = {namespace.entry.namespace for namespace in snapshot.namespaces if namespace.state is None}
-        return self.external_rollup not in omitted - {external.rollup for external in snapshot.external_states}
+        return None if self.external_rollup in omitted and not own else replace(snapshot, external_states=own)
 
 
 def write_export_file(path: Path, export: bytes, states: StateList) -> None:

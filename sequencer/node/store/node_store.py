@@ -391,12 +391,12 @@ class NodeStore:
             problem = f"{self._export.path} is missing, and an archive node without a snapshot must replay from it"
             raise LocalError(f"{problem}; {remedy}", check="export.missing")
         try:
-            snapshot = read_exported_state(self._export.path, self._genesis)
+            snapshot = self._export.select_states(read_exported_state(self._export.path, self._genesis))
         except (StoreError, VerificationError) as error:
             problem = f"{self._export.path} is unreadable, or is not the export that the genesis continues"
             otherwise = ", or delete it to fetch the state from peers" if self.archive is None else ""
             raise LocalError(f"{problem}; {remedy}{otherwise}", check="export.damaged") from error
-        if not self._export.is_sufficient(snapshot):
+        if snapshot is None:
             return None
         data, states = snapshot.split(self.states.max_inline_bytes)
         commitment = snapshot.decided[-1].commitment

@@ -44,7 +44,7 @@ class Progress(NamedTuple):
 
 def read_progress(home: Home) -> Progress:
     """Return a node's progress, or raise `LocalError` if it is running."""
-    with closing(open_store(home)) as store:
+    with closing(open_store(home, read_only=True)) as store:
         reader, changes = store.reader, store.reader.epoch_changes
         certificate = store.chain.get_newest_certificate()
         change = changes.get(max(changes.end - 1, home.genesis.first_epoch))
@@ -64,7 +64,7 @@ def export_home(home: Home, path: Path, height: Height | None = None) -> tuple[C
     Raises:
         LocalError: The node is running, or cannot prove the block.
     """
-    with closing(open_store(home)) as store:
+    with closing(open_store(home, read_only=True)) as store:
         loaded, reader = store.load(), store.reader
         if loaded.alarm is not None:
             raise HomeError(home.path, f"the node has raised an alarm: {loaded.alarm}; use another node", "alarm")

@@ -1,0 +1,296 @@
+"""A home that has been upgraded twice still answers for its history, and its remedies still work (U4)."""
+
+from __future__ import annotations
+
+import shutil
+import sqlite3
+from collections.abc import AsyncIterator
+from contextlib import aclosing, closing
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import httpx
+import pytest
+import trio
+
+from sequencer.cli.commands.exports import read_export
+from sequencer.cli.main import main
+from sequencer.node.home.home import change_setting, read_home
+from sequencer.node.home.upgrades import EXPORT_FILE, PLAN_FILE, get_upgrade_directory, read_predecessors
+from sequencer.node.node import NodeHooks, run_node
+from sequencer.node.store.node_store import STORE_FORMAT
+from sequencer.node.upgrade.plan_file import PlanFile
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.errors import LocalError, VerificationError
+from sequencer.protocol.items.assets import make_balance_key
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.version import PROTOCOL_VERSION
+from sequencer.sdk import BundleBuilder, Client, operation
+from tests.integration.eth.conftest import LOGGER, EthNode, start_node
+from tests.support.core.evm import ALICE
+from tests.support.node_cluster import NodeCluster
+from tests.support.store import hash_tree
+from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.slow
+
+NAMES = ("val0", "gamma-0")
+ROLLUPS = "alpha,evm-a:evm,evm-b:evm,feed:data,gamma:key_value:executors=1"
+
+
+@pytest.fixture
+async def node(nursery: trio.Nursery, tmp_path: Path) -> AsyncIterator[EthNode]:
+    """A validator with an archive, beside an executor."""
+    cluster = NodeCluster(
+        tmp_path, nursery, ("val0",), rollups=ROLLUPS, epoch_ms=1_000, parameters={"evm_max_item_gas": 1 << 25}
+    )
+    change_setting(cluster.get_home("val0"), "storage.archive", "true")
+    async with httpx.AsyncClient(verify=False, timeout=60) as http:
+        node = await start_node(cluster, http)
+        await cluster.start("gamma-0")
+        yield node
+
+
+async def get_status(node: EthNode) -> Any:
+    async with node.cluster.nodes[node.name].client as client:
+        return await client.call("seq_status", {})
+
+
+async def upgrade(node: EthNode, **parameters: int) -> None:
+    """Upgrade both nodes, and wait until they have executed blocks of the new genesis."""
+    cluster = node.cluster
+    epoch = (await get_status(node))["epoch"]
+    await cluster.kill(*NAMES)
+    plan = PlanFile(
+        genesis_hash=cluster.genesis.hash,
+        last_epoch=epoch + 2,
+        protocol_version=PROTOCOL_VERSION,
+        store_format=STORE_FORMAT,
+        parameters=parameters,
+    )
+    homes = [cluster.get_home(name) for name in NAMES]
+    completed = len(list(homes[0].glob("upgrades/*")))
+    for home in homes:
+        (home / PLAN_FILE).write_bytes(plan.to_bytes())
+    await cluster.start(*NAMES)
+    await wait_until(lambda: all(len(list(home.glob("upgrades/*"))) > completed for home in homes))
+    await cluster.kill(*NAMES)
+    await cluster.start(*NAMES)
+    cluster.genesis = cluster.nodes["val0"].home.genesis
+    await cluster.wait_for_height(cluster.genesis.header.height + 3, *NAMES)
+
+
+async def send_joint_bundle(cluster: NodeCluster) -> bytes:
+    """Commit a bundle with legs on the data rollup and the external rollup, and return its id."""
+    alice = cluster.accounts["alice"]
+    builder = BundleBuilder(cluster.genesis).add_data("feed", alice, [b"hello"])
+    builder = builder.add_leg("gamma", alice, [operation("set", "kv/a", 1)])
+    async with cluster.nodes["val0"].client as client:
+        receipt = await client.transact(builder, alice, seconds=90)
+    assert receipt.status is Status.COMMIT, receipt.reason
+    return receipt.bundle_id
+
+
+async def make_history(node: EthNode) -> list[tuple[Any, ...]]:
+    """Send transactions of each kind, and return a query about them for each method that reads history."""
+    logger = await node.deploy(LOGGER)
+    gas = node.cluster.genesis.parameters.evm_max_item_gas
+    receipt = await node.transact(node.wallet.make(to=logger, data=(7).to_bytes(32), gas=gas))
+    block = receipt["blockNumber"]
+    digest = receipt["transactionHash"]
+    joint = await send_joint_bundle(node.cluster)
+    status = await get_status(node)
+    height = status["height"]
+    epoch = status["epoch"]
+    await node.poll("seq_getEpochChanges", epoch, path="/")
+    await node.wait_for_next_block()
+    call = {"from": ALICE, "to": logger, "data": bytes(32)}
+    by_hash = "eth_getTransactionReceipt eth_getTransactionByHash debug_traceTransaction trace_transaction"
+    by_block = "eth_getBlockReceipts debug_traceBlockByNumber trace_block"
+    by_id = "seq_getTransactionReceipt seq_getBundleReceipt"
+    return [
+        *((method, digest) for method in f"{by_hash} {by_id} seq_getRawBundle ots_traceTransaction".split()),
+        *((method, block) for method in by_block.split()),
+        *((method, joint) for method in by_id.split()),
+        *(
+            (method, call, block)
+            for method in ("eth_call", "eth_estimateGas", "eth_createAccessList", "debug_traceCall")
+        ),
+        ("eth_simulateV1", {"blockStateCalls": [{"calls": [call]}] * 2}, block),
+        ("eth_getBlockByNumber", "0x0", True),
+        ("eth_getBlockByHash", receipt["blockHash"], True),
+        ("eth_getLogs", {"fromBlock": "0x0", "toBlock": block}),
+        ("trace_filter", {"fromBlock": block, "toBlock": block}),
+        ("ots_getContractCreator", logger),
+        ("eth_feeHistory", "0x80", block, [50]),
+        ("eth_getBalance", ALICE, block),
+        ("eth_getStorageAt", logger, "0x0", block),
+        ("seq_getBlock", height, True),
+        ("seq_getState", "alpha", make_balance_key("gold", node.cluster.accounts["bob"].address), height),
+        ("seq_validators", epoch),
+        ("seq_validators", node.cluster.genesis.first_epoch),
+        ("seq_getEpochChanges", epoch, 1),
+        ("seq_getProof", "effects", digest),
+        ("seq_getProof", "inclusion", joint),
+        ("seq_getProof", "outcome", joint),
+        ("seq_getProof", "verdict", "gamma", joint),
+        ("seq_getProof", "list", "feed", height),
+    ]
+
+
+async def ask(node: EthNode, query: tuple[Any, ...]) -> Any:
+    result = await node.call(*query, path="/" if query[0].startswith("seq_") else "/evm/evm-a")
+    assert result is not None, query
+    if query[0] == "seq_getBundleReceipt":  # Any restart loses these diagnostics.
+        return result | {"gossip": None, "waited_for": None, "deadline": None}
+    return result
+
+
+async def test_U4_history_gives_the_same_answers_after_two_upgrades(
+    node: EthNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("sequencer.node.store.claims.RECENT_EPOCHS", 1_000)
+    cluster = node.cluster
+    first = cluster.genesis
+    joint = await send_joint_bundle(cluster)
+    expected = []
+    for changes in (
+        {"evm_max_item_gas": 1 << 24, "evm_gas_per_second": 10**6},
+        {"fee_base": 7, "evm_gas_burst": 10**7},
+    ):
+        queries = [
+            *await make_history(node),
+            ("seq_getSolvency", 0),
+            ("seq_getClaims", ALICE, 0),
+            ("seq_getProof", "solvency", cluster.accounts["bob"].address, "gold", 0),
+        ]
+        expected += [(query, await ask(node, query)) for query in queries]
+        await upgrade(node, **changes)
+
+    for query, result in expected:
+        assert await ask(node, query) == result, query
+    height = await cluster.get_height("val0")
+    assert len(await cluster.get_commitments("val0", height)) == height
+    async with node.http.stream("GET", f"{node.url}/events?from=1") as events:
+        lines = events.aiter_lines()
+        ids = []
+        while len(ids) < height:
+            if (line := await anext(lines)).startswith("id: "):
+                ids.append(int(line.removeprefix("id: ")))
+    assert ids == list(range(1, height + 1))
+
+    second, _ = read_predecessors(cluster.get_home("val0"), cluster.genesis)
+    async with Client(node.url, first) as client, aclosing(client.follow_data("feed", 1)) as stream:
+        await client.get_proof_file("outcome", id=joint)
+        blocks = [await anext(stream) for _ in range(second.header.height)]
+        assert [publication.entries for block in blocks for publication in block.publications] == [(b"hello",)] * 2
+        with pytest.raises(VerificationError, match="upgrade"):
+            await anext(stream)
+    async with cluster.nodes["val0"].client as client:
+        with pytest.raises(VerificationError, match="genesis of that time"):
+            await client.get_proof_file("outcome", id=joint)
+
+    def read_as_earlier_version(home: Path, genesis: Genesis) -> list[Genesis]:
+        return [replace(old, protocol_version=PROTOCOL_VERSION - 1) for old in read_predecessors(home, genesis)]
+
+    monkeypatch.setattr("sequencer.node.node.read_predecessors", read_as_earlier_version)
+    await cluster.kill()
+    await cluster.start()
+    running_code = ("debug_", "trace_", "ots_trace", "eth_call", "eth_estimate", "eth_create", "eth_simulate")
+    for query, result in expected:
+        if query[0].startswith(running_code):
+            assert "protocol version" in (await node.fail(*query))[1], query
+        elif query[0].startswith("eth_"):
+            assert await ask(node, query) == result, query
+
+
+async def test_U4_remedies_restore_a_lone_validator_and_its_executor_after_two_upgrades(node: EthNode) -> None:
+    cluster = node.cluster
+    old = await send_joint_bundle(cluster)
+    await upgrade(node, fee_base=7)
+    await upgrade(node, fee_base=8)
+    exported = cluster.genesis.header.height
+
+    async def stop_and_remove(*patterns: str) -> None:
+        await cluster.kill(*NAMES)
+        for path in [path for name in NAMES for pattern in patterns for path in cluster.get_home(name).glob(pattern)]:
+            (shutil.rmtree if path.is_dir() else Path.unlink)(path)
+
+    async def start_and_check() -> None:
+        await cluster.start(*NAMES)
+        await send_joint_bundle(cluster)
+        assert (await ask(node, ("seq_getBundleReceipt", old)))["status"] == "committed"
+
+    for patterns in (("state", "snapshots"), ("index.sqlite*", "lineage")):
+        await stop_and_remove(*patterns)
+        await start_and_check()
+        assert (await get_status(node))["archive_first_height"] == 0
+
+    await stop_and_remove("archive.sqlite*")
+    await start_and_check()
+    assert (await get_status(node))["archive_first_height"] == exported
+    assert "not available" in (await node.fail("eth_getBalance", ALICE, "0x1"))[1]
+
+    await stop_and_remove("state", "snapshots")
+    own, other = (get_upgrade_directory(cluster.get_home(name), cluster.genesis) / EXPORT_FILE for name in NAMES)
+    for damage in (partial(own.write_bytes, b"damaged"), own.unlink):
+        damage()
+        with pytest.raises(LocalError, match="copy that file"):
+            await run_node(read_home(cluster.get_home("val0")), NodeHooks(cluster.hub.create))
+    shutil.copyfile(other, own)
+    await start_and_check()
+
+    await stop_and_remove("archive.sqlite*")
+    change_setting(cluster.get_home("val0"), "storage.archive", "false")
+    await start_and_check()
+
+
+async def run_command(*arguments: object) -> int:
+    return await trio.to_thread.run_sync(main, list(map(str, arguments)))
+
+
+async def test_commands_that_read_a_home_change_nothing_and_a_new_archive_replays_from_its_export(
+    node: EthNode, tmp_path: Path
+) -> None:
+    cluster = node.cluster
+    await upgrade(node, fee_base=7)
+    await send_joint_bundle(cluster)
+    await cluster.kill(*NAMES)
+    home = cluster.get_home("val0")
+    shutil.rmtree(home / "snapshots")
+    (home / "index.sqlite").unlink()
+    before = hash_tree(home)
+
+    assert await run_command("node", "config", "check", "--home", home) == 0
+    assert await run_command("node", "export", "--home", home, "--output", tmp_path / "export") == 0
+    # `init --predecessor`, `bridge approve` and `bridge hand-over` read a home's store through this function.
+    assert read_export(tmp_path / "export", home, None, None).commitment.height > cluster.genesis.header.height
+    export = get_upgrade_directory(cluster.get_home("gamma-0"), cluster.genesis) / EXPORT_FILE
+    joining = ("--full-node", "--archive", "--peers", "val0=127.0.0.1:2", "--rpc", "127.0.0.1:0")
+    continuing = ("--genesis", home / "genesis.bin", "--export", export, "--predecessor", home)
+    assert await run_command("init", "--home", cluster.get_home("full0"), *joining, *continuing) == 0
+    assert hash_tree(home) == before
+
+    shutil.rmtree(cluster.get_home("full0") / "snapshots")
+    await cluster.start("val0", "full0")
+    await cluster.wait_for_height(await cluster.get_height("val0") + 1, "full0")
+
+
+@pytest.mark.parametrize("name", ["store_format", "archive.sqlite", "payloads.sqlite"])
+async def test_file_of_another_version_stops_a_node_before_it_changes_anything(node: EthNode, name: str) -> None:
+    await node.cluster.kill(*NAMES)
+    home = node.cluster.get_home("gamma-0" if name == "payloads.sqlite" else "val0")
+    if name == "store_format":
+        (home / name).write_text(f"{STORE_FORMAT - 1}\n")
+    else:
+        with closing(sqlite3.connect(home / name)) as database:
+            database.execute("PRAGMA user_version = 99")
+    before = hash_tree(home)
+
+    with pytest.raises(LocalError, match="run that version"):
+        await run_node(read_home(home), NodeHooks(node.cluster.hub.create))
+    assert await run_command("node", "--home", home, "--archive") == 2
+
+    assert hash_tree(home) == before
