@@ -489,9 +489,9 @@ class Simulation:
             self._check_bounds(0)
         if self.options.has("upgrades", self.seed):
             self._run_until_upgrade()
-            with self._accept_proofs():
-                self.upgrades.read_disks(self.correct, self.executors.nodes)
+        self._export_for_upgrades()
         self._run_until(HEAL_US)
+        self._export_for_upgrades()
         if not self.history.has_failed:
             self.scheduler.call_at(HEAL_US, self._start_probes)
             self._run_until(STOP_US if self.leaving_user is None else LEAVE_UNTIL_US)
@@ -500,11 +500,18 @@ class Simulation:
         if not self.history.has_failed:
             self._check_end()
         if not self.history.has_failed:
+            self._export_for_upgrades()
             with self._accept_proofs():
                 self.upgrades.run([node.config.keys for node in self.nodes])
         if self.options.has("paying_attacker", self.seed) and not self.history.has_failed:
             run_price_trials(self.seed, self.history)
         return self._make_result()
+
+    def _export_for_upgrades(self) -> None:
+        """Export the state unless an earlier attempt has succeeded. Faults can delay the first certificate."""
+        if self.options.has("upgrades", self.seed) and not (self.upgrades.has_export or self.history.has_failed):
+            with self._accept_proofs():
+                self.upgrades.read_disks(self.correct, self.executors.nodes)
 
     def _run_until_upgrade(self) -> None:
         """Run until a random time, or stop earlier while an item blocks another, which a random time rarely hits."""

@@ -291,7 +291,7 @@ class Genesis:
     @cached_property
     def committee(self) -> Committee:
         """The validators of the first epoch."""
-        return self.committees[self.first_epoch]
+        return self.committees[self.first_epoch] if self.is_upgrade else self.founders
 
     @property
     def committees(self) -> dict[Epoch, Committee]:

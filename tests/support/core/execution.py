@@ -121,10 +121,12 @@ def sign_certificate(
 ) -> CommitmentCertificate:
     """Return a certificate with real Ed25519 signatures from these validators."""
     message = compute_signing_bytes(
-        genesis.network_id, 0, SignatureKind.COMMITMENT, commitment.height, commitment.digest
+        genesis.hash, genesis.first_epoch, SignatureKind.COMMITMENT, commitment.height, commitment.digest
     )
     signatures = tuple(VALIDATORS[index].sign(message) for index in signers)
-    return CommitmentCertificate(0, commitment.height, commitment.digest, encode_signers(signers), signatures)
+    return CommitmentCertificate(
+        genesis.first_epoch, commitment.height, commitment.digest, encode_signers(signers), signatures
+    )
 
 
 @dataclass

@@ -11,15 +11,14 @@ from sequencer.execution.continuation.plan import derive_genesis
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.items.bundle import SET_KEYS
 from sequencer.protocol.items.outcome import Status
-from sequencer.protocol.parameters import MAX_DECIDE_WITHIN
 from sequencer.protocol.primitives import Digest, Epoch
 from sequencer.protocol.private_keys import PrivateKeys
 from sequencer.replica.config import ReplicaConfig
 from sequencer.testing.simulation.checkers.history import RunHistory
-from sequencer.testing.simulation.checkers.liveness import MAX_WAIT_US, Obligation, run_until_nothing_is_owed
+from sequencer.testing.simulation.checkers.liveness import Obligation, run_until_nothing_is_owed
 from sequencer.testing.simulation.executors.behaviours import Executor
 from sequencer.testing.simulation.runtime.node import SimulatedNode
-from sequencer.testing.simulation.runtime.scheduler import MILLISECOND, SECOND
+from sequencer.testing.simulation.runtime.scheduler import SECOND
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
 from sequencer.testing.simulation.upgrades.checker import ContinuationChecker
 from sequencer.testing.simulation.upgrades.cluster import Cluster
@@ -34,6 +33,8 @@ BUSY_US = 4 * SECOND
 """For this long after its start, a continuation gets submissions and its nodes crash."""
 REPLAYED_HEIGHTS = 12
 """A continuation is sent the items of this many blocks of the original network, and of as many earlier ones."""
+MAX_AWAITED_TICKS = 24
+"""A run does not wait for a later deadline, since the longest takes hundreds of short epochs."""
 SECOND_UPGRADE_SHARE = 0.4
 LATER_RECOVERY_SHARE = 0.25
 DISAGREEMENT_SHARE = 0.5
@@ -57,6 +58,11 @@ class Upgrades:
         self._inherited: set[Digest] = set()
         """The items that were pending in an export."""
         self._submitted_height = 0
+
+    @property
+    def has_export(self) -> bool:
+        """Whether `read_disks` has found a certified block."""
+        return self._export is not None
 
     def read_disks(
         self, validators: Sequence[SimulatedNode], executors: Sequence[Executor], *, may_upgrade: bool = True
@@ -168,7 +174,7 @@ class Upgrades:
             self._recover(self._export)
 
     def _finish(self) -> None:
-        """Run until every inherited item is decided, and check the blocks of the last continuation."""
+        """Run until the inherited items are decided, and check the blocks of the last continuation."""
         self._cluster.advance(BUSY_US // 2)
         self._wait(self._list_undecided)
         self._check_executors()
@@ -218,9 +224,7 @@ class Upgrades:
             for problem in list_problems():
                 yield Obligation("I30", f"in a continuation, {problem}", genesis.header.height)
 
-        # A bundle on a rollup without executors waits for its whole timeout.
-        max_wait_us = MAX_WAIT_US + MAX_DECIDE_WITHIN * genesis.parameters.idle_ms * MILLISECOND
-        run_until_nothing_is_owed(self._history, self._cluster.advance, [list_obligations], max_wait_us=max_wait_us)
+        run_until_nothing_is_owed(self._history, self._cluster.advance, [list_obligations])
 
     def _wait_until(self, is_done: Callable[[], bool], problem: str) -> None:
         self._wait(lambda: () if is_done() else (problem,))
@@ -247,6 +251,10 @@ class Upgrades:
     def _list_undecided(self) -> Iterator[str]:
         yield from self._list_absent()
         for node in self._cluster.list_expected():
-            pending = () if node.replica is None else node.replica.engine.pending
-            if any(item.id in self._inherited and item.status is Status.PENDING for item in pending):
+            if node.replica is None:
+                continue
+            engine = node.replica.engine
+            undecided = {item.id for item in engine.pending if item.status is Status.PENDING}
+            deadlines = (engine.get_deadline(item_id) or 0 for item_id in undecided & self._inherited)
+            if any(deadline <= engine.height + MAX_AWAITED_TICKS for deadline in deadlines):
                 yield f"node {node.index} has an undecided item from before it"

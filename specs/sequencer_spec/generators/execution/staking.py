@@ -497,7 +497,10 @@ def _(s: Scenario) -> None:
 @STAKING.case("one block jails a power of at most F", "K5.4", powers=(1,) * 9, **STRICT)
 def _(s: Scenario) -> None:
     s.advance(7)
-    s.advance_without("v0", "v1", "v2", blocks=9)
+    # Three leaders in a row would be excused, so the offline ones are spread over the next epoch's schedule.
+    committee = s.state.epochs.committees[1]
+    offline = [committee.validators[committee.get_leader(view)].name for view in (1, 3, 5)]
+    s.advance_without(*offline, blocks=9)
     assert len(s.list_elected()) == 7
 
 

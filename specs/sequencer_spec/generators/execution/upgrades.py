@@ -193,8 +193,8 @@ def _(s: Scenario) -> None:
     **staking.STRICT,
 )
 def _(s: Scenario) -> None:
+    s.advance_without("v0", blocks=24)
     staking.run(s, ALICE, "unbond", 1)
-    s.advance_without("v0", blocks=16)
     _continue(s, stake_unit=1_000)
     staking.run(s, ALICE, "unjail")
     assert ALICE in s.state.staking.candidates
