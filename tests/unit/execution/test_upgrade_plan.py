@@ -33,7 +33,11 @@ FOUNDERS = tuple(founder.account for founder in GENESIS.founders.validators)
 
 
 def make_plan(genesis: Genesis = GENESIS, **changes: Any) -> UpgradePlan:
-    required = {"genesis_hash": genesis.hash, "last_epoch": genesis.first_epoch, "protocol_version": PROTOCOL_VERSION}
+    required: dict[str, Any] = {
+        "genesis_hash": genesis.hash,
+        "last_epoch": genesis.first_epoch,
+        "protocol_version": PROTOCOL_VERSION,
+    }
     return UpgradePlan(**required | changes)
 
 
