@@ -16,7 +16,7 @@ import trio
 from sequencer.node.genesis.files import get_public_addresses, write_homes
 from sequencer.node.home.config import NodeConfig, P2pConfig
 from sequencer.node.home.config_file import override
-from sequencer.node.home.home import Home, NodeKeys, read_home, write_home
+from sequencer.node.home.home import Home, NodeKeys, change_setting, read_home, write_home
 from sequencer.node.logs import EVENT_LOG_FILE
 from sequencer.node.node import NetworkFactory, NodeAddresses, NodeHooks, run_node
 from sequencer.node.stop_record import unwrap_exception_group
@@ -115,6 +115,13 @@ class NodeCluster:
         self._directory, self.genesis = directory, read_home(directory / member).genesis
         self.hub = MemoryHub()
         self._make_network = self.hub.create
+
+    async def start_in(self, directory: Path, *names: str) -> None:
+        """Use the homes that `sequencer init` has created from now on, and start some of them on free ports."""
+        self.move(directory, names[0])
+        for name in names:
+            change_setting(directory / name, "rpc.listen", "127.0.0.1:0")
+        await self.start(*names)
 
     async def start_full_node(self, name: str, settings: Mapping[str, object] | None = None) -> None:
         """Create and start a full node that follows all validators, with changed settings by dotted path."""

@@ -14,9 +14,12 @@ from sequencer.execution.staking import ledger
 from sequencer.execution.staking.committees import read_committee
 from sequencer.execution.staking.genesis import map_genesis_stakes
 from sequencer.protocol.chain.genesis import Genesis, Predecessor
+from sequencer.protocol.chain.staking import HOST_ROLES
 from sequencer.protocol.codec import U64_MAX
+from sequencer.protocol.committee import Validator
 from sequencer.protocol.errors import VerificationError
 from sequencer.protocol.items.assets import BURNED_KEY, FEE_BALANCE_PREFIX
+from sequencer.protocol.primitives import ReadState
 from sequencer.protocol.version import PROTOCOL_VERSION
 
 
@@ -98,14 +101,23 @@ def _find_problems(genesis: Genesis, export: VerifiedExport) -> Iterator[tuple[s
         yield "parameters", "an upgrade cannot raise stake_unit"
 
 
+def _reuses_key(founder: Validator, read: ReadState) -> bool:
+    """Return whether the founder of a recovery has a known key, other than a host key of its own account.
+
+    A recovery can repeat an epoch, in which the signatures of a reused L1 key would count twice.
+    """
+    for role, key in ledger.map_record_keys(founder).items():
+        record = ledger.read_key_record(read, key)
+        if record is not None and not (role in HOST_ROLES and record.account == founder.account):
+            return True
+    return read(make_executor_record_key(founder.public_key)) is not None
+
+
 def _find_recovery_problems(genesis: Genesis, export: VerifiedExport) -> Iterator[tuple[str, str]]:
     read = export.system.get
     for validator in genesis.founders.validators:
         name, account = validator.name, validator.account
-        # A recovery can repeat an epoch, in which the signatures of a reused L1 key would count twice.
-        if any(
-            map(read, (*ledger.map_record_keys(validator).values(), make_executor_record_key(validator.public_key)))
-        ):
+        if _reuses_key(validator, read):
             yield "validators", f"{name} reuses a key of this network; generate new keys"
         if read(ledger.make_name_key(name)) not in (None, account):
             yield "validators", f"the name {name} belongs to another stake account; use that account or another name"
@@ -116,4 +128,4 @@ def _find_recovery_problems(genesis: Genesis, export: VerifiedExport) -> Iterato
         yield "validators", "would raise the supply of fee units beyond 64 bits; lower the stake"
     gas = ledger.read_amount(read, BUDGETS_KEY) * genesis.parameters.evm_gas_per_second
     if gas > genesis.registration.gas_per_second:
-        yield "registration", f"the registered rollups need {gas} gas per second; pass that to --registered-gas"
+        yield "registration", f"the registered rollups need {gas} gas per second; raise that limit"

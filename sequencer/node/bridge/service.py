@@ -72,7 +72,15 @@ class BridgeService:
             raise ConfigError("l1.relayer_key_file", str(error)) from None
         budget = FeeBudget(settings.max_fee_gwei, settings.urgent_max_fee_gwei)
         turns = Turns(home.config.name, settings.turn_seconds)
-        return Relayer(contract, key, home.genesis.committee, self._load_epoch_change, budget=budget, turns=turns)
+        return Relayer(
+            contract,
+            key,
+            home.genesis.committee,
+            self._load_epoch_change,
+            budget=budget,
+            turns=turns,
+            founders=home.genesis.founders.validators,
+        )
 
     async def _load_epoch_change(self, epoch: Epoch) -> EpochChange | None:
         return await trio.to_thread.run_sync(self._store.reader.epoch_changes.get, epoch)

@@ -16,6 +16,7 @@ import anyio
 
 from sequencer.api import methods
 from sequencer.protocol.chain.epoch_change import EpochChange
+from sequencer.protocol.chain.l1 import compute_l1_committee_hash
 from sequencer.protocol.codec import decode
 from sequencer.protocol.committee import Committee, Validator
 from sequencer.protocol.errors import LocalError, SequencerError
@@ -99,8 +100,13 @@ class Relayer:
         replace_seconds: float = DEFAULT_REPLACE_SECONDS,
         budget: FeeBudget = DEFAULT_BUDGET,
         turns: Turns | None = None,
+        founders: Sequence[Validator] = (),
     ) -> None:
-        """A transaction that is not mined within `replace_seconds` is replaced, as far as the budget allows."""
+        """A transaction that is not mined within `replace_seconds` is replaced, as far as the budget allows.
+
+        With the `founders` of its genesis, the relayer can post every checkpoint that an upgrade has left unposted.
+        """
+        self._founders = founders
         self._contract = contract
         self._key = key
         self._first_committee = first_committee
@@ -133,7 +139,15 @@ class Relayer:
                 client.switch_endpoint()  # Taking turns keeps one node from withholding a change.
             return decode(found[0].bytes, EpochChange, "epoch_change") if found else None
 
-        return cls(contract, key, client.genesis.committee, fetch, replace_seconds=replace_seconds, budget=budget)
+        return cls(
+            contract,
+            key,
+            client.genesis.committee,
+            fetch,
+            replace_seconds=replace_seconds,
+            budget=budget,
+            founders=client.genesis.founders.validators,
+        )
 
     async def step(self) -> PostedCheckpoint | None:
         """Post the next checkpoint and wait until it is mined. Return None if there is nothing to post yet.
@@ -145,11 +159,8 @@ class Relayer:
         epoch = await self._get_epoch()
         if (change := await self._source(epoch)) is None:
             return None
-        validators = self._first_committee.validators
-        if epoch > self._first_committee.epoch:
-            if (previous := await self._source(epoch - 1)) is None:
-                return None
-            validators = previous.next_validators
+        if (validators := await self._find_signers(epoch)) is None:
+            return None
         try:
             receipt = await self._post(change, validators)
         except L1Error:
@@ -161,6 +172,18 @@ class Relayer:
         if self._turns is not None and await self._source(epoch + 1) is not None:
             self._turn = epoch + 1, 0.0  # One relayer posts a whole backlog, and each checkpoint makes the others wait.
         return PostedCheckpoint(epoch, change.commitment.height, receipt)
+
+    async def _find_signers(self, epoch: Epoch) -> Sequence[Validator] | None:
+        """Return the committee of the epoch that the contract expects, or None if the source does not know it."""
+        if epoch == self._first_committee.epoch:
+            return self._first_committee.validators
+        if epoch < self._first_committee.epoch:
+            # No epoch change names the committee that starts a network or a recovery.
+            expected = await self._contract.read("committeeHash()(bytes32)")
+            if expected == compute_l1_committee_hash(self._founders):
+                return self._founders
+        previous = await self._source(epoch - 1) if epoch else None
+        return None if previous is None else previous.next_validators
 
     async def _get_epoch(self) -> Epoch:
         return await self._contract.count_anchored()

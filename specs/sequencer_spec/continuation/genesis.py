@@ -64,7 +64,11 @@ def verify_validators(genesis: Genesis, system: State) -> None:
     kinds = ("deposit", "staked", "held", "burned", "upload_deposits", "rewards")
     supply = sum(int(value) for key, value in system.items() if key.split("/")[0] in kinds)
     for each in genesis.committee.validators:
-        require(system.keys().isdisjoint([*list_keys(each), f"key/executor/{each.public_key.hex()}"]), "old key")
+        consensus, l1, encryption, *hosts = list_keys(each)
+        executor = f"key/executor/{each.public_key.hex()}"
+        require(system.keys().isdisjoint([consensus, l1, encryption, executor]), "old key")
+        for host in system.keys() & hosts:
+            require(bytes(system[host]).startswith(each.account), "old key")
         require(system.get(f"name/{each.name}", each.account) == each.account, "name taken")
         stake = bytes(system.get(f"stake/{each.account.hex()}", bytes(33)))
         bonded, is_slashed = int.from_bytes(stake[:8]), stake[32]

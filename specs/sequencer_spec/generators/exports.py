@@ -236,6 +236,11 @@ def _list_state_checks() -> Iterator[Case]:
         ("an old name and its account", "U3.5", "", replace(HEIR, name=old.name, account=old.account)),
     ):
         yield case(subject, rules, refused, {}, validators=(heir,))
+    hosted = (replace(HEIR, open="home"),)
+    yield case(
+        "a host of its own account", "U3.4", "", {"key/host/home": HEIR.public_key + bytes(24)}, validators=hosted
+    )
+    yield case("a host of another account", "U3.4", "old key", {"key/host/home": BOB + bytes(24)}, validators=hosted)
     yield case("an executor's key", "U3.4", "old key", {f"key/executor/{key}": BOB})
     yield case("a slashed account", "U3.5", "slashed", {f"stake/{key}": bytes(32) + b"\1"})
     parameters = replace(n.genesis.parameters, upload_deposit=1)

@@ -14,7 +14,6 @@ from msgspec import structs
 
 from sequencer.api import methods
 from sequencer.cli.main import main
-from sequencer.node.home.home import change_setting
 from sequencer.protocol.chain.directory import RollupRequest, decode_directory
 from sequencer.protocol.codec import encode
 from sequencer.protocol.errors import VerificationError
@@ -24,8 +23,8 @@ from sequencer.sdk import directory
 from sequencer.sdk.builder import Account, BundleBuilder, operation
 from sequencer.sdk.client import Client
 from sequencer.sdk.errors import ResponseError
-from tests.support.cli import JsonCli
 from tests.support.node_cluster import NodeCluster
+from tests.support.upgrades import Operators
 
 EPOCH_MS = 1_000
 
@@ -139,18 +138,7 @@ async def test_A52_registered_rollups_survive_a_new_key_a_restart_and_a_continua
             receipt = await client.transact(builder, alice, seconds=90)
             assert (receipt.status, len((await run("rollup", "list"))["rollups"])) == (Status.COMMIT, 5)
         await cluster.wait_for_height(receipt.certified_height + 20, "second")
-    await cluster.kill("val0", "second")
-
-    old, new, cli = tmp_path / "val0", tmp_path / "new", partial(trio.to_thread.run_sync, JsonCli(capsys))
-    await cli("node", "export", "--home", tmp_path / "second", "--output", export := tmp_path / "export")
-    source = ("--export", export, "--predecessor", old / "genesis.bin")
-    await cli("init", "--home", new, "--validators", "val0=127.0.0.1:21000", *source)
-    await cli(
-        "node", "upgrade", "--home", tmp_path / "second", "--genesis", new / "genesis.bin", "--output", new / "second"
-    )
-    change_setting(new / "val0", "rpc.listen", "127.0.0.1:0")
-    cluster.move(new, "val0")
-    await cluster.start("val0", "second")
+    await Operators(cluster, capsys).upgrade_all(("val0", "second"))
     with trio.fail_after(120):
         await cluster.wait_for_height(cluster.genesis.header.height + 20, "val0", "second")
         async with cluster.nodes["val0"].client as client:

@@ -13,19 +13,27 @@ import trio
 
 from sequencer.api import methods
 from sequencer.api.errors import ErrorCode
+from sequencer.api.mnemonic import derive_key
 from sequencer.api.transactions import RawTransaction
 from sequencer.node.genesis.accounts import USER_BALANCE
-from sequencer.node.home.home import read_home
+from sequencer.node.home.home import change_setting, read_home
 from sequencer.node.home.upgrades import get_upgrade_directory
 from sequencer.node.node import make_libp2p_network
 from sequencer.node.store.node_store import STORE_FORMAT
 from sequencer.node.upgrade.preparation import prepare_start
+from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.version import PROTOCOL_VERSION
+from sequencer.sdk.bridge import Bridge, L1Client
 from sequencer.sdk.errors import ResponseError
+from sequencer.testing.devnet.l1.anvil import Anvil
+from tests.support.geth import needs_geth
 from tests.support.node_cluster import NAMES, NodeCluster
-from tests.support.upgrades import Operators, commit_transfer
+from tests.support.tools import TOOL_PATH, needs_foundry
+from tests.support.upgrades import WAIT_SECONDS, Operators, commit_transfer
 
+ETHER = 10**9
+"""In gwei."""
 Capture = pytest.CaptureFixture[str]
 
 
@@ -147,6 +155,7 @@ async def test_U4_nodes_that_were_offline_reach_the_halt_over_libp2p_from_peers_
     ]
 
 
+@pytest.mark.slow
 async def test_U4_executor_that_is_behind_upgrades_with_the_export_of_another_node(
     tmp_path: Path, nursery: trio.Nursery, capsys: Capture
 ) -> None:
@@ -188,6 +197,7 @@ async def test_U4_validator_with_a_mistaken_plan_takes_the_right_one_and_never_r
     assert (await cluster.transfer("val1", 1)).status is Status.COMMIT
 
 
+@pytest.mark.slow
 async def test_U4_validator_that_upgraded_alone_returns_to_its_network_with_its_votes(
     tmp_path: Path, nursery: trio.Nursery, capsys: Capture
 ) -> None:
@@ -251,3 +261,55 @@ async def test_U4_switch_that_is_killed_before_any_rename_completes_at_the_next_
         await cluster.kill()
         shutil.rmtree(home)
     assert renames > 8
+
+
+@pytest.mark.slow
+@needs_foundry
+@needs_geth
+@pytest.mark.timeout(400)
+async def test_A57_ether_that_attested_rollups_received_before_an_upgrade_is_withdrawn_after_it(
+    tmp_path: Path,
+    nursery: trio.Nursery,
+    capsys: pytest.CaptureFixture[str],
+    monkeypatch: pytest.MonkeyPatch,
+    l1_anvil: Anvil,
+) -> None:
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
+    monkeypatch.setenv("PATH", TOOL_PATH)
+    net = tmp_path / "net"
+    cluster = NodeCluster(tmp_path / "unused", nursery, ("a",))
+    operators = Operators(cluster, capsys)
+    executors = {"on-geth": "on-geth-0", "on-evm": "on-evm-0"}
+    names = ("a", *executors.values())
+    payer_key = derive_key(5)
+    owner_key = b"\x57" * 32
+    owner = get_address(owner_key)
+    l1 = ("--l1", l1_anvil.url)
+    paying = (*l1, "--l1-key", "0x" + payer_key.hex())
+    validators = ("--validators", "a=127.0.0.1:21000")
+    rollups = "escrow:evm,on-geth:geth:executors=1,on-evm:evm:executors=1"
+    options = ("--rollups", rollups, "--param", "epoch_ms=2000", "--recovery-address", "0x" + owner.hex())
+    await operators.run("init", "--home", net, *validators, *options, *paying)
+
+    change_setting(net / "a", "l1.poll_seconds", "0.2")
+    await cluster.start_in(net, *names)
+    for rollup, executor in executors.items():
+        async with cluster.nodes[executor].client as client, L1Client(l1_anvil.url) as endpoint:
+            await (await Bridge.connect(client, endpoint)).deposit(payer_key, rollup, owner, 5 * ETHER)
+    await operators.upgrade_all(names)
+    await cluster.kill(*names)
+
+    # Nobody has relayed so far, so the relayer starts with the checkpoints of the previous genesis.
+    (net / "a" / "relayer.key").write_text(derive_key(6).hex())
+    for setting, value in (("relayer_key_file", "relayer.key"), ("turn_seconds", "0"), ("poll_seconds", "0.2")):
+        change_setting(net / "a", f"l1.{setting}", value)
+    await cluster.start_in(net, *names)
+    await cluster.wait_for_height(await cluster.get_height("a") + 3, *names)
+    for rollup, executor in executors.items():
+        async with cluster.nodes[executor].client as client, L1Client(l1_anvil.url) as endpoint:
+            bridge = await Bridge.connect(client, endpoint)
+            height = await bridge.start_withdrawal(owner_key, rollup, owner, 3 * ETHER)
+            await bridge.wait_until_anchored(height, WAIT_SECONDS)
+            assert await bridge.collect(payer_key, owner) == 3 * ETHER
+            assert round((await client.get_bridge_status()).backings[rollup] / ETHER, 2) == 2
+    await cluster.kill(*names)

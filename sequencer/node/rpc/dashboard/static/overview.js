@@ -63,9 +63,10 @@ function makeFigures({ status, committee, throughput, latencies, advancedAt }) {
   const latest = counts.slice(-RATE_SECONDS);
   const rate = latest.reduce((sum, count) => sum + count, 0) / Math.max(1, latest.length);
   const reachable = committee.validators.filter(({ name }) => isAmong(status.connected, name)).length + (status.role === "validator");
+  const upgrade = status.upgrade ? `, upgrade after epoch ${formatNumber(status.upgrade.last_epoch)}` : "";
   const hasLatency = latencies.length > 0 && idle < SLOW_SECONDS;
   return [
-    figure("Height", formatNumber(status.height), "", note(`Epoch ${formatNumber(status.epoch)}, view ${formatNumber(status.view)}, certified ${formatNumber(status.certified_height)}`)),
+    figure("Height", formatNumber(status.height), "", note(`Epoch ${formatNumber(status.epoch)}, view ${formatNumber(status.view)}, certified ${formatNumber(status.certified_height)}${upgrade}`)),
     figure("Validators connected", reachable, `of ${committee.validators.length}`, note(`Quorum: power ${committee.quorum_power} of ${committee.total_power}`)),
     figure("Throughput", formatNumber(rate), "tx/s", drawSparkline(counts)),
     figure("Latency, proposal to disk", hasLatency ? formatNumber(Math.round(latencies.at(-1))) : "–", "ms", drawSparkline(latencies)),
