@@ -6,6 +6,7 @@ from pathlib import Path
 
 from sequencer.protocol.chain.genesis import MAX_GENESIS_BYTES, Genesis
 from sequencer.protocol.errors import DecodeError, LocalError
+from sequencer.protocol.version import ProtocolVersionError
 
 
 class GenesisFileError(LocalError):
@@ -25,6 +26,9 @@ def read_genesis(path: Path, *, as_predecessor: bool = False) -> Genesis:
         data = file.read(MAX_GENESIS_BYTES + 1)  # The decoder rejects the extra byte.
     try:
         return Genesis.from_predecessor_bytes(data) if as_predecessor else Genesis.from_bytes(data)
+    except ProtocolVersionError as error:
+        remedy = "or the current genesis.bin if the network has been upgraded"
+        raise GenesisFileError(f"{path}: {error.reason}, {remedy}", check="genesis.format") from None
     except DecodeError as error:
         raise GenesisFileError(
             f"{path} is not a valid genesis ({error}); if another version of sequencer created it, "

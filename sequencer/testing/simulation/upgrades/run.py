@@ -142,7 +142,7 @@ class Upgrades:
         self._wait(self._list_absent)
 
     def _upgrade(self) -> None:
-        """Give one plan to all nodes. One validator may get it only after the others have halted."""
+        """Give one plan to all nodes. One of them may get it only after the halt, or be down until then."""
         cluster = self._cluster
         newest = max(cluster.nodes, key=lambda node: node.epoch)
         assert newest.replica is not None
@@ -153,6 +153,10 @@ class Upgrades:
         for node in cluster.nodes:
             if node is not late:
                 rollout.give_plan(node, plan)
+        absent = self.rng.choice([cluster.find_dispensable(newest.replica.committee), *cluster.executors[:1]])
+        is_in_step = all(node.epoch == plan.last_epoch for node in cluster.validators)
+        if late is None and absent is not None and is_in_step:
+            cluster.stop(absent)
         self._wait_until(lambda: rollout.export is not None, "no node has exported the last epoch")
         if late is not None:
             rollout.give_plan(late, plan)
@@ -199,7 +203,8 @@ class Upgrades:
                 cluster.scheduler.call_after(1, rollout.give_plan, node, plan)
 
         self._checker.on_finalize_vote = inform_after_vote
-        if self.rng.random() < 0.5:
+        is_late = self.rng.random() < 0.5
+        if is_late:
             # This is the worst case: their votes finalize a block, and they are also a quorum of the new genesis.
             late.extend(informed)
         else:
@@ -209,7 +214,8 @@ class Upgrades:
             lambda: rollout.export is not None or any(node.epoch > last_epoch for node in cluster.validators),
             "the last epoch has not ended",
         )
-        rollout.cancel(self.rng.choice(informed))
+        if not is_late:
+            rollout.cancel(self.rng.choice(informed))
         cluster.advance(2 * BUSY_US)
 
     def _check_executors(self) -> None:

@@ -239,7 +239,7 @@ def _(s: Scenario) -> None:
     epoch_ms=1_000,
 )
 def _(s: Scenario) -> None:
-    directory.register(s, "chain", "evm")
+    directory.register(s, "chain", "evm", state_quota=1)
     _continue(s, is_recovery=False, registration=replace(directory.OPEN, gas_per_second=0))
-    directory.register(s, "late", "evm", "NO:system:QUOTA_FULL@*")
+    directory.register(s, "late", "evm", "NO:system:QUOTA_FULL@*", state_quota=1)
     directory.register(s, "news", "data")

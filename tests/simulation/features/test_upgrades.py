@@ -1,0 +1,51 @@
+"""A plan can arrive late or be withdrawn, and the simulator notices if that forks the chain (U1)."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from sequencer.protocol.host.events import LastEpochChanged
+from sequencer.testing.simulation.options import SimulationOptions
+from sequencer.testing.simulation.runner import run_seed
+from sequencer.testing.simulation.runtime.scheduler import SECOND
+from sequencer.testing.simulation.simulator import Simulation
+
+
+def test_U1_validator_with_a_late_plan_returns_to_the_halt_and_signs_again_after_a_cancel() -> None:
+    simulation = Simulation(0, SimulationOptions(faults=(), epochs="always"))
+    simulation.start()
+    late, *others = simulation.nodes
+    for node in others:
+        node.handle(LastEpochChanged(0))
+    simulation.advance(15 * SECOND)
+    assert {node.epoch for node in others} == {0}
+    assert any(vote.epoch == 1 for vote in late.store.durable.votes)
+
+    late.crash()
+    simulation.network.drop_node(late.index)
+    signed = set(late.store.durable.votes)
+    late.config = replace(late.config, last_epoch=0)
+    late.boot()
+    simulation.network.reconnect_node(late.index)
+    simulation.advance(5 * SECOND)
+    assert late.replica is not None
+    assert late.replica.get_statistics().has_stopped
+    assert late.store.durable.votes == signed
+
+    for node in simulation.nodes:
+        node.handle(LastEpochChanged(None))
+    simulation.wait_for_progress()
+    assert late.store.durable.votes > signed
+    assert (late.replica.observer_reason, simulation.history.violations) == (None, [])
+
+
+@pytest.mark.slow
+def test_U1_validators_that_move_after_a_finalize_vote_fork_the_chain(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("sequencer.testing.simulation.upgrades.run.DISAGREEMENT_SHARE", 1)
+    monkeypatch.setattr("sequencer.node.store.node_store.NodeStore.has_voted_to_finalize", lambda *_: False)
+    monkeypatch.setattr("sequencer.node.store.continuation.has_finalize_vote", lambda *_: False)
+    options = SimulationOptions(faults=(), upgrades="always", max_submissions=0)
+    violations = (violation for seed in range(20) for violation in run_seed(seed, options).violations)
+    assert next(violations).rule == "U1"
