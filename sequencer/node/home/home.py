@@ -356,6 +356,9 @@ def _load_genesis(home: Path, *, is_upgrading: bool) -> Genesis:
     expected = _read(home / GENESIS_HASH_FILE).decode(errors="replace").strip()
     if found != expected:
         problem = f"this is the genesis of another network ({found}); restore that of {expected} or create a new home"
+        if genesis.predecessor is not None and f"0x{genesis.predecessor.commitment.genesis_hash.hex()}" == expected:
+            remedy = f"restore that of {expected}, and use `sequencer node upgrade`"
+            problem = f"this genesis continues the node's, but replacing the file does not upgrade a home; {remedy}"
         raise HomeError(home / GENESIS_FILE, problem, "foreign_genesis")
     return genesis
 

@@ -67,7 +67,7 @@ GROUP BY key ORDER BY key
 _FIND_EXTERNAL_BLOCK = "SELECT first, inputs FROM external_blocks WHERE rollup = ? AND number = ?"
 _REMEDY = (
     f"stop the node and delete {ARCHIVE_FILE}* to rebuild it from the blocks; "
-    "states from before an upgrade cannot be rebuilt, so to keep those, put an intact copy of the file in its place"
+    "states from before an upgrade cannot be rebuilt, so to keep those, copy the file of a stopped archive node instead"
 )
 _encode, _decode = msgspec.msgpack.Encoder().encode, msgspec.msgpack.Decoder(int | bytes).decode
 

@@ -13,11 +13,16 @@ import trio
 from rocksdict import Options, Rdict
 
 from sequencer.cli.commands.exports import read_export
+from sequencer.node.home.upgrades import PLAN_FILE
+from sequencer.node.store.node_store import STORE_FORMAT
+from sequencer.node.upgrade.plan_file import PlanFile
 from sequencer.protocol.errors import VerificationError
+from sequencer.protocol.version import PROTOCOL_VERSION
 from sequencer.sdk.errors import ResponseError, UnreachableError
 from sequencer.testing.bench.large_state import LargeNetwork
 from sequencer.testing.bench.slots import make_entry
 from sequencer.testing.devnet.process import LOG_FILE
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -100,3 +105,26 @@ async def test_transaction_that_reads_a_damaged_slot_stops_the_validator(network
             await network.send(validator, range(5, 6), 3)
         await validator.wait()
     assert "stopped: the state of namespace 1 is damaged" in (validator.home / LOG_FILE).read_text()
+
+
+async def test_U4_remedy_restores_a_large_state_from_the_export_after_an_upgrade(tmp_path: Path) -> None:
+    network = LargeNetwork(tmp_path, 30_000, 2, (), idle_ms=100, epoch_ms=1_000)
+    home = network.validator.path
+    plan = PlanFile(
+        genesis_hash=network.genesis.hash, last_epoch=0, protocol_version=PROTOCOL_VERSION, store_format=STORE_FORMAT
+    )
+    (home / PLAN_FILE).write_bytes(plan.to_bytes())
+    try:
+        with trio.fail_after(170):
+            validator = await network.start(network.validator)
+            await wait_until(lambda: any(home.glob("upgrades/*")), 120)
+            for value in (3, 4):
+                await validator.stop()
+                for name in ("state", "snapshots"):
+                    shutil.rmtree(home / name)
+                validator = await network.start(network.validator)
+                await network.send(validator, range(value, value + 1), value)
+                await network.wait_for_sent(validator)
+            assert await network.read(validator, range(3, 6)) == 3 + 4 + 1
+    finally:
+        await network.stop()

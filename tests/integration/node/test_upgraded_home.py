@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shutil
 import sqlite3
 from collections.abc import AsyncIterator
@@ -27,7 +28,8 @@ from sequencer.protocol.errors import LocalError, VerificationError
 from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.version import PROTOCOL_VERSION
-from sequencer.sdk import BundleBuilder, Client, operation
+from sequencer.sdk import BundleBuilder, Client, operation, sign_bundle
+from sequencer.sdk.errors import OutdatedGenesisError
 from tests.integration.eth.conftest import LOGGER, EthNode, start_node
 from tests.support.core.evm import ALICE
 from tests.support.node_cluster import NodeCluster
@@ -58,11 +60,11 @@ async def get_status(node: EthNode) -> Any:
         return await client.call("seq_status", {})
 
 
-async def upgrade(node: EthNode, **parameters: int) -> None:
-    """Upgrade both nodes, and wait until they have executed blocks of the new genesis."""
+async def upgrade(node: EthNode, names: tuple[str, ...] = NAMES, **parameters: int) -> None:
+    """Upgrade these nodes, and wait until they have executed blocks of the new genesis."""
     cluster = node.cluster
     epoch = (await get_status(node))["epoch"]
-    await cluster.kill(*NAMES)
+    await cluster.kill(*names)
     plan = PlanFile(
         genesis_hash=cluster.genesis.hash,
         last_epoch=epoch + 2,
@@ -70,16 +72,16 @@ async def upgrade(node: EthNode, **parameters: int) -> None:
         store_format=STORE_FORMAT,
         parameters=parameters,
     )
-    homes = [cluster.get_home(name) for name in NAMES]
+    homes = [cluster.get_home(name) for name in names]
     completed = len(list(homes[0].glob("upgrades/*")))
     for home in homes:
         (home / PLAN_FILE).write_bytes(plan.to_bytes())
-    await cluster.start(*NAMES)
+    await cluster.start(*names)
     await wait_until(lambda: all(len(list(home.glob("upgrades/*"))) > completed for home in homes))
-    await cluster.kill(*NAMES)
-    await cluster.start(*NAMES)
+    await cluster.kill(*names)
+    await cluster.start(*names)
     cluster.genesis = cluster.nodes["val0"].home.genesis
-    await cluster.wait_for_height(cluster.genesis.header.height + 3, *NAMES)
+    await cluster.wait_for_height(cluster.genesis.header.height + 3, *names)
 
 
 async def send_joint_bundle(cluster: NodeCluster) -> bytes:
@@ -173,12 +175,13 @@ async def test_U4_history_gives_the_same_answers_after_two_upgrades(
         assert await ask(node, query) == result, query
     height = await cluster.get_height("val0")
     assert len(await cluster.get_commitments("val0", height)) == height
-    async with node.http.stream("GET", f"{node.url}/events?from=1") as events:
-        lines = events.aiter_lines()
-        ids = []
-        while len(ids) < height:
-            if (line := await anext(lines)).startswith("id: "):
-                ids.append(int(line.removeprefix("id: ")))
+    url = httpx.URL(node.url)
+    async with await trio.open_tcp_stream(url.host, url.port or 0) as events:
+        await events.send_all(b"GET /events?from=1 HTTP/1.1\r\nHost: localhost\r\n\r\n")
+        received = b""
+        while f"\nid: {height}\n".encode() not in received:
+            received += await anext(events)
+    ids = [int(number) for number in re.findall(rb"\nid: (\d+)\n", received)][:height]
     assert ids == list(range(1, height + 1))
 
     second, _ = read_predecessors(cluster.get_home("val0"), cluster.genesis)
@@ -186,7 +189,7 @@ async def test_U4_history_gives_the_same_answers_after_two_upgrades(
         await client.get_proof_file("outcome", id=joint)
         blocks = [await anext(stream) for _ in range(second.header.height)]
         assert [publication.entries for block in blocks for publication in block.publications] == [(b"hello",)] * 2
-        with pytest.raises(VerificationError, match="upgrade"):
+        with pytest.raises(OutdatedGenesisError):
             await anext(stream)
     async with cluster.nodes["val0"].client as client:
         with pytest.raises(VerificationError, match="genesis of that time"):
@@ -247,6 +250,28 @@ async def test_U4_remedies_restore_a_lone_validator_and_its_executor_after_two_u
     await start_and_check()
 
 
+async def test_U4_receipt_of_a_bundle_that_waited_across_an_upgrade_verifies_against_the_new_genesis(
+    node: EthNode,
+) -> None:
+    cluster = node.cluster
+    await cluster.kill("gamma-0")
+    alice = cluster.accounts["alice"]
+    builder = BundleBuilder(cluster.genesis).add_leg("alpha", alice, []).add_leg("gamma", alice, [])
+    signed = sign_bundle(builder.build(alice, 0, 0, decide_within=256), [alice])
+    async with cluster.nodes["val0"].client as client:
+        await client.send(signed)
+    await node.wait_for_next_block()
+
+    await upgrade(node, ("val0",), fee_base=7)
+    shutil.copy(cluster.get_home("val0") / PLAN_FILE, cluster.get_home("gamma-0"))
+    await cluster.start("gamma-0")
+
+    async with cluster.nodes["val0"].client as client:
+        assert (await client.wait_for_final(signed.id, 90)).index is None
+    trace = await ask(node, ("seq_getBundleReceipt", signed.id))
+    assert trace["ordered_at"]["height"] <= cluster.genesis.header.height < trace["decided_at"]["height"]
+
+
 async def run_command(*arguments: object) -> int:
     return await trio.to_thread.run_sync(main, list(map(str, arguments)))
 
@@ -255,7 +280,7 @@ async def test_commands_that_read_a_home_change_nothing_and_a_new_archive_replay
     node: EthNode, tmp_path: Path
 ) -> None:
     cluster = node.cluster
-    await upgrade(node, fee_base=7)
+    await upgrade(node, snapshot_interval_heights=8)
     await send_joint_bundle(cluster)
     await cluster.kill(*NAMES)
     home = cluster.get_home("val0")
@@ -275,6 +300,23 @@ async def test_commands_that_read_a_home_change_nothing_and_a_new_archive_replay
 
     shutil.rmtree(cluster.get_home("full0") / "snapshots")
     await cluster.start("val0", "full0")
+    await cluster.wait_for_height(await cluster.get_height("val0") + 1, "full0")
+
+    # The old states return with another node's archive.
+    await cluster.kill("val0", "full0")
+    joined = cluster.get_home("full0")
+    shutil.copyfile(home / "archive.sqlite", joined / "archive.sqlite")
+    await cluster.start("val0", "full0")
+    await cluster.wait_for_height(await cluster.get_height("val0") + 1, "full0")
+    assert await EthNode(cluster, node.http, "full0").call("eth_getBalance", ALICE, "0x1")
+
+    # Without the export, a node that is no archive fetches the state from its peers.
+    await cluster.kill("full0")
+    change_setting(joined, "storage.archive", "false")
+    (joined / "archive.sqlite").unlink()
+    (get_upgrade_directory(joined, cluster.genesis) / EXPORT_FILE).unlink()
+    shutil.rmtree(joined / "snapshots")
+    await cluster.start("full0")
     await cluster.wait_for_height(await cluster.get_height("val0") + 1, "full0")
 
 

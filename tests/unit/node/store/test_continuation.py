@@ -7,6 +7,7 @@ import shutil
 from collections.abc import Callable
 from contextlib import closing
 from dataclasses import replace
+from hashlib import sha256
 from pathlib import Path
 from typing import Any
 
@@ -14,17 +15,22 @@ import pytest
 
 from sequencer.execution.atomicity.decisions import DecidedHeight
 from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.node.store.archive import Archive
+from sequencer.node.store.claims import open_claims
 from sequencer.node.store.continuation import continue_store, get_previous_store_directory
 from sequencer.node.store.disk import Disk, Durability
-from sequencer.node.store.encoding import scan_frames
-from sequencer.node.store.lineage import LINEAGE_FILE
+from sequencer.node.store.encoding import encode_vote_record, scan_frames
+from sequencer.node.store.lineage import LINEAGE_FILE, GenesisStart, Lineage, write_lineage
 from sequencer.node.store.node_store import ALARM_FILE, FORMAT_FILE, JOURNAL_FILE, STORE_FORMAT, NodeStore, StoreOptions
 from sequencer.node.store.scratch_copy import ScratchCopy
+from sequencer.node.store.states import REMEDY, explain_database_error
 from sequencer.protocol.chain.batch import decode_payload
 from sequencer.protocol.chain.block import FinalizedBlock
 from sequencer.protocol.chain.commitment import Commitment
 from sequencer.protocol.chain.genesis import Genesis, Predecessor
-from sequencer.protocol.errors import LocalError
+from sequencer.protocol.errors import LocalError, StoreError
+from sequencer.protocol.ethereum.block import Header
+from sequencer.protocol.ethereum.state import list_head_entries
 from sequencer.protocol.host import effects
 from sequencer.protocol.host.executed_states import ExecutedStates
 from sequencer.protocol.host.peer_messages import GetEpochChanges, SyncRequest
@@ -44,6 +50,7 @@ from tests.support.store import (
     make_home,
     make_snapshot,
 )
+from tests.unit.node.store.test_claims import is_stored, persist
 
 DISK = Disk(Durability.OS)
 OPTIONS = StoreOptions(is_archive=True)
@@ -323,3 +330,61 @@ def test_reading_a_crashed_store_changes_no_file_and_keeps_the_node_out(home: Pa
 
     assert hash_tree(crashed) == before
     assert not copy.home.exists()
+
+
+@pytest.mark.parametrize("is_readable", [True, False])
+def test_S9_large_claims_survive_and_those_of_an_undone_epoch_are_set_aside(home: Path, is_readable: bool) -> None:
+    kept, undone = (persist(epoch, index_bytes=1 << 30) for epoch in range(2))
+    with open_store(home) as store:
+        store.perform([kept, undone])
+    if not is_readable:
+        make_unreadable(home)
+
+    proceed(home, RECOVERY)
+
+    before = hash_tree(home)
+    with open_claims(home) as reader:
+        assert reader.list_epochs() == [0]
+        assert is_stored(reader, kept)
+    with open_claims(get_previous_store_directory(home, RECOVERY)) as reader:
+        assert is_stored(reader, undone)
+    assert hash_tree(home) == before
+
+
+def test_files_that_every_release_must_read_keep_their_encoding(home: Path) -> None:
+    """Raising `STORE_FORMAT` does not allow a change of these files. See "Versions" in specs/store.md."""
+    with open_store(home) as store:
+        store.perform([persist(0), persist(1, index_bytes=1 << 30)])
+    write_lineage(home, Lineage((GenesisStart(NETWORK_ID, 1, 2),), NETWORK_ID, is_complete=True), DISK)
+
+    paths = [path for pattern in ("claims/*", "epochs/*", LINEAGE_FILE) for path in sorted(home.glob(pattern))]
+    data = b"".join([encode_vote_record(ROLLBACK), *map(Path.read_bytes, paths)])
+    assert sha256(data).hexdigest()[:16] == "7239b76f0807961b"
+
+
+def test_U4_recovery_undoes_the_archived_blocks_of_an_external_rollup_by_their_numbers(tmp_path: Path) -> None:
+    with closing(Archive(tmp_path, Durability.OS)) as archive:
+        for block in CHAIN.blocks:
+            numbers = (2 * block.header.height - 1, 2 * block.header.height)
+            sealed = [
+                (build_tree([*list_head_entries(Header(number=number)), ("n", number)]), None) for number in numbers
+            ]
+            archive.add(ExecutedStates(make_commitment(block), (), {}, {}, {5: sealed}))
+        archive.flush()
+        archive.continue_from(make_commitment(CHAIN.blocks[3]), RECOVERY.hash, lambda rollup: 9)
+
+    with closing(Archive(tmp_path, Durability.OS)) as archive:
+        states = [archive.get_evm_state(5, number) for number in range(1, 13)]
+        assert [state.get("n") for state in states if state is not None] == list(range(1, 9))
+
+
+@pytest.mark.parametrize(
+    ("cause", "is_cured"),
+    [
+        ("Corruption: bad block", True),
+        ("IO error: No space left on device", False),
+        ("IO error: Permission denied", False),
+    ],
+)
+def test_discarding_the_database_is_advised_only_if_it_may_be_damaged(cause: str, is_cured: bool) -> None:
+    assert (REMEDY in explain_database_error(StoreError(cause))) == is_cured
