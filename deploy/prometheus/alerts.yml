@@ -10,7 +10,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not respond."
       - alert: SequencerRestartedAfterFailure
-        expr: time() - sequencer_start_time_seconds{previous_stop!~"none|requested|configuration"} < 900
+        expr: time() - sequencer_start_time_seconds{previous_stop!~"none|requested|upgrade|configuration"} < 900
         for: 0m
         labels:
           severity: warning
