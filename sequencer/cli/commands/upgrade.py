@@ -113,6 +113,9 @@ def plan_upgrade(
     contents = plan.to_bytes()
     parse_pending_plan(contents, genesis, output)
     output.write_bytes(contents)
+    if staking == "open":
+        risk = "whoever holds half as many fee units as are bonded can then halt the chain"
+        print_diagnostic(f"warning: this plan opens staking; {risk}", "yellow")
     print_result({"plan": str(output), **describe_plan(contents)}, as_json)
 
 
@@ -251,7 +254,7 @@ def _schedule(home: Path, source: Path, passphrase: bytes | None) -> dict[str, o
     from sequencer.node.home.upgrades import PLAN_FILE
     from sequencer.node.store.disk import Disk
     from sequencer.node.store.epoch_changes import has_epoch_change
-    from sequencer.node.store.node_store import EPOCH_DIRECTORY
+    from sequencer.node.store.node_store import EPOCH_DIRECTORY, read_store_format
     from sequencer.node.upgrade.plan_file import MAX_PLAN_BYTES, PlanFile, describe_plan
     from sequencer.node.upgrade.preparation import correct_upgrade, parse_pending_plan
 
@@ -261,6 +264,10 @@ def _schedule(home: Path, source: Path, passphrase: bytes | None) -> dict[str, o
     if parse_pending_plan(contents, genesis, source) is None:
         correct_upgrade(read_home(home, passphrase), plan)
         return {"status": "applied", **describe_plan(contents)}
+    if plan.store_format < read_store_format(home):
+        raise CommandError(
+            f"{source}: store_format is below this home's; write the plan with the release that will run"
+        )
     if has_epoch_change(home / EPOCH_DIRECTORY, plan.last_epoch + 1):
         raise CommandError(
             f"{source}: the chain has continued after epoch {plan.last_epoch}; choose a later last epoch"

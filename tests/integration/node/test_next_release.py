@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import signal
 from collections.abc import Callable
 from functools import partial
@@ -20,7 +21,9 @@ from sequencer.testing.devnet.api import wait_until
 from sequencer.testing.devnet.l1.anvil import Anvil
 from sequencer.testing.rpc import send
 from tests.support.geth import needs_geth
+from tests.support.plugins import install_example
 from tests.support.releases import make_release
+from tests.support.repository import ROOT
 from tests.support.terminal import WAIT_SECONDS, Job, Terminal
 from tests.support.tools import needs_foundry
 
@@ -201,3 +204,19 @@ def test_U4_network_with_every_role_and_an_l1_keeps_its_balances_through_new_par
     terminal.enter(f"sequencer bridge withdraw far 2ether --to {PAYEE} {l1} {rpc}")
     request = json.dumps({"jsonrpc": "2.0", "id": 1, "method": "eth_getBalance", "params": [PAYEE, "latest"]})
     assert int(json.loads(send(l1_anvil.url, request, WAIT_SECONDS)[1])["result"], 16) == 2 * 10**18
+
+
+def test_U3_node_waits_at_the_halt_for_the_planned_version_of_its_plug_in(
+    tmp_path: Path, terminal: Terminal, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for site in ("old", "new"):
+        install_example(tmp_path / site)
+    source = tmp_path / "new" / "counter_vm.py"
+    source.write_text(re.sub(r'version="[^"]+"', 'version="next"', source.read_text()))
+    monkeypatch.setenv("PYTHONPATH", f"{tmp_path / 'old'}:{ROOT}")
+    options = f"--rollups clicks:counter --param epoch_ms=1000 --validators a={terminal.get_address(21_000)}"
+    terminal.enter(f"sequencer init --home net {options}")
+    monkeypatch.chdir("net")
+    network = Network(terminal, monkeypatch, "a")
+    network.start()
+    network.upgrade(f"{tmp_path / 'new'}:{ROOT}", "--plugin-version clicks=next")

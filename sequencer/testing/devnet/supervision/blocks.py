@@ -51,6 +51,8 @@ class BlockSummary(msgspec.Struct, frozen=True, tag=True):
     """Short descriptions of the first bundles across several rollups that this block decided."""
     transactions: tuple[str, ...] = ()
     """On a development network, a line for each Ethereum transaction and for each of its calls of `console.log`."""
+    follows_upgrade: bool = False
+    """Whether this is the first block under a new genesis."""
 
     @property
     def is_empty(self) -> bool:
@@ -96,6 +98,7 @@ def summarize_block(genesis: Genesis, block: ExecutedBlock) -> BlockSummary:
         certificates,
         tuple(_describe_bundle(genesis, each) for each in bundles),
         tuple(describe_transactions(genesis, block)) if genesis.is_development else (),
+        follows_upgrade=genesis.predecessor is not None and block.header.height == genesis.header.height + 1,
     )
 
 

@@ -18,13 +18,14 @@ from typing import Any, Protocol
 import trio
 
 from sequencer.api.discovery import make_discovery_path
-from sequencer.node.home.home import Home, compute_peer_ids, read_home
+from sequencer.node.home.home import GENESIS_FILE, Home, compute_peer_ids, read_home
 from sequencer.node.http.config import RpcConfig
 from sequencer.node.http.guard import EVM_PATH_PREFIX
 from sequencer.node.http.json_server import JsonRpcServer
 from sequencer.node.http.jsonrpc import Invoke
 from sequencer.node.http.limits import RpcLimits
 from sequencer.node.process import stop_on_closed_stdin
+from sequencer.node.store.disk import Disk
 from sequencer.protocol.errors import SequencerError
 from sequencer.sdk.client import Client
 from sequencer.sdk.transport import Endpoint
@@ -257,10 +258,19 @@ class Supervisor:
             self.reporter.on_call(report)
             return
         self._timeline.add_height(node, report.height)
+        if report.follows_upgrade:
+            self._on_upgraded(node)
         if report.height > self._height:
             self._height = report.height
             self._totals.add(report)
             self.reporter.on_block(report)
+
+    def _on_upgraded(self, node: str) -> None:
+        """Read a node's new genesis, and publish it in the file that clients and new nodes use."""
+        index = [child.name for child in self.children].index(node)
+        self.homes[index] = read_home(self.homes[index].path)
+        newest = max((home.genesis for home in self.homes), key=lambda genesis: genesis.header.height)
+        Disk().replace(self.directory / GENESIS_FILE, newest.to_bytes())
 
     async def _stop(self) -> None:
         await stop_nodes(self.children)
