@@ -35,6 +35,7 @@ from sequencer.node.executor.payloads import PAYLOADS_FILE, read_page
 from sequencer.node.executor.state_transfer import StateFetcher, StateServer
 from sequencer.node.file_limit import count_reserved_descriptors, fit_rpc_connections
 from sequencer.node.fork.loader import BlockLoader, RemoteUpstream, open_upstreams
+from sequencer.node.formats import check_formats
 from sequencer.node.health import HealthMonitor
 from sequencer.node.home.config_file import ConfigError, override
 from sequencer.node.home.home import Home, check_storage, make_gateway_signer, read_home
@@ -42,7 +43,7 @@ from sequencer.node.home.identity import check_validator_keys, find_executor_ide
 from sequencer.node.home.key_watcher import watch_key_sets
 from sequencer.node.home.peer_directory import PeerDirectory
 from sequencer.node.home.replica_config import make_replica_config
-from sequencer.node.home.storage import check_formats, open_store
+from sequencer.node.home.storage import open_store
 from sequencer.node.home.upgrades import read_predecessors
 from sequencer.node.http.config import RpcConfig
 from sequencer.node.logs import EVENT_LOG_FILE, WIRE_LOG_FILE, WireRecorder, open_log

@@ -50,8 +50,8 @@ def node(
         raise CommandError("pass --home DIR, a directory that `sequencer init` created (see --help)")
     else:
         if archive:  # It is saved, because one later start without the option must not cost the history.
+            from sequencer.node.formats import check_formats
             from sequencer.node.home.home import change_setting
-            from sequencer.node.home.storage import check_formats
 
             check_formats(home)
             change_setting(home, "storage.archive", "true", _check_behaviours)

@@ -2,25 +2,15 @@
 
 from __future__ import annotations
 
-from pathlib import Path
-
 from sequencer.execution.engine.commitments import matches_commitment
-from sequencer.node.executor.payloads import check_payloads_format
 from sequencer.node.home.config_file import ConfigError
 from sequencer.node.home.home import Home
-from sequencer.node.home.upgrades import EXPORT_FILE, get_upgrade_directory, has_export
+from sequencer.node.home.upgrades import EXPORT_FILE, get_upgrade_directory
 from sequencer.node.store.archive import ARCHIVE_FILE
 from sequencer.node.store.disk import Disk, Durability, SyncFile
 from sequencer.node.store.export_file import HomeExport
-from sequencer.node.store.node_store import STORE_FORMAT, NodeStore, StoreOptions, check_store_format, read_store_format
+from sequencer.node.store.node_store import NodeStore, StoreOptions
 from sequencer.node.store.scratch_copy import ScratchCopy
-
-
-def check_formats(home: Path) -> None:
-    """Raise `LocalError` if this program can neither use a home's data nor upgrade it. Change nothing."""
-    if not (has_export(home) and read_store_format(home) < STORE_FORMAT):
-        check_store_format(home)
-    check_payloads_format(home)
 
 
 def open_store(home: Home, sync_file: SyncFile | None = None, *, read_only: bool = False) -> NodeStore:

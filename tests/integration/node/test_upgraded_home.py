@@ -29,11 +29,11 @@ from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.version import PROTOCOL_VERSION
 from sequencer.sdk import BundleBuilder, Client, operation, sign_bundle
-from sequencer.sdk.errors import OutdatedGenesisError
+from sequencer.sdk.errors import OutdatedGenesisError, ResponseError
 from tests.integration.eth.conftest import LOGGER, EthNode, start_node
 from tests.support.core.evm import ALICE
 from tests.support.node_cluster import NodeCluster
-from tests.support.store import hash_tree
+from tests.support.store import corrupt_frame, hash_tree
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
@@ -169,7 +169,7 @@ async def test_U4_history_gives_the_same_answers_after_two_upgrades(
             ("seq_getProof", "solvency", cluster.accounts["bob"].address, "gold", 0),
         ]
         expected += [(query, await ask(node, query)) for query in queries]
-        await upgrade(node, **changes)
+        await upgrade(node, NAMES, **changes)
 
     for query, result in expected:
         assert await ask(node, query) == result, query
@@ -244,6 +244,15 @@ async def test_U4_remedies_restore_a_lone_validator_and_its_executor_after_two_u
             await run_node(read_home(cluster.get_home("val0")), NodeHooks(cluster.hub.create))
     shutil.copyfile(other, own)
     await start_and_check()
+
+    # A damaged block of a predecessor never returns, so a client must not wait for it.
+    await cluster.kill(*NAMES)
+    corrupt_frame(cluster.get_home("val0"), "executed", exported)
+    await cluster.start(*NAMES)
+    assert (await node.ask("seq_getBlocks", exported, path="/"))["error"]["data"]["oldest_height"] == exported + 1
+    async with cluster.nodes["val0"].client as client, aclosing(client.follow_final(exported)) as stream:
+        with pytest.raises(ResponseError, match=f"start at {exported + 1}"):
+            await anext(stream)
 
     await stop_and_remove("archive.sqlite*")
     change_setting(cluster.get_home("val0"), "storage.archive", "false")
