@@ -208,6 +208,7 @@ async def _run_until_upgrade(home: Home, hooks: NodeHooks, on_started: Callable[
                 hooks=hooks,
                 on_started=on_started,
             )
+            stops.record_upgrade()
 
 
 def _fit_file_limit(home: Home, *, is_validator: bool) -> RpcConfig:

@@ -78,6 +78,9 @@ class StopRecord(Collector):
                 )
             self._write(cause)
             raise
+
+    def record_upgrade(self) -> None:
+        """Record that the node has stopped its services in order to upgrade."""
         self._log.info("stopped", cause=StopCause.UPGRADE.value, reason="the last epoch of the plan has ended")
         self._write(StopCause.UPGRADE)
 

@@ -27,13 +27,7 @@ from tests.support.repository import ROOT
 from tests.support.terminal import WAIT_SECONDS, Job, Terminal
 from tests.support.tools import needs_foundry
 
-pytestmark = [
-    pytest.mark.slow,
-    pytest.mark.timeout(600),
-    pytest.mark.guide(
-        "upgrades", "1. Write the plan", "2. Schedule it on every node", "3. Restart with the new release"
-    ),
-]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
 KEY = "0x" + derive_key(4).hex()
 OWNER = "0x" + get_address(derive_key(4)).hex()
@@ -117,6 +111,7 @@ def read_tree(home: Path) -> dict[Path, bytes]:
     [(("protocol", "parameter", "fee"), f"protocol version {PROTOCOL_VERSION},"), (("store",), "store_format")],
     ids=["rules", "store"],
 )
+@pytest.mark.guide("upgrades", "plan-upgrade", "--plan upgrade.toml", "node --home a")
 def test_U3_next_release_changes_nothing_before_the_halt_and_continues_the_network_after_it(
     tmp_path: Path, terminal: Terminal, monkeypatch: pytest.MonkeyPatch, changes: tuple[str, ...], refusal: str
 ) -> None:
@@ -138,6 +133,7 @@ def test_U3_next_release_changes_nothing_before_the_halt_and_continues_the_netwo
 
 @needs_foundry
 @needs_geth
+@pytest.mark.guide("upgrades", "plan-upgrade", "--plan upgrade.toml", "node --home a")
 def test_U4_network_with_every_role_and_an_l1_keeps_its_balances_through_new_parameters_and_a_new_release(
     tmp_path: Path, terminal: Terminal, monkeypatch: pytest.MonkeyPatch, l1_anvil: Anvil
 ) -> None:
@@ -206,6 +202,7 @@ def test_U4_network_with_every_role_and_an_l1_keeps_its_balances_through_new_par
     assert int(json.loads(send(l1_anvil.url, request, WAIT_SECONDS)[1])["result"], 16) == 2 * 10**18
 
 
+@pytest.mark.guide("upgrades", "plan-upgrade", "--plan upgrade.toml", "node --home a")
 def test_U3_node_waits_at_the_halt_for_the_planned_version_of_its_plug_in(
     tmp_path: Path, terminal: Terminal, monkeypatch: pytest.MonkeyPatch
 ) -> None:
