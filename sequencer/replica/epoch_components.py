@@ -267,6 +267,11 @@ class EpochComponents:
         """Whether the node has executed the closing block of the last epoch that its operator allows (U1)."""
         return self.committee.epoch == self.config.last_epoch and self.epoch_end.is_closed
 
+    def list_own_unordered(self) -> list[Batch]:
+        """Return this validator's unordered batches of this epoch, and those that it has stored for later ones."""
+        current = [] if self.index is None else self.lanes.list_unfinalized(self.index)
+        return [*current, *filter(self._is_own, self._stored_later.batches)]
+
     def list_abandoned(self, committee: Committee) -> list[Batch]:
         """Return the unordered batches of the validators that are not connected or not in the next committee (E5)."""
         return [

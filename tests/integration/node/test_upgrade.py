@@ -19,7 +19,7 @@ from sequencer.node.genesis.accounts import USER_BALANCE
 from sequencer.node.home.home import change_setting, read_home
 from sequencer.node.home.upgrades import get_upgrade_directory
 from sequencer.node.node import make_libp2p_network
-from sequencer.node.store.node_store import STORE_FORMAT
+from sequencer.node.store.node_store import JOURNAL_FILE, STORE_FORMAT
 from sequencer.node.upgrade.preparation import prepare_start
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.items.outcome import Status
@@ -117,6 +117,7 @@ async def test_U1_validator_that_gets_the_plan_after_the_halt_follows_with_the_t
     cluster = NodeCluster(tmp_path, nursery, NAMES[:2], epoch_ms=500)
     operators = Operators(cluster, capsys)
     plan = await operators.plan(0)
+    next_release = await plan_next_release(operators, 0)
     await operators.schedule(plan, "val0")
     await cluster.start()
     await operators.wait_for_status("val1", lambda status: status.epoch == 1)
@@ -125,6 +126,10 @@ async def test_U1_validator_that_gets_the_plan_after_the_halt_follows_with_the_t
     async with cluster.nodes["val1"].client as client:
         await client.send(transfer)
 
+    # A release with another store format cannot read the batch, so the transaction must be in the journal.
+    await operators.schedule(next_release, "val1")
+    await operators.wait_for_problem("last_epoch_ended", "val1")
+    assert transfer.item_bytes in (tmp_path / "val1" / JOURNAL_FILE).read_bytes()
     await operators.schedule(plan, "val1")
     await operators.wait_for_upgrade("val1")
     async with cluster.nodes["val0"].client as client:
