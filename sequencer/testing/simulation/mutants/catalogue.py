@@ -52,9 +52,9 @@ _AGREEMENT = (
         "parent_too_low",
         "P1",
         Edit("$A if $RECORD else None", "$A if $RECORD and len($RECORD.certificates) == 1 else None"),
-        seed=20,
+        seed=8,
     ),
-    Mutant("optimistic_tip_after_timeout", "P2", Edit("$_ and $B", "$B"), seed=0),
+    Mutant("optimistic_tip_after_timeout", "P2", Edit("$_ and $B", "$B"), seed=1),
     Mutant("forked_lane_ordered", "L8", Edit("$A and not $_", "$A"), options=_byzantine("forking_lane")),
     Mutant(
         "proposal_unjustified", "P3", Edit("$PROPOSAL($HEADER, $_, $SIGNATURE)", "$PROPOSAL($HEADER, (), $SIGNATURE)")
@@ -75,7 +75,7 @@ _AGREEMENT = (
     Mutant(
         "parent_digest_unchecked", "V3", Edit("$_.digest != $_", "False"), options=_byzantine("field_mutator"), seed=0
     ),
-    Mutant("unknown_flags", "V9", NEVER, options=_byzantine("field_mutator"), seed=2),
+    Mutant("unknown_flags", "V9", NEVER, options=_byzantine("field_mutator"), seed=4),
     Mutant("height_skipped", "V4", (NEVER, Edit("$HEIGHT + 1", "$HEIGHT + 2"))),
     Mutant(
         "lane_advance_unbounded",
@@ -106,7 +106,7 @@ _AGREEMENT = (
         scenario=scenarios.late_notarization,
         scenario_only=True,
     ),
-    Mutant("certificate_unverified", "C2", DROP, options=_byzantine("forging_certifier"), seed=7),
+    Mutant("certificate_unverified", "C2", DROP, options=_byzantine("forging_certifier"), seed=6),
     Mutant("view_skipped", "C3", Edit("$VIEW + 1", "$VIEW + 2")),
 )
 
@@ -282,7 +282,7 @@ _LIVENESS = (
         scenario=scenarios.log_of_another_epoch,
         scenario_only=True,
     ),
-    Mutant("vote_log_not_restored", "R1", Edit("$_", "()"), killed_by=("R1", "V12"), seed=0),
+    Mutant("vote_log_not_restored", "R1", Edit("$_", "()"), killed_by=("R1", "V12"), seed=2),
 )
 
 _EXECUTION = (
@@ -394,7 +394,7 @@ _DEADLINES = (
         "A55",
         Edit("min($ELAPSED + $_, $LIMIT)", "min($ELAPSED, $LIMIT)"),
         options=_WITH_EXECUTORS,
-        seed=2,
+        seed=8,
     ),
     Mutant(
         "old_blocking_limit_kept",
@@ -408,7 +408,7 @@ _DEADLINES = (
 
 _WITH_EPOCHS = SimulationOptions(epochs="always")
 _EPOCHS = (
-    Mutant("closing_flag_unchecked", "E3", NEVER, options=_MUTATED_EPOCHS, seed=2),
+    Mutant("closing_flag_unchecked", "E3", NEVER, options=_MUTATED_EPOCHS, seed=7),
     # The engine would refuse the block and stop the node, so its check is removed too.
     Mutant("suffix_executed", "E4", (ALWAYS, NEVER), options=_WITH_EPOCHS, seed=10),
     Mutant("epoch_entered_early", "E5", Edit("$_ and $_ and $_", "self.is_closed"), options=_WITH_EPOCHS),
@@ -443,7 +443,7 @@ _EPOCHS = (
         options=_WITH_EPOCHS,
     ),
     Mutant("late_peer_not_greeted", "E6", NEVER, options=_WITH_EPOCHS),
-    Mutant("epoch_change_unverified", "E6", DROP, killed_by=("I20",), options=_byzantine("epoch_forger"), seed=1),
+    Mutant("epoch_change_unverified", "E6", DROP, killed_by=("I20",), options=_byzantine("epoch_forger"), seed=0),
 )
 
 _WITH_ENCRYPTION = SimulationOptions(encrypted="always", faults=())
