@@ -138,7 +138,7 @@ def test_extended_truncated_or_empty_genesis_is_rejected(change: Callable[[bytes
 
 def test_unknown_rollup_kind_is_rejected() -> None:
     array = list(decode_untyped(GENESIS.to_bytes(), "genesis"))  # type: ignore[call-overload] # a genesis is an array
-    array[4] = ((1, "alpha", "key_value", "other", (), ()),)
+    array[Genesis.__struct_fields__.index("rollups")] = ((1, "alpha", "key_value", "other", (), ()),)
     with raises(DecodeError, "genesis.rollups[0].kind"):
         Genesis.from_bytes(encode(tuple(array)))
 
