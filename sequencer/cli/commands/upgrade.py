@@ -113,6 +113,11 @@ def plan_upgrade(
     contents = plan.to_bytes()
     parse_pending_plan(contents, genesis, output)
     output.write_bytes(contents)
+    for name, quota in plan.state_quotas.items():
+        if quota < genesis.get_rollup_by_name(name).state_quota:
+            print_diagnostic(
+                f"warning: this lowers the quota of {name}, whose state cannot grow while it is larger", "yellow"
+            )
     if staking == "open":
         risk = "whoever holds half as many fee units as are bonded can then halt the chain"
         print_diagnostic(f"warning: this plan opens staking; {risk}", "yellow")
@@ -172,10 +177,12 @@ def upgrade(
         Path | None,
         Option("--genesis", metavar="FILE", rich_help_panel=_STOPPED, help="Move to this genesis after a lost quorum."),
     ] = None,
-    discard_later_blocks: Annotated[
+    force: Annotated[
         bool,
         Option(
-            "--discard-later-blocks", rich_help_panel=_STOPPED, help="Accept an export that omits certified blocks."
+            "--force",
+            rich_help_panel=_STOPPED,
+            help="Accept an export that omits certified blocks, or that leaves a gap in an archive.",
         ),
     ] = False,
     undo: Annotated[
@@ -198,7 +205,7 @@ def upgrade(
     from sequencer.node.upgrade.preparation import correct_upgrade, reserve_home, upgrade_if_due
 
     if export is None:
-        reject_options("requires --export", discard_later_blocks=discard_later_blocks or None)
+        reject_options("requires --export", force=force or None)
     if cancel or undo:
         option = "--cancel" if cancel else "--undo"
         reject_options(f"cannot be used with {option}", plan=plan, export=export, genesis=genesis_file)
@@ -220,17 +227,17 @@ def upgrade(
         return
     with reserve_home(home):
         if genesis_file is not None:
-            node = _recover(node, genesis_file, export, discard_later_blocks)
+            node = _recover(node, genesis_file, export, force)
         else:
             if export is not None:
-                adopt_export(node, export, may_discard=discard_later_blocks)
+                adopt_export(node, export, force=force)
             node = upgrade_if_due(node)
     print_result(_describe_home(node), as_json)
 
 
 def _cancel(home: Path) -> dict[str, object]:
     from sequencer.node.home.home import read_config
-    from sequencer.node.home.upgrades import PLAN_FILE
+    from sequencer.node.home.upgrades import PLAN_FILE, has_export
     from sequencer.node.store.disk import Disk
     from sequencer.node.upgrade.plan_file import PlanError, read_plan_bytes
     from sequencer.node.upgrade.preparation import parse_pending_plan
@@ -245,6 +252,10 @@ def _cancel(home: Path) -> dict[str, object]:
             raise CommandError(f"--cancel: the node has already made this upgrade; {remedy}", "already_upgraded")
     (home / PLAN_FILE).unlink()
     Disk().sync_directory(home)
+    if has_export(home):
+        print_diagnostic(
+            "warning: the network has halted; if other validators have upgraded, schedule the plan again", "yellow"
+        )
     return {"status": "cancelled"}
 
 
@@ -281,7 +292,7 @@ def _schedule(home: Path, source: Path, passphrase: bytes | None) -> dict[str, o
     return {"status": "scheduled", **describe_plan(contents)}
 
 
-def _recover(node: Home, genesis_file: Path, export: Path | None, may_discard: bool) -> Home:
+def _recover(node: Home, genesis_file: Path, export: Path | None, force: bool) -> Home:
     from sequencer.api.genesis_file import read_genesis
     from sequencer.cli.commands.members import check_recovery_member
     from sequencer.node.home.upgrades import has_export, is_switching
@@ -301,7 +312,7 @@ def _recover(node: Home, genesis_file: Path, export: Path | None, may_discard: b
     check_recovery_member(node, genesis)
     settings = _make_recovery_settings(node, genesis, genesis_file)
     if export is not None:
-        adopt_export(node, export, may_discard=may_discard)
+        adopt_export(node, export, force=force)
     elif not has_export(node.path):
         raise CommandError("--genesis needs --export, the file from which that genesis was made")
     return recover_home(node, genesis, settings)

@@ -59,8 +59,8 @@ def check_plan(plan: UpgradePlan, genesis: Genesis) -> None:
     """
     genesis = genesis.original
     if plan.genesis_hash != genesis.hash:
-        problem = f"is 0x{plan.genesis_hash.hex()}, but the network has 0x{genesis.hash.hex()}"
-        raise _make_error("genesis_hash", f"{problem}; make a plan from the current genesis")
+        problem = f"is 0x{plan.genesis_hash.hex()}, but this genesis is 0x{genesis.hash.hex()}"
+        raise _make_error("genesis_hash", f"{problem}; complete any earlier upgrade, or plan from the current genesis")
     if plan.last_epoch < genesis.first_epoch:
         raise _make_error("last_epoch", f"must be at least {genesis.first_epoch}, the first epoch of this genesis")
     if plan.protocol_version < genesis.protocol_version:

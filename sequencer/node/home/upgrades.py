@@ -6,6 +6,7 @@ upgrades/HEIGHT-HASH/     a completed one, named after the exported height and t
     export                the state from which the new genesis resumes, and the start of every replay
     predecessor.bin       the genesis before the upgrade
     genesis.bin           the genesis after it
+    upgrade.toml          its plan
     votes                 a validator's vote log before the upgrade, in case the operator undoes it
     executor-export       the last state of an executor that had not reached the export
 """

@@ -45,7 +45,7 @@ RECORDS_PER_WRITE = 256
 REMEDY = (
     "check the disk, move the directories state and snapshots out of the home, and start the node again; "
     "it then replays its blocks from the genesis or from the export of the last upgrade, "
-    "or fetches the state from peers if it lacks any of them"
+    "or fetches the state from peers if it lacks any of them, for which an executor needs executor.peers"
 )
 _ENVIRONMENT_ERRORS = (errno.ENOSPC, errno.EDQUOT, errno.EACCES, errno.EROFS, errno.EMFILE, errno.ENOMEM)
 """The failures that discarding the database would not cure."""

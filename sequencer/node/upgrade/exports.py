@@ -31,6 +31,7 @@ from sequencer.protocol.primitives import Epoch, Height
 from sequencer.protocol.state.storage import MAX_INLINE_STATE_BYTES
 from sequencer.protocol.version import PROTOCOL_VERSION
 from sequencer.replica.recovery import recover
+from sequencer.replica.sync.rollup_recovery import IncompleteSnapshot
 
 
 class Progress(NamedTuple):
@@ -107,12 +108,13 @@ def check_nothing_is_final(store: NodeStore, halt: Commitment) -> None:
         raise HomeError(store.home, problem, "chain_continued")
 
 
-def adopt_export(home: Home, path: Path, *, may_discard: bool) -> None:
+def adopt_export(home: Home, path: Path, *, force: bool) -> None:
     """Verify another node's export, and make it that of a stopped node. An executor adds its own rollup's state.
 
     Raises:
-        VerificationError: The export is forged, or omits a certified block although `may_discard` is false.
-        LocalError: This program cannot read the node's data, or the node is an archive that is behind.
+        VerificationError: The export is forged, or omits a certified block although `force` is false.
+        LocalError: This program cannot read the node's data, or the node is an archive that is behind and `force` is
+        false.
     """
     export, states = read_export_file(path)
     predecessor = home.genesis.predecessor
@@ -126,22 +128,32 @@ def adopt_export(home: Home, path: Path, *, may_discard: bool) -> None:
         raise HomeError(home.path, f"another release has written the node's data; {remedy}", "wrong_release")
     height = export.header.height
     progress = read_progress(home)
-    if height < progress.certified_height and not may_discard:
+    if height < progress.certified_height and not force:
         problem = f"the export is of height {height}, but this node has a certificate for {progress.certified_height}"
-        remedy = "use this node's export, or pass --discard-later-blocks to lose those transactions"
+        remedy = "use this node's export, or pass --force to lose those transactions"
         raise VerificationError(f"{problem}; {remedy}", check="export.stale")
-    if progress.stored_height < height and home.config.storage.archive:
-        remedy = "let it catch up first, which it also can from nodes that have upgraded"
+    if progress.stored_height < height and home.config.storage.archive and not force:
+        remedy = (
+            "let it catch up from a node that still has those blocks, or pass --force to leave a gap in its history"
+        )
         raise HomeError(home.path, f"the archive ends at {progress.stored_height}, below {height}; {remedy}", "behind")
     trust = progress.trust if progress.certified_height <= height else None
     verified = verify_export(export, home.genesis, trust, verify_ed25519, states)
+    snapshot = replace(verified.snapshot, external_states=())
     with closing(open_store(home)) as store:
-        snapshot = None if home.keys.executor is None else _save_executor_state(home, store, export.commitment)
-        _stage(home, EXPORT_FILE, export, snapshot or replace(verified.snapshot, external_states=()))
+        if home.keys.executor is not None:
+            snapshot = _add_executor_state(home, store, export.header, snapshot, states)
+        _stage(home, EXPORT_FILE, export, snapshot)
 
 
-def _save_executor_state(home: Home, store: NodeStore, exported: Commitment) -> EngineSnapshot | None:
-    """Return an executor's own state at the exported block. If it is behind, export its newest state instead."""
+def _add_executor_state(
+    home: Home, store: NodeStore, header: BlockHeader, snapshot: EngineSnapshot, states: StateStore
+) -> EngineSnapshot:
+    """Return an exported state with the executor's own rollup.
+
+    An executor that has missed changes to its rollup cannot add it, and exports its newest state separately instead.
+    """
+    exported = snapshot.decided[-1].commitment
     top = _find_top(store)
     if top >= exported.height:
         engine = _replay(home, store, exported.height)
@@ -151,11 +163,18 @@ def _save_executor_state(home: Home, store: NodeStore, exported: Commitment) -> 
                 home.path, f"the node cannot reproduce the state of height {exported.height}; {remedy}", "pruned"
             )
         return engine.capture_snapshot()
+    if (own := _replay(home, store, top)) is not None:
+        config = make_replica_config(home)
+        data = snapshot.split(MAX_INLINE_STATE_BYTES).data
+        restored = ExecutionEngine.restore(home.genesis, data, header, (), config.vms, states)
+        incomplete = IncompleteSnapshot(config, restored, own)
+        if incomplete.requirement is None:
+            return incomplete.make_snapshot(None).with_head(own.capture_snapshot().external_states[0].head)
     certificate = _find_certificate(home, store, top)
     if certificate is not None and (engine := _replay(home, store, certificate.height)) is not None:
         export = make_export(engine, certificate, _list_changes(home, store.reader, engine.header))
         _stage(home, EXECUTOR_EXPORT_FILE, export, engine.capture_snapshot())
-    return None
+    return snapshot
 
 
 def _stage(home: Home, name: str, export: Export, snapshot: EngineSnapshot) -> None:

@@ -102,6 +102,7 @@ def upgrade_if_due(home: Home) -> Home:
     plan, export = ready
     if find_missing_release(home, plan) is not None:
         return home
+    _keep_plan(home, plan)
     begin_switch(home, home.genesis, derive_genesis(plan, export))
     return _complete(home, export)
 
@@ -172,7 +173,8 @@ def correct_upgrade(home: Home, plan: PlanFile | None) -> Home:
         predecessor.protocol_version != PROTOCOL_VERSION
         or get_previous_store_directory(home.path, home.genesis).exists()
     ):
-        problem = "the node cannot return to an earlier release; create a new home with that release"
+        problem = "the node cannot return to an earlier release; let the others follow the plan too, "
+        problem += "or create a new home if their chain has continued"
         raise HomeError(home.path, problem, "wrong_release")
     try:
         genesis = predecessor if plan is None else derive_genesis(plan, export)
@@ -192,6 +194,8 @@ def correct_upgrade(home: Home, plan: PlanFile | None) -> Home:
                 ignore=shutil.ignore_patterns(CONTINUATION_FILE),
                 copy_function=os.link,
             )
+        if plan is not None:
+            _keep_plan(home, plan)
         begin_switch(home, predecessor, genesis)
         return _complete(home, export)
 
@@ -203,6 +207,11 @@ def discard_export(path: Path) -> None:
         with wrap_os_errors("remove", staging):
             shutil.rmtree(staging)
         Disk().sync_directory(path)
+
+
+def _keep_plan(home: Home, plan: PlanFile) -> None:
+    """Save the plan beside its export, for the operators of nodes that have missed this upgrade."""
+    Disk().replace(home.path / UPGRADE_DIRECTORY / PLAN_FILE, plan.to_bytes())
 
 
 def _complete(home: Home, export: VerifiedExport | None = None) -> Home:

@@ -394,6 +394,8 @@ class Genesis(WireStruct, frozen=True, dict=True):
         The result can verify an export. No block may be executed under it if its version is an earlier one.
         """
         version = read_protocol_version(data)
+        if version == PROTOCOL_VERSION:
+            return cls.from_bytes(data)
         if not OLDEST_PREDECESSOR_VERSION <= version <= PROTOCOL_VERSION:
             raise ProtocolVersionError(version)
         check_size(data, MAX_GENESIS_BYTES, "genesis")

@@ -18,15 +18,14 @@ from sequencer.replica.sync.state_sync import FetchedSnapshot
 from sequencer.vm.geth.blocks import is_at_rest
 
 
-class RollupRecovery:
+class IncompleteSnapshot:
     """A verified snapshot that lacks the executor's rollup."""
 
-    def __init__(
-        self, config: ReplicaConfig, fetched: FetchedSnapshot, restored: ExecutionEngine, own: ExecutionEngine
-    ) -> None:
+    def __init__(self, config: ReplicaConfig, restored: ExecutionEngine, own: ExecutionEngine) -> None:
         """`restored` is the engine of the snapshot, and `own` the executor's."""
         assert config.executor is not None
-        self.fetched, self._snapshot, self._rollup = fetched, restored.capture_snapshot(), config.executor.rollup
+        self._snapshot = restored.capture_snapshot()
+        self._rollup = config.executor.rollup
         (external,) = own.capture_snapshot().external_states
         self._state, self._audit = external.state, AuditRecord(external.audit.disputes)
         self._steps = external.audit.steps
@@ -72,6 +71,16 @@ class RollupRecovery:
         if downloaded is None:
             external = ExternalSnapshot(self._rollup, self._state, replace(self._audit, steps=self._steps))
         return replace(self._snapshot, external_states=(external,))
+
+
+class RollupRecovery(IncompleteSnapshot):
+    """An incomplete snapshot that state sync has fetched."""
+
+    def __init__(
+        self, config: ReplicaConfig, fetched: FetchedSnapshot, restored: ExecutionEngine, own: ExecutionEngine
+    ) -> None:
+        super().__init__(config, restored, own)
+        self.fetched = fetched
 
 
 def _has_started(engine: ExecutionEngine, rollup: RollupId) -> bool:

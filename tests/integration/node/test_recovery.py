@@ -93,7 +93,7 @@ async def test_U4_executor_forgets_the_transfer_above_the_export_in_recoveries_b
         export = await operators.export("val0", "--height", payment.certified_height)
         genesis = await operators.assemble_recovery(export, ["val0"])
         for name in names:
-            await operators.upgrade(name, "--export", export, "--discard-later-blocks")
+            await operators.upgrade(name, "--export", export, "--force")
             await operators.upgrade(name, "--genesis", genesis)
         await cluster.start(*names)
         await commit_transfer(cluster, 1)
@@ -128,7 +128,7 @@ async def test_U4_geth_forgets_the_blocks_above_the_export(
     export = await operators.export("val0", "--height", payment.certified_height)
     genesis = await operators.assemble_recovery(export, ["val0"])
     for name in names:
-        await operators.upgrade(name, "--genesis", genesis, "--export", export, "--discard-later-blocks")
+        await operators.upgrade(name, "--genesis", genesis, "--export", export, "--force")
     await cluster.start(*names)
     assert await pay(100) == 101
     await cluster.kill(*names)
@@ -168,7 +168,7 @@ async def test_U4_clients_of_a_continuation_find_a_waiting_bundle_and_the_head_o
     genesis = await operators.assemble_recovery(export, ["val0"], "--param", "idle_ms=50")
     assert cluster.genesis.header.height > height
     for name in ("val0", "far-0"):
-        await operators.upgrade(name, "--genesis", genesis, "--export", export, "--discard-later-blocks")
+        await operators.upgrade(name, "--genesis", genesis, "--export", export, "--force")
 
     await cluster.start("val0", "far-0")
     async with cluster.nodes["far-0"].client as client:

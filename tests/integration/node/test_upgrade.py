@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import shutil
 from contextlib import suppress
@@ -180,6 +181,40 @@ async def test_U4_executor_that_is_behind_upgrades_with_the_export_of_another_no
     await cluster.wait_for_height(await cluster.get_height("val0") + 3, "alpha-0")
     await commit_transfer(cluster, 1)
     assert await cluster.get_gold("alpha-0", "bob") == USER_BALANCE + 6
+
+    await cluster.kill("alpha-0")
+    for directory in ("state", "snapshots"):
+        shutil.rmtree(tmp_path / "alpha-0" / directory)
+    await cluster.start("alpha-0")
+    assert await cluster.get_gold("alpha-0", "bob") == USER_BALANCE + 6
+
+
+@pytest.mark.slow
+async def test_U4_executor_and_archive_that_missed_a_transfer_and_two_upgrades_follow_with_their_exports(
+    tmp_path: Path, nursery: trio.Nursery, capsys: Capture
+) -> None:
+    cluster = NodeCluster(tmp_path, nursery, NAMES[:1], rollups="alpha:executors=3", epoch_ms=500)
+    operators = Operators(cluster, capsys)
+    names = ("val0", "alpha-0", "alpha-1")
+    late = ("alpha-2", "archive")
+    await cluster.start(*names, "alpha-2")
+    await cluster.start_full_node("archive", {"storage.archive": True})
+    await cluster.wait_for_height(20, *late)
+    await cluster.kill(*late)
+    await commit_transfer(cluster, 5)
+    for _ in range(2):
+        await operators.upgrade_all(names)
+        files = get_upgrade_directory(tmp_path / "val0", cluster.genesis)
+        options = ("--plan", files / "upgrade.toml", "--export", files / "export")
+        await operators.upgrade("alpha-2", *options)
+        assert "--force" in (await operators.upgrade("archive", *options, code=2))["message"]
+        await operators.upgrade("archive", *options, "--force")
+
+    peers = [cluster.nodes[name].client.endpoint.url for name in names[1:]]
+    change_setting(tmp_path / "alpha-2", "executor.peers", json.dumps(peers))
+    await cluster.start(*late)
+    await cluster.wait_for_height(await cluster.get_height("val0") + 3, *late)
+    assert await cluster.get_gold("alpha-2", "bob") == USER_BALANCE + 5
 
 
 async def test_U4_validator_with_a_mistaken_plan_takes_the_right_one_and_never_returns(

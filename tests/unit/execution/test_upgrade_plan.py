@@ -147,9 +147,15 @@ def test_U2_export_of_an_unknown_format_is_refused_by_name(prefix: bytes) -> Non
         Export.from_bytes(bytes(data))
 
 
-def test_U2_genesis_without_the_newest_parameter_keeps_its_hash_and_can_be_continued() -> None:
+def test_U2_genesis_without_the_newest_parameter_keeps_its_hash_and_can_be_continued(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("sequencer.protocol.chain.genesis.OLDEST_PREDECESSOR_VERSION", PROTOCOL_VERSION - 1)
     fields = msgpack.decode(GENESIS.to_bytes())
     fields[Genesis.__struct_fields__.index("parameters")].pop()
+    with pytest.raises(DecodeError):  # A release that adds a parameter must raise its version.
+        Genesis.from_predecessor_bytes(msgpack.encode(fields))
+    fields[0] -= 1
     data = msgpack.encode(fields)
     with pytest.raises(DecodeError):
         Genesis.from_bytes(data)
