@@ -85,7 +85,7 @@ _AGREEMENT = (
     ),
     Mutant("availability_unchecked", "V6", Edit("$_ if $_ else $ACCEPT", "$ACCEPT"), killed_by=("V6", "I8")),
     Mutant("weak_quorum_of_one", "V6", Edit("$_ + 1", "1"), killed_by=("V6", "I8"), seed=1),
-    Mutant("early_block_accepted", "V7", NEVER, options=_byzantine("field_mutator"), seed=0),
+    Mutant("early_block_accepted", "V7", NEVER, options=_byzantine("field_mutator"), seed=17),
     Mutant("vote_before_persist", "V10", Edit("$EFFECTS.append($A)", "$EFFECTS.insert(-1, $A)")),
     # The second edit drops the logged certificate, which would otherwise move the validator to the next view.
     Mutant(
@@ -149,7 +149,7 @@ _DATA = (
             Edit("$_ + len($CHAIN)", "max($CHAIN, default=0)"),
         ),
         scenario=scenarios.gap_below_tip,
-        seed=0,
+        seed=18,
     ),
     Mutant(
         "have_choice_not_restored",

@@ -11,9 +11,9 @@ from random import Random
 import pytest
 
 from sequencer.node.store import archive, index
-from sequencer.node.store.archive import Archive
+from sequencer.node.store.archive import SCHEMA_VERSION, Archive
 from sequencer.node.store.disk import Durability
-from sequencer.node.store.node_store import NodeStore
+from sequencer.node.store.node_store import STORE_FORMAT, NodeStore
 from sequencer.protocol.errors import StoreError
 from sequencer.protocol.host.effects import PersistBlock, StoreCommitmentCertificate, StoreExecution, StoreStates
 from sequencer.protocol.host.executed_states import ExecutedStates
@@ -218,3 +218,18 @@ def test_large_index_that_was_altered_stops_the_node_after_its_start_and_is_then
     with closing(open_store(store.home)) as repaired:
         assert repaired.reader.get_executed(2) is not None
         assert repaired.get_statistics().counters == {"index_altered": 1}
+
+
+def test_states_of_a_closing_block_are_written_without_a_snapshot(tmp_path: Path) -> None:
+    commitment = replace(HISTORY[1].commitment, claims_root=bytes([1]) * 32)
+    closed = ExecutedStates(commitment, HISTORY[1].entries, HISTORY[1].states, {})
+    with closing(open_store(make_home(tmp_path), is_archive=True)) as store:
+        store.perform([StoreStates(HISTORY[0]), StoreStates(closed)])
+    with closing(Archive(store.home, Durability.OS)) as opened:
+        assert opened.heights == range(2)
+
+
+def test_new_schema_comes_with_a_new_store_format() -> None:
+    first_store_formats = {3: 9}
+    assert first_store_formats[SCHEMA_VERSION] <= STORE_FORMAT
+    assert len(set(first_store_formats.values())) == len(first_store_formats)
